@@ -30,7 +30,7 @@ def json_to_keep(value: Any) -> bytes:
 
 
 def forget_results() -> None:
-    """Empty all these caches, which are otherwise full of names that nobody uses any more."""
+    """Clear all result caches, to free the entries for names that are no longer in use."""
     for each in list(_all.values()):
         each.clear()
 
@@ -51,7 +51,10 @@ class Memo(dict[K, T]):
 
 
 def memoised(function: Callable[[K], T]) -> Callable[[K], T]:
-    """Like `lru_cache`, which would keep megabytes for each of thousands of requests."""
+    """Cache the results of a one-argument function.
+
+    `lru_cache` is unsuitable because it could retain megabytes for each of thousands of requests.
+    """
 
     class Results(Memo[Any, Any]):
         def __missing__(self, key: Any) -> Any:

@@ -34,7 +34,7 @@ class Claim(NamedTuple):
 
     @staticmethod
     def decode(text: str) -> Claim:
-        """Raises ValueError."""
+        """Parse an encoded claim. Raises ValueError if it is malformed."""
         where, transitions, holder = text.split(" ")
         namespace, name = where.split("/")
         return Claim(namespace, name, int(transitions), unquote(holder))

@@ -28,7 +28,7 @@ class _Change:
 
     @cached_property
     def inner(self) -> dict[str, _Change]:
-        """By their part of a path: "name" or "[3]"."""
+        """The changes of the child values, keyed by path segment, such as "name" or "[3]"."""
         schema, new = self.schema, self.new
         if isinstance(schema, dict) and isinstance(new, list):
             before = enumerate(counterparts(schema, new, self.old))

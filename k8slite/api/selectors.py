@@ -356,7 +356,7 @@ SELECTABLE_FIELDS: dict[str, Sequence[str]] = {
 
 
 def check_fields(kind: Kind, selector: FieldSelector) -> None:
-    """Raises ApiError 400 if the kind does not support a field."""
+    """Check that the kind supports every field in a field selector. Raises ApiError 400."""
     allowed = kind.selectable or SELECTABLE_FIELDS.get(kind.resource, ())
     by_namespace = kind.namespaced or (kind.resource in KIND and not allowed)
     for term in selector.terms:
@@ -428,7 +428,7 @@ _ABSENT = {
 
 
 def labels_or_400(text: str) -> LabelSelector:
-    """Like `parse_labels`, but errors become ApiError 400."""
+    """Parse a label selector. Raises ApiError 400 if it is invalid."""
     try:
         return parse_labels(text)
     except SelectorError as error:

@@ -102,13 +102,16 @@ def too_many(field: str, actual: int, maximum: int) -> FieldError:
 
 
 def not_supported(field: str, value: Any, supported: Iterable[str]) -> FieldError:
-    """`supported` is shown in the given order. kube-apiserver sorts most of its sets."""
+    """Build an "Unsupported value" field error.
+
+    `supported` is listed in the given order. kube-apiserver sorts most such lists.
+    """
     quoted = ", ".join(quote(s) for s in supported)
     return FieldError(NOT_SUPPORTED, field, value, f"supported values: {quoted}" if quoted else "")
 
 
 def quote(text: str) -> str:
-    """Like Go's %q: double quotes and escapes; printable characters are unchanged."""
+    """Quote and escape a string like Go's %q, leaving printable characters unchanged."""
     if text.isprintable():
         return orjson.dumps(text).decode()
     return '"' + "".join(map(_quoted, text)) + '"'
@@ -280,7 +283,7 @@ def conflict(kind: Kind, name: str, message: str = MODIFIED, *, subresource: str
 
 
 def conflict_kind(kind: str, group: str, name: str, message: str) -> ApiError:
-    """Like `conflict`, for a kind that is not a resource."""
+    """Build a 409 Conflict error for a kind that is not a resource."""
     qualified = f"{kind}.{group}" if group else kind
     text = f"Operation cannot be fulfilled on {qualified} {quote(name)}: {message}"
     details = {"name": name, **({"group": group} if group else {}), "kind": kind}
@@ -329,7 +332,7 @@ def _within_limit(errors: Sequence[FieldError]) -> Sequence[FieldError]:
 
 
 def invalid_kind(kind: str, group: str, name: str, errors: Sequence[FieldError]) -> ApiError:
-    """Like `invalid`, for a kind that is not a resource: ("CreateOptions", "meta.k8s.io", "")."""
+    """Build an Invalid error for a kind that is not a resource, such as CreateOptions."""
     qualified = f"{kind}.{group}" if group else kind
     errors = _within_limit(errors)
     messages = list(dict.fromkeys(e.message() for e in errors))

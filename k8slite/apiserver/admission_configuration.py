@@ -36,7 +36,11 @@ class EventLimit:
 
 @frozen
 class PodSecurity:
-    """`defaults`: labels for namespaces without them. The other fields are exemptions."""
+    """The configuration of the PodSecurity admission plugin.
+
+    `defaults` holds the labels assumed for namespaces that lack them. The other fields are
+    exemptions.
+    """
 
     defaults: Obj = field(factory=dict)
     users: frozenset[str] = frozenset()

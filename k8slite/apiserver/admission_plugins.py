@@ -133,7 +133,7 @@ def names_in(text: str) -> tuple[str, ...]:
 
 
 def check_names(enabled: Collection[str], disabled: Collection[str]) -> None:
-    """Raises ValueError for unknown plugins."""
+    """Validate the lists of enabled and disabled admission plugins. Raises ValueError."""
     for name in (*enabled, *disabled):
         if name not in NAMES | ALWAYS:
             known = ", ".join(sorted(NAMES | ALWAYS))
@@ -144,7 +144,10 @@ def check_names(enabled: Collection[str], disabled: Collection[str]) -> None:
 
 
 def open_plugins(config: ApiserverConfig) -> Plugins:
-    """Raises OSError, or ValueError with the file and the field."""
+    """Load the admission configuration and create the plugins.
+
+    Raises OSError, or a ValueError that names the file and the field.
+    """
     settings, path = Settings(), Path(config.admission_config)
     if config.admission_config:
         try:

@@ -49,9 +49,11 @@ class OutOfRotation(ApiError):
 
 
 class Availability:
-    """`check`: returns when the store has answered, or raises ApiError. `period`: the seconds
-    between checks; with 0 there are none, and requests are never held or refused. `now`: the
-    time of day.
+    """Tracks whether the store is reachable, to hold or reject requests during an outage.
+
+    `check` returns when the store has responded, or raises ApiError. It runs every `period`
+    seconds. A period of 0 disables the checks, so requests are never held or rejected. `now`
+    returns the time of day.
     """
 
     def __init__(

@@ -21,7 +21,7 @@ READERS: dict[str, Callable[[str], object]] = {
 
 
 def check_file(setting: str, text: str) -> None:
-    """Raises ValueError that says what is wrong and where in the file."""
+    """Validate a config file's text. Raises a ValueError that says what is wrong and where."""
     reader = READERS.get(setting)
     if reader is not None:
         reader(text)

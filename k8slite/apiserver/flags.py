@@ -116,7 +116,7 @@ def _tls(arguments: argparse.Namespace) -> ssl.SSLContext | None:
 
 
 def _store(arguments: argparse.Namespace) -> StoreConfig | EtcdConfig:
-    """Raises ValueError, OSError."""
+    """Build the store configuration from the flags. Raises ValueError or OSError."""
     if not arguments.etcd_servers:
         return StoreConfig(
             tuple(parse_address(text) for text in arguments.store.split(",") if text)

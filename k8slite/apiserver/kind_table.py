@@ -30,7 +30,7 @@ def is_custom(kind: Kind) -> bool:
 
 
 class KindTable:
-    """See the module."""
+    """The kinds that this server serves, both built-in and custom."""
 
     def __init__(self, watch_cache: WatchCache) -> None:
         self._cache = watch_cache.cache(CUSTOM_RESOURCE_DEFINITIONS)

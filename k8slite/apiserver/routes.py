@@ -60,7 +60,7 @@ def unknown_path(group: str) -> ApiError:
 
 
 def route(kind: Kind, info: RequestInfo) -> Handler:
-    """Raises ApiError 400, 404 or 405."""
+    """Return the handler for a resource request. Raises ApiError 400, 404 or 405."""
     if info.verb == "proxy":
         raise resource_not_found()
     _check_scope(info, kind)

@@ -27,7 +27,10 @@ class Dialler:
         self._sessions: dict[Address, ssl.SSLSession] = {}
 
     async def open(self, address: Address) -> trio.abc.Stream:
-        """Raises `raftkv.base.http.client.STREAM_ERRORS`."""
+        """Connect to an API server, using TLS if it is configured.
+
+        Raises `raftkv.base.http.client.STREAM_ERRORS`.
+        """
         stream = await self._net.open_stream(address)
         if self._tls is None:
             return stream

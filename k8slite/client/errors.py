@@ -15,7 +15,7 @@ class ClientError(Exception):
 
 
 class Unreachable(ClientError):
-    """No API server responded, and the request was certainly not executed, or was a read."""
+    """Raised if no API server responded, and the request was a read or certainly did not run."""
 
 
 class UnknownOutcome(ClientError):

@@ -81,7 +81,9 @@ class EventCorrelator:
         self._last_name = 0
 
     def observe(self, event: Obj, now: float) -> tuple[Obj, bool] | None:
-        """Returns the event to write, and whether it updates an existing one; None to drop it.
+        """Deduplicate, aggregate and rate-limit an event.
+
+        Returns the event to write and whether it updates an existing one, or None to drop it.
 
         `event` has no name and count yet. `now`: wall-clock seconds.
         """
@@ -113,7 +115,7 @@ class EventCorrelator:
         return event, False
 
     def forget(self, event: Obj) -> None:
-        """Called when the written event no longer exists: the next one is created."""
+        """Forget an event that no longer exists, so that its next occurrence creates a new one."""
         self._written.pop(_key(event), None)
 
     def _admit(self, where: tuple[str, ...], now: float) -> bool:
@@ -194,7 +196,7 @@ class EventRecorder:
         self.event_for(object_reference(obj, field_path), type_, reason, message)
 
     def event_for(self, reference: Obj, type_: str, reason: str, message: str) -> None:
-        """Like `event`, for an ObjectReference."""
+        """Record an event about the object that an ObjectReference names."""
         event = {
             "apiVersion": "v1",
             "kind": "Event",

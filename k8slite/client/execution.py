@@ -67,7 +67,10 @@ class Execution:
         return output
 
     def exit_code(self) -> int:
-        """After its end. Raises Unreachable if it could not start, or if its result was lost."""
+        """The exit code of the finished command.
+
+        Raises Unreachable if the command could not start or its result was lost.
+        """
         problem = self._status.decode(errors="replace").strip() or "its result did not arrive"
         with contextlib.suppress(ValueError, LookupError, TypeError):
             status = json.loads(self._status)

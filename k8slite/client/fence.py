@@ -26,7 +26,7 @@ __all__ = ["Fenced"]
 
 
 class Term(Protocol):
-    """`leads_until`: when the lease expires, in `trio.current_time`."""
+    """A leadership term. `leads_until` is when its lease expires, on trio's clock."""
 
     leads_until: float
 

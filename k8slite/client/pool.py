@@ -64,9 +64,7 @@ class Pool:
             await connection.aclose()
 
     async def avoid(self, address: Address) -> None:
-        """Called when the endpoint did not respond: prefer another one, and close its idle
-        connections.
-        """
+        """Prefer other endpoints to an unresponsive one, and close its idle connections."""
         self._endpoints.avoid(address)
         dead = [c for c in self._idle if c.address == address]
         self._idle = [c for c in self._idle if c.address != address]

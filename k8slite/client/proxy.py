@@ -28,7 +28,9 @@ class ProxyRefused(OSError):
 
 @attrs.frozen
 class Proxy:
-    """`authorization`: the Proxy-Authorization header, if the URL contains credentials. `tls`:
+    """An HTTP proxy through which to connect.
+
+    `authorization`: the Proxy-Authorization header, if the URL contains credentials. `tls`:
     the connection to the proxy itself is encrypted.
     """
 

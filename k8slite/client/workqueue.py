@@ -167,7 +167,7 @@ class WorkQueue(Generic[K]):
         self._observer = observer
 
     def longest_in_hand(self) -> tuple[float, float]:
-        """For how many seconds workers have been handling their keys: (sum, longest)."""
+        """Return the total and the longest processing time of in-flight keys, in seconds."""
         now = trio.current_time()
         ages = [now - at for key, at in self._since.items() if self._queue.in_hand(key)]
         return sum(ages), max(ages, default=0.0)

@@ -19,7 +19,9 @@ __all__ = ["LocalMachines", "MachineProvider", "NodeAddresses", "RouteProvider",
 
 @attrs.frozen
 class VirtualMachine:
-    """`addresses`: pairs such as ("InternalIP", "10.89.7.11"). `marks`: the `labels` and `taints`
+    """A machine as the cloud provider describes it.
+
+    `addresses`: pairs such as ("InternalIP", "10.89.7.11"). `marks`: the `labels` and `taints`
     that its owner wants on its node.
     """
 
@@ -67,7 +69,7 @@ class RouteProvider(Protocol):
 
 
 class LocalMachines:
-    """`prefix`: of the provider IDs of this cluster's machines."""
+    """Reads the cluster's machines from a local file. Their provider IDs start with `prefix`."""
 
     def __init__(self, path: Path, prefix: str) -> None:
         self._path = path

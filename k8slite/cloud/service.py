@@ -50,7 +50,7 @@ LEASE: Final = "cloud-controller-manager"
 
 @attrs.frozen(kw_only=True)
 class CloudConfig:
-    """`identity`: must be unique for each process."""
+    """The cloud controller's configuration. `identity` must be unique to each process."""
 
     client: ClientConfig
     identity: str
@@ -113,7 +113,7 @@ class ServiceController:
                     await self._dirty.wait()
 
     async def _look(self) -> bool:
-        """Returns whether everything succeeded."""
+        """Reconcile the load balancers of all Services, and return whether all succeeded."""
         services = sorted(self._services.list(), key=key)
         placed = self._provider.place(services)
         done = True

@@ -70,7 +70,10 @@ class LocalVolumes:
 
 
 async def _run(*command: str | trio.Path) -> None:
-    """Unlike `shutil`, these programs keep owners and hard links, and can be cancelled."""
+    """Run a file utility, raising OSError if it fails.
+
+    Unlike `shutil`, these programs keep owners and hard links, and can be cancelled.
+    """
     done = await trio.run_process(command, capture_stderr=True, check=False)
     if done.returncode:
         # Only the reason: a message with the draft's name would change a status at each attempt.

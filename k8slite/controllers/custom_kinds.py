@@ -81,7 +81,7 @@ def follow(context: Context, kind: Kind, **indexes: Index) -> tuple[Informer, tr
 
 
 def _kind(definition: Obj) -> Kind | None:
-    """None if the definition is not established or no version is served."""
+    """Return a CRD's kind, or None if it is not established or serves no version."""
     if not condition_is(definition, "Established"):
         return None
     return next((custom.kind for custom in custom_kinds(definition)), None)

@@ -23,7 +23,7 @@ def is_known_deleted(obj: Obj) -> bool:
 
 
 class Expectations:
-    """By the key of the owner: objects that were created, and uids of objects that were deleted."""
+    """Tracks each owner's creations and deletions until the informer cache shows them."""
 
     def __init__(self) -> None:
         self._created: dict[str, dict[str, Obj]] = {}

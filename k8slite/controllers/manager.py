@@ -34,7 +34,9 @@ __all__ = [
 
 @frozen(kw_only=True)
 class ControllerManagerConfig:
-    """`identity` must be unique for each process. `controllers` is a selection as in
+    """The configuration of the controller manager.
+
+    `identity` must be unique for each process. `controllers` is a selection as in
     `--controllers`, such as ("*", "-cronjob-controller"); () means ("*",).
     """
 

@@ -64,7 +64,9 @@ __all__ = ["CONTROLLERS", "Entry", "selected"]
 
 
 class Entry(NamedTuple):
-    """`workers`: the number of concurrent workers, with kube-controller-manager's defaults.
+    """A controller and its default settings.
+
+    `workers`: the number of concurrent workers, with kube-controller-manager's defaults.
     `default`: whether "*" includes the controller.
     """
 

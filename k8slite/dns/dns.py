@@ -34,7 +34,9 @@ def cluster_dns_address(service_cidr: str) -> str:
 
 @attrs.frozen(kw_only=True)
 class DnsConfig:
-    """`listen`: an address of the node; port 0: any free port. `ttl`: the time to live of records
+    """The configuration of a node's DNS server.
+
+    `listen`: an address of the node; port 0: any free port. `ttl`: the time to live of records
     in seconds. `high_port`: see `objects.Place`. `open_socket`: creates the sockets for queries to
     external name servers, which `resolv_conf` lists.
     """

@@ -46,7 +46,10 @@ def open_socket(family: int, kind: int) -> socket.socket:
 
 
 class Forwarder:
-    """`file`: a resolv.conf. `own`: our own addresses, which are never queried."""
+    """Forwards DNS queries to the name servers in the resolv.conf at `file`.
+
+    This server's own addresses, given in `own`, are never queried.
+    """
 
     def __init__(
         self,

@@ -55,7 +55,10 @@ Peer = tuple[object, ...]
 
 
 class DnsServer:
-    """`ttl`: the time to live of the zone's records in seconds."""
+    """Answers DNS queries from the cluster's zone, and forwards all others.
+
+    `ttl` is the TTL of the zone's records in seconds.
+    """
 
     def __init__(self, zone: Zone, forwarder: Forwarder, rng: random.Random, ttl: int) -> None:
         self._zone = zone

@@ -38,7 +38,10 @@ Records = dict[str, list[str]]
 
 
 class Record(NamedTuple):
-    """`name`: without the final dot. `data`: in zone file format, where names end with a dot."""
+    """A DNS resource record.
+
+    `name` has no trailing dot. `data` is in zone file format, where names end with a dot.
+    """
 
     name: str
     type: str
@@ -68,7 +71,10 @@ class _Service(NamedTuple):
 
 
 class Zone:
-    """`domain`: such as "cluster.local". `server`: the address of the DNS server."""
+    """The DNS records of a cluster domain such as "cluster.local".
+
+    `server` is the address of the DNS server.
+    """
 
     def __init__(self, domain: str, server: str) -> None:
         self.domain = domain.lower().strip(".")
@@ -125,7 +131,10 @@ class Zone:
     # --- queries ----------------------------------------------------------------------------------
 
     def lookup(self, name: str, type_: str) -> Answer | None:
-        """Returns None for names outside the zone. `name`: lower case, without the final dot."""
+        """Look up a lower-case name without a trailing dot.
+
+        Returns None if it is outside the zone.
+        """
         self._refresh()
         return self._find(name, type_, 0)
 
@@ -176,7 +185,7 @@ class Zone:
         return self._give(name, records, type_, depth)
 
     def _lookup_pod(self, name: str, rest: list[str], type_: str) -> Answer:
-        """Returns the address in the name, without checking whether there is such a pod."""
+        """Resolve a pod name to the address encoded in it, whether or not the pod exists."""
         if not rest:
             return NO_DATA
         namespace = rest.pop()
@@ -261,7 +270,10 @@ def _external(target: str, own: str) -> _Service:
 
 
 def _headless(slices: list[Obj], own: str) -> _Service:
-    """Without ready endpoints the name does not exist, as in the specification."""
+    """Build the DNS records of a headless Service.
+
+    Without ready endpoints the name does not exist, as in the specification.
+    """
     made = _Service({}, {})
     ready = [
         (each, endpoint)

@@ -62,7 +62,9 @@ class KubeletTimings:
 
 @attrs.frozen(kw_only=True)
 class KubeletConfig:
-    """`root_dir`: the directory for all files of the kubelet. `tls`: the HTTPS server's context,
+    """The configuration of a kubelet.
+
+    `root_dir`: the directory for all files of the kubelet. `tls`: the HTTPS server's context,
     which requests client certificates. `capacity`: None for the host's. `pod_cidr`: one range, or
     one for each IP family, separated by a comma; written to the Node when it is registered. If
     empty, the controller manager allocates it. `second_node_ip`: the node's address in the other IP

@@ -78,7 +78,7 @@ class Storage(Protocol):
         ...
 
     async def unmount(self, pod_uid: str) -> None:
-        """Called when all containers of the pod have exited. Raises ConfigFailure, OSError."""
+        """Unmount a pod's volumes after its containers exit. Raises ConfigFailure or OSError."""
         ...
 
 
@@ -97,7 +97,7 @@ class Claims(Protocol):
     """Prepares ResourceClaims of pods (DRA)."""
 
     async def prepare(self, pod: Obj) -> None:
-        """Called before the pod's sandbox is created. Raises ConfigFailure, OSError."""
+        """Prepare a pod's claims before its sandbox exists. Raises ConfigFailure or OSError."""
         ...
 
     async def grant(self, pod: Obj, container: Obj) -> Grant:
@@ -109,7 +109,7 @@ class Claims(Protocol):
         ...
 
     async def unprepare(self, pod_uid: str) -> None:
-        """Called when all containers of the pod have exited. Raises ConfigFailure, OSError."""
+        """Release a pod's claims after its containers exit. Raises ConfigFailure or OSError."""
         ...
 
     async def keep_only(self, pods: Container[str]) -> None:

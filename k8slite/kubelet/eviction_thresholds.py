@@ -54,7 +54,9 @@ PERCENT: Final = 100
 
 @attrs.frozen
 class Threshold:
-    """`least`: the minimum available amount, as a quantity or a percentage of the capacity such as
+    """An eviction threshold for one signal.
+
+    `least`: the minimum available amount, as a quantity or a percentage of the capacity such as
     "10%". `grace_seconds`: how long it must be below that (soft thresholds). `reclaim`: the
     additional amount to free then.
     """

@@ -127,8 +127,10 @@ async def open_fleet(
     labels: Labels = lambda number: {},
     adapt: Callable[[int, KubeletConfig], KubeletConfig] = lambda number, config: config,
 ) -> AsyncIterator[Fleet]:
-    """Returns when all nodes are registered; the caller sets the timeout. `adapt` has the last word
-    on the configuration of node 1, 2, ...
+    """Run many kubelets in one process, entering once all their nodes are registered.
+
+    The caller sets the timeout. `adapt` can override the configuration of each node, numbered from
+    1.
     """
     async with open_client(template.client, host) as api, open_background() as nursery:
         async with open_informer(api, PODS, host) as informer:

@@ -158,7 +158,7 @@ class Kubelet:
                 worker.update(new)
 
     def end(self, uid: str) -> None:
-        """Called when the file of a static pod was removed."""
+        """Terminate a static pod whose manifest was removed."""
         worker = self._workers.get(uid)
         if worker is not None:
             worker.removed()
@@ -337,7 +337,7 @@ async def open_kubelet_with(
     shared: Shared | None = None,
     measure: Measure = read_machine_state,
 ) -> AsyncGenerator[Kubelet]:
-    """Like `open_kubelet`, with an existing API client (for tests and `fleet`)."""
+    """Run a kubelet with an existing API client, for tests and `fleet`. See `open_kubelet`."""
     if runtime.features.real_processes:
         await trio.to_thread.run_sync(
             _make_directories, Paths(Path(config.root_dir)), runtime.features.mounts

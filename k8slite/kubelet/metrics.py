@@ -27,7 +27,7 @@ _RESULTS: Final = {True: "successful", False: "failed"}
 
 
 class KubeletMetrics:
-    """`registry` is served at /metrics, `probes` at /metrics/probes."""
+    """The kubelet's metrics: `registry` is served at /metrics, `probes` at /metrics/probes."""
 
     def __init__(self) -> None:
         self.registry, self.probes = Metrics(), Metrics()

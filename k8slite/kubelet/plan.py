@@ -117,8 +117,11 @@ class Health:
 
 @attrs.frozen
 class Plan:
-    """`waiting`: by container name. `wake_at` None: there is nothing to do until something
-    changes. `replaced`: the IDs of containers that are killed in order to start them again."""
+    """The next actions for a pod.
+
+    `waiting` is keyed by container name. `wake_at` is None if there is nothing to do until
+    something changes. `replaced` holds the IDs of containers that are killed in order to restart.
+    """
 
     actions: tuple[Action, ...] = ()
     waiting: Mapping[str, Waiting] = attrs.field(factory=dict)

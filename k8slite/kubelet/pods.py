@@ -175,7 +175,7 @@ def is_static(pod: Obj) -> bool:
 
 
 def full_name(pod: Obj) -> str:
-    """`NAME_NAMESPACE(UID)`, as in the kubelet's messages."""
+    """Format a pod as `NAME_NAMESPACE(UID)`, as in the upstream kubelet's messages."""
     meta = pod["metadata"]
     return f"{meta['name']}_{meta['namespace']}({meta['uid']})"
 

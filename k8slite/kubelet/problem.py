@@ -18,7 +18,9 @@ MESSAGE_MAX: Final = 4096
 
 
 class StartProblem(Exception):
-    """`reason` and `message` are those of the container's status. `image`: the image that caused
+    """Raised when a container cannot be started.
+
+    `reason` and `message` are those of the container's status. `image`: the image that caused
     the error, if any. `exited`: the container exists and has exited, so that its restart policy
     and back-off decide about the next attempt.
     """

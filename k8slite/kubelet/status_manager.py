@@ -29,7 +29,9 @@ REFUSED = (400, 422)  # retrying would fail again
 
 @attrs.define
 class _Entry:
-    """`known`: the newest known version of the pod. `wanted`: the status to send; None: nothing to
+    """The state of one pod's status updates.
+
+    `known`: the newest known version of the pod. `wanted`: the status to send; None: nothing to
     do. `last`: the last wanted status. `mirror`: the mirror pod of a static pod.
     """
 
@@ -59,7 +61,7 @@ class StatusManager:
         self.patches = 0
 
     def seen(self, pod: Obj) -> None:
-        """Called for each version of the pod from the API."""
+        """Record a version of the pod from the API server, unless a newer one is known."""
         entry = self._entries.get(pod["metadata"]["uid"])
         if entry is not None and _version(pod) >= _version(entry.known):
             entry.known = pod
@@ -76,7 +78,7 @@ class StatusManager:
         return status_patch(entry.target, status) is not None
 
     def mirrored(self, uid: str, mirror: Obj | None) -> None:
-        """Called with the mirror pod of a static pod, or None if it was deleted."""
+        """Record a static pod's mirror pod, or None if the mirror pod was deleted."""
         entry = self._entries.get(uid)
         if entry is None:
             return
@@ -141,7 +143,7 @@ class StatusManager:
             self._work.set()
 
     async def _patch(self, uid: str, entry: _Entry, wanted: Obj) -> bool:
-        """Returns whether the status is written or no longer needed."""
+        """Patch a pod's status. Returns True if it was written or is no longer needed."""
         target = entry.target
         patch = None if target is None else status_patch(target, wanted)
         if target is None or patch is None:

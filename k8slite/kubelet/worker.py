@@ -80,7 +80,10 @@ class _Ending:
 
 
 class PodWorker:
-    """`run` is the task; other tasks call `update`, `removed` and `wake`."""
+    """Drives one pod through its lifecycle on the node.
+
+    `run` is the task; other tasks call `update`, `removed` and `wake`.
+    """
 
     def __init__(self, context: Context, pod: Obj, *, done: Callable[[str], None]) -> None:
         self.pod = pod
@@ -317,7 +320,10 @@ class PodWorker:
     # ------------------------------------------------------------ actions
 
     async def _carry_out(self, actions: Sequence[Action], observed: Observed) -> None:
-        """As in Kubernetes, the status shows neither the stop nor the start until both are done."""
+        """Execute the planned actions in order.
+
+        As in Kubernetes, the status shows a container's stop and restart only once both are done.
+        """
         has_new_image = any(
             is_outdated(find_container(self.pod, old.name) or {}, old) for old in self._replacing
         )

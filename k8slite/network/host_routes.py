@@ -29,7 +29,7 @@ RTA_GATEWAY: Final = 5
 
 
 class Route(NamedTuple):
-    """`interface` is "" for a route without one, such as a blackhole."""
+    """An IPv4 route of the host. `interface` is "" if it has none, as for a blackhole route."""
 
     network: ipaddress.IPv4Network
     interface: str

@@ -69,7 +69,7 @@ class Rtnl:
             return [str(link.get("ifname")) for link in self._kernel.link("dump")]
 
     def index(self, name: str) -> int:
-        """Raises OSError (ENODEV) if there is no such interface."""
+        """Return an interface's index. Raises OSError (ENODEV) if it does not exist."""
         return int(self._link(name)["index"])
 
     def mtu(self, name: str) -> int:
@@ -126,7 +126,7 @@ class Rtnl:
             self._kernel.link("set", ifname=name, state="up")
 
     def delete_link(self, name: str) -> bool:
-        """Returns whether there was such an interface."""
+        """Delete an interface, and return whether it existed."""
         try:
             with _trying(f"delete the interface {name}"):
                 self._kernel.link("del", ifname=name)

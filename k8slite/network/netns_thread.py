@@ -23,7 +23,9 @@ T = TypeVar("T")
 
 
 class NetnsThread:
-    """`namespace`: the path of a network namespace, or HERE: the calling thread's present one.
+    """A thread that runs functions inside a network namespace.
+
+    `namespace`: the path of a network namespace, or HERE: the calling thread's present one.
     Raises OSError if it cannot be entered.
 
     Calls block until the other thread has finished, so they must be short.

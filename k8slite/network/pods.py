@@ -79,8 +79,9 @@ class BridgeNetwork:
     def __init__(
         self, pod_cidr: str, directory: str | Path | None = None, *, node_netns: str | None = None
     ) -> None:
-        """`directory`: stores the addresses; without it they are lost with the process. `pod_cidr`:
-        optionally with an IPv6 range after a comma.
+        """Set up address allocation for `pod_cidr`, which may have an IPv6 range after a comma.
+
+        Allocations are saved in `directory`. Without one, they are lost when the process exits.
         """
         self._pool = AddressPool(first_range(pod_cidr))
         self._ranges = pod_cidr

@@ -18,7 +18,7 @@ EVERYWHERE: Final = "0.0.0.0/0,::/0"
 
 
 async def cleanup(command: Sequence[str], enter: Enter) -> list[str]:
-    """Returns what could not be removed, one sentence for each problem.
+    """Remove the rules of all proxy modes, and return a message for each failure.
 
     `command` and `enter` lead into the namespace, for programs and for this thread.
     """

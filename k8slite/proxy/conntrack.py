@@ -92,7 +92,7 @@ class FlowCleaner:
         self._cleaned = {family: Fronts({}, {}) for family in FAMILIES}
 
     async def sync(self, table: Table) -> list[str]:
-        """Returns what could not be done, as one sentence."""
+        """Delete stale conntrack entries of UDP Services. Returns a message if that fails."""
         for family, number in FAMILIES.items():
             fronts = fronts_of(table, family)
             if fronts == self._cleaned[family]:

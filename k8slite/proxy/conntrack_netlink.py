@@ -148,7 +148,7 @@ def _message(kind: int, flags: int, family: int, attributes: bytes) -> bytes:
 
 
 def _raise_for(data: bytes, at: int) -> None:
-    """Raises OSError if the response contains an error."""
+    """Check a netlink response. Raises OSError for any error except ENOENT."""
     code = -unpack_from("=i", data, at)[0]
     if code and code != errno.ENOENT:
         raise OSError(code, os.strerror(code))

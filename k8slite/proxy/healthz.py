@@ -64,7 +64,10 @@ class OwnHealth:
         self._written_at = 0.0
 
     async def sync(self, table: Table) -> list[str]:
-        """Returns addresses on which listening failed, one sentence each. They are retried."""
+        """Record a successful sync, and open any health check listeners that are missing.
+
+        Returns a message for each address that could not be bound. The next sync retries those.
+        """
         self._written_at = self._host.now()
         problems = []
         for address, answer in list(self._closed.items()):

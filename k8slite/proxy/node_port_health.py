@@ -27,7 +27,10 @@ class HealthServers:
         self._servers: dict[int, _Server] = {}
 
     async def sync(self, table: Table) -> list[str]:
-        """Returns ports on which listening failed, one sentence each."""
+        """Start and stop health check servers to match the table.
+
+        Returns a message for each port that could not be bound.
+        """
         wanted: dict[int, ServicePort] = {}
         for entry in table.values():
             known = wanted.get(entry.health_port)  # from another port, or the other IP family
@@ -56,7 +59,7 @@ class HealthServers:
 
 
 class _Server(AnsweringServer):
-    """`entry` is set before the first request."""
+    """Serves one Service's health check node port. Set `entry` before the first request."""
 
     entry: ServicePort
 

@@ -34,7 +34,9 @@ ZONE_LABEL: Final = "topology.kubernetes.io/zone"
 
 @attrs.frozen
 class ProxyConfig:
-    """`min_sync_seconds`: the minimum interval between writes (kube-proxy's minSyncPeriod).
+    """The configuration of the Service proxy.
+
+    `min_sync_seconds`: the minimum interval between writes (kube-proxy's minSyncPeriod).
     `retry_seconds`: the delay after a failure, or while a part could not be done. `look_seconds`:
     how often the writer checks whether its rules were removed, and gets the table again.
     """
@@ -163,8 +165,10 @@ async def open_proxy_over(
     followers: Sequence[PostSyncHook] = (),
     node: Informer | None = None,
 ) -> AsyncIterator[Proxy]:
-    """Like `open_proxy`, with shared informers. `node`: an informer for this node (see
-    `open_own_node`). Without it, its zone is unknown, and zone hints are ignored.
+    """Run a proxy like `open_proxy`, but with shared informers.
+
+    `node` is an informer for this node (see `open_own_node`). Without it, the node's zone is
+    unknown and zone hints are ignored.
     """
     async with open_background() as nursery:
         services, slices = informers.of(SERVICES), informers.of(ENDPOINT_SLICES)

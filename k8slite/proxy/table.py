@@ -132,7 +132,7 @@ class ServicePort:
 
     @property
     def lasting_endpoints(self) -> tuple[Endpoint, ...]:
-        """For UDP: endpoints whose existing clients may stay."""
+        """The endpoints that existing UDP clients may keep using."""
         return (*self.all_endpoints, *self.former_endpoints)
 
 
@@ -251,7 +251,7 @@ class TableBuilder:
         return name not in self.problems
 
     def build(self, services: Iterable[Obj], slices: Iterable[Obj]) -> Table:
-        """`replace`, then `table`."""
+        """Replace all Services and EndpointSlices, and return the resulting table."""
         self.replace(services, slices)
         return self.table()
 

@@ -39,5 +39,5 @@ class PostSyncHook(Protocol):
     """Another component that needs the table after its rules are written."""
 
     async def sync(self, table: Table) -> list[str]:
-        """Returns what could not be done, one sentence for each problem. It is retried."""
+        """React to a newly written table. Returns a message for each failure, which is retried."""
         ...

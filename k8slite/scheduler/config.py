@@ -78,7 +78,7 @@ DEFAULT_CONFIGURATION: Final = Configuration()
 
 
 def read_configuration(body: Any) -> Configuration:
-    """Raises InvalidConfiguration."""
+    """Parse a KubeSchedulerConfiguration. Raises InvalidConfiguration."""
     _check_object(body, "the file")
     _check(body.get("kind") == KIND, f"kind: {body.get('kind')!r} is not {KIND}")
     version = body.get("apiVersion")

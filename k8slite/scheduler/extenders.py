@@ -170,7 +170,7 @@ class Extenders:
         return left
 
     async def bind(self, pod: PodInfo, node: str) -> bool:
-        """Returns whether an extender has bound the pod. Raises BindFailed."""
+        """Let an extender bind the pod, and return whether one did. Raises BindFailed."""
         for extender in self._all:
             config = extender.config
             if not config.bind_verb or not extender.cares(pod):
@@ -243,7 +243,9 @@ def _lower(answer: Any) -> dict[str, Any]:
 
 @frozen(kw_only=True)
 class ExtenderConfig:
-    """`managed`: the extender is only called for pods that request these resources (empty: for
+    """The configuration of a scheduler extender.
+
+    `managed`: the extender is only called for pods that request these resources (empty: for
     all). `ignored`: those of them that the scheduler does not check itself.
     """
 

@@ -96,7 +96,7 @@ class PostFilter(Plugin, Protocol):
     def post_filter(
         self, pod: PodInfo, failure: Decision
     ) -> PostFilterResult | Awaitable[PostFilterResult]:
-        """Called if no node was found: try to make room, for instance by evicting pods."""
+        """Try to make room for a pod that fits on no node, for example by evicting pods."""
 
 
 @runtime_checkable

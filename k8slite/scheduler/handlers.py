@@ -45,7 +45,9 @@ class Watchers:
         wake: Callable[[], None],
         on_gone: Callable[[str], None],
     ) -> None:
-        """`on_gone` is called with the uid of a pod that had a node and was deleted or has
+        """Set up the event handlers that update the snapshot and the queue.
+
+        `on_gone` is called with the uid of a pod that had a node and was deleted or has
         finished.
         """
         self._snapshot = snapshot

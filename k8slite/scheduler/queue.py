@@ -151,7 +151,7 @@ class SchedulingQueue:
         return float("inf")
 
     def set_unschedulable(self, pod_uid: str, rejected_by: tuple[str, ...], now: float) -> None:
-        """No node fits for the pod in hand. Does nothing if the pod was removed meanwhile."""
+        """Requeue an in-flight pod that fits on no node, unless it has since been removed."""
         waiting = self._out_of_hand(pod_uid, now)
         if waiting is None:
             return

@@ -59,7 +59,9 @@ class Wait(NamedTuple):
 
 
 class PostFilterResult(NamedTuple):
-    """`node`: where there will be room, "" for nowhere, None to keep the current nomination.
+    """The result of a PostFilter plugin.
+
+    `node` is the node to nominate, "" for no node, or None to keep the current nomination.
 
     `message` is added to the pod's own. `work` runs in the background (deleting victims); the pod
     is not tried again until it ends.
@@ -76,9 +78,12 @@ class PostFilterResult(NamedTuple):
 
 
 class Decision(NamedTuple):
-    """`node`: "" if none fits. Then `message` says why, `plugins` names the filters that rejected
-    nodes, and `resolvable` lists nodes where evicting pods could help. `looked_at`: how many nodes
-    were searched."""
+    """The result of trying to find a node for a pod.
+
+    `node` is "" if no node fits. In that case `message` says why, `plugins` names the filters that
+    rejected nodes, and `resolvable` lists the nodes where preemption could help. `looked_at` is the
+    number of nodes evaluated.
+    """
 
     node: str
     message: str = ""

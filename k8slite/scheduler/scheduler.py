@@ -57,7 +57,10 @@ SHOWN = {
 
 @frozen(kw_only=True)
 class SchedulerConfig:
-    """`identity` must be unique for each process. `metrics`: the address to serve them at."""
+    """The configuration of the scheduler.
+
+    `identity` must be unique to each process. `metrics` is the address of the metrics endpoint.
+    """
 
     client: ClientConfig
     identity: str
@@ -270,7 +273,7 @@ class _Term:
         self._count(attempt, "scheduled")
 
     async def _decide(self, info: PodInfo, profile: Profile) -> Decision:
-        """Raises ExtenderFailed."""
+        """Choose a node for a pod, consulting any extenders. Raises ExtenderFailed."""
         extenders, more = self._services.extenders, {}
         if extenders is None or not extenders.care(info):
             return decide(info, self._snapshot, self._start, self._host.rng, profile)
@@ -292,7 +295,7 @@ class _Term:
         feasible.totals = [total for _, total in left]
 
     async def _find_room(self, attempt: _Attempt, decision: Decision) -> None:
-        """No node fits: let the PostFilter plugins try to make room."""
+        """Run the PostFilter plugins to make room for a pod that fits on no node."""
         reasons: list[str] = []
         node: str | None = None
         for plugin in attempt.profile.post_filters if self._snapshot.nodes else ():

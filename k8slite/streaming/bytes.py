@@ -76,7 +76,7 @@ class ByteStream:
             return b""
 
     async def send(self, data: bytes) -> None:
-        """Raises HangUp."""
+        """Send data, one task at a time. Raises HangUp if the connection is broken."""
         async with self._turn:
             try:
                 await self._send(data)

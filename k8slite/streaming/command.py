@@ -67,7 +67,7 @@ class _Carrier(Protocol):
         ...
 
     async def send(self, channel: int, data: bytes) -> None:
-        """Raises HangUp."""
+        """Send data on a channel. Raises HangUp if the connection has ended."""
         ...
 
     async def finish(self, status: Mapping[str, Any]) -> None:

@@ -31,7 +31,7 @@ class Queue:
             await stalled()
 
     def close(self) -> None:
-        """Called after the last chunk."""
+        """Close the queue after its last chunk."""
         self.is_closed = True
         self._send.close()
 

@@ -35,7 +35,7 @@ class SpdyStream:
         return await self.queue.get()
 
     async def send(self, data: bytes) -> None:
-        """Raises HangUp if the stream or the connection has ended."""
+        """Send data on the stream. Raises HangUp if the stream or the connection has ended."""
         for start in range(0, len(data), SEND_BYTES):
             if self.is_sent:
                 raise HangUp("the stream is closed")
@@ -58,7 +58,7 @@ class SpdyStream:
             await self._session.write(self._session.writer.reset(self.stream_id, status))
 
     def end(self) -> None:
-        """Called when both directions have ended."""
+        """Remove the stream from its session once both directions have ended."""
         self.is_sent = True
         self.queue.close()
         self._session.forget(self)
@@ -86,7 +86,7 @@ class SpdySession:
         await self._stream.send(frame)
 
     def touch(self) -> None:
-        """Called for data, to reset the idle timer."""
+        """Reset the idle timer because data was transferred."""
         self._stream.touch()
 
     async def run(self) -> None:
@@ -117,7 +117,7 @@ class SpdySession:
         return stream
 
     async def ping(self) -> None:
-        """Raises HangUp."""
+        """Send a PING frame. Raises HangUp if the connection has ended."""
         self._pings += 2  # even numbers for the server, odd ones for the client
         await self.write(self.writer.ping(self._pings))
 

@@ -29,7 +29,7 @@ _Header = tuple[bytes, bytes]
 
 
 class UpgradeRefused(Exception):
-    """No common protocol (403), or an invalid upgrade request (400)."""
+    """Raised if there is no common protocol (403) or the upgrade request is invalid (400)."""
 
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
@@ -64,7 +64,10 @@ def is_spdy(headers: Mapping[bytes, bytes]) -> bool:
 
 
 def choose_websocket(headers: Mapping[bytes, bytes], spoken: Sequence[str]) -> Upgrade:
-    """Raises UpgradeRefused. `spoken` contains "" if the client need not name a protocol."""
+    """Negotiate a WebSocket upgrade and its subprotocol. Raises UpgradeRefused.
+
+    `spoken` lists the supported protocols, including "" if the client need not name one.
+    """
     if headers.get(b"sec-websocket-version", b"").strip() != b"13":
         raise UpgradeRefused(400, "Bad Request: Sec-WebSocket-Version must be 13")
     key = headers.get(b"sec-websocket-key", b"").strip()
@@ -91,7 +94,10 @@ def choose_websocket(headers: Mapping[bytes, bytes], spoken: Sequence[str]) -> U
 
 
 def choose_spdy(headers: Mapping[bytes, bytes], spoken: Sequence[str]) -> Upgrade:
-    """Raises UpgradeRefused. If the client names no protocol, the oldest (last) one is chosen."""
+    """Negotiate a SPDY upgrade and its stream protocol. Raises UpgradeRefused.
+
+    If the client names no protocol, the oldest (the last in `spoken`) is chosen.
+    """
     asked = _tokens(headers, STREAM_PROTOCOL)
     protocol = next((p for p in asked if p in spoken), None)
     if protocol is None and asked:

@@ -92,7 +92,7 @@ class WebSocket:
             await self.send(bytes((channel,)) + data)
 
     async def ping(self) -> None:
-        """Raises HangUp."""
+        """Send a ping frame. Raises HangUp if the connection has ended."""
         await self._write(Ping())
 
     async def _write(self, event: BytesMessage | TextMessage | Ping | CloseConnection) -> None:
@@ -128,5 +128,5 @@ class Tunnel(ByteStream):
                 return piece.data
 
     async def send(self, data: bytes) -> None:
-        """Raises HangUp."""
+        """Send data through the WebSocket. Raises HangUp if the connection has ended."""
         await self._websocket.send(data)

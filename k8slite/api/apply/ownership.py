@@ -193,7 +193,7 @@ OLDEST = "ancient-changes"
 
 
 def _merge_oldest(owners: Owners) -> None:
-    """If there are too many entries for updates, merge the oldest ones of each version."""
+    """Merge the oldest Update entries of each API version if there are too many."""
     updaters = [owner for owner, (paths, _) in owners.items() if paths and owner[1] == UPDATE]
     updaters.sort(key=lambda each: (owners[each][1], each))
     excess = len(updaters) - UPDATERS_MAX

@@ -97,7 +97,10 @@ def apply_in_versions(
     schema: Obj | None = None,
     differing: Collection[str] = (),
 ) -> Steps[Obj]:
-    """Like `server_side_apply`. `differing`: other versions of the kind with different fields."""
+    """Run `server_side_apply` for a kind with several API versions.
+
+    `differing` holds the other versions whose fields differ.
+    """
     if (configuration.get("metadata") or {}).get("managedFields") is not None:
         raise bad_request("metadata.managedFields must be nil")
     shape = shape_of(kind, schema)
@@ -160,7 +163,7 @@ def change_elsewhere(
 def _change(
     kind: Kind, subresource: str, old: Obj, new: Obj, versions: Collection[str]
 ) -> Steps[tuple[Elsewhere, Elsewhere]]:
-    """For each version: added and modified fields, and these together with removed ones."""
+    """Compute the changed fields in each API version, without and with the removed ones."""
     taken: dict[str, Paths | None] = {}
     gone: dict[str, Paths | None] = {}
     for version in sorted(versions):

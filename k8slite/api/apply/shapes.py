@@ -76,7 +76,10 @@ class Shape:
 
 
 class _Deduced(Shape):
-    """For data without a schema: maps are granular, everything else is atomic."""
+    """The merge shape deduced from a value.
+
+    For data without a schema: maps are granular, everything else is atomic.
+    """
 
     __slots__ = ()
 
@@ -145,7 +148,7 @@ def _of_type(type_: Type) -> Shape:
 
 
 class _Structural(Shape):
-    """For custom resources, from the definition's schema."""
+    """The merge shape of a custom resource, derived from its CRD's schema."""
 
     __slots__ = ("schema",)
 

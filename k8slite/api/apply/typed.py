@@ -67,7 +67,10 @@ _GO_TYPES = {str: "string", bool: "bool", int: "int64", float: "float64"} | {
 
 
 def _scalar(wanted: str, value: Any, path: str, found: Problems) -> None:
-    """`wanted`: "string", "boolean" or "numeric"; anything else accepts all scalars."""
+    """Type-check a scalar as "string", "boolean" or "numeric".
+
+    Any other `wanted` type accepts all scalars.
+    """
     if value is None:
         return
     is_bool = isinstance(value, bool)

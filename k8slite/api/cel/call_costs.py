@@ -114,7 +114,10 @@ def _replaced(call: Call) -> _Cost | None:
 
 
 def _after_replacing(text: int, old: int, new: int, *, grows: bool) -> int:
-    """`grows`: whether the wanted extreme has as many replacements as possible."""
+    """Estimate a bound on the length of a string after `replace`.
+
+    `grows` is true if that bound is reached by making as many replacements as possible.
+    """
     if old == 0:  # insertions between all characters and at both ends
         return min((text + 1) * new + text, MOST)
     return min(math.ceil(float(text) / float(old)) * new, MOST) if grows else text

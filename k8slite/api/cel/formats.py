@@ -22,7 +22,7 @@ _UUID = re.compile(
 
 
 def _prefix(check: _Check) -> _Check:
-    """For prefixes of names, which may end with a dash."""
+    """Adapt a name validator to name prefixes, which may end with a dash."""
     return lambda text: check(f"{text[:-1]}a" if text.endswith("-") else text)
 
 

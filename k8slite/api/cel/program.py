@@ -60,7 +60,7 @@ class Program:
     __slots__ = ("_compiled", "_shapes", "source", "variables")
 
     def __init__(self, source: str, tree: Any, shapes: bytes = b"") -> None:
-        """`tree` has been checked."""
+        """Compile a syntax tree that has already been type-checked."""
         from k8slite.api.cel.evaluator import compile_tree
         from k8slite.api.cel.syntax import members, positions
 
@@ -83,7 +83,7 @@ class Program:
         return self.run(Account(with_unordered(variables, self._shapes), decisions=decisions or {}))
 
     def run(self, spent: Account) -> Any:
-        """Like `evaluate`, with a new account that has the cost afterwards."""
+        """Evaluate the program and record its cost in `spent`, which must be a new account."""
         spent.slots = [None] * self._compiled.slots
         token = account.set(spent)
         try:

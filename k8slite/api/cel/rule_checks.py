@@ -76,7 +76,10 @@ def _cardinalities(schema: Obj, path: str, times: int | None) -> Iterator[tuple[
 
 
 def _uncorrelated(schema: Obj, path: str, within: str) -> Iterator[tuple[str, str]]:
-    """For each place, the outermost enclosing list whose items have no counterpart in oldSelf."""
+    """Yield each schema path with its outermost enclosing uncorrelatable list.
+
+    A list is uncorrelatable if its items cannot be matched with those of `oldSelf`.
+    """
     yield path, within
     for name, inner in (schema.get("properties") or {}).items():
         yield from _uncorrelated(inner, f"{path}.properties[{name}]", within)

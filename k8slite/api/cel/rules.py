@@ -125,7 +125,7 @@ class _Walk:
             self._left -= max(spent.cost, 1, spent.work // WORK_PER_COST)
 
     def check(self, schema: Obj, value: Any, old: Any, path: str, *, root: bool = False) -> None:
-        """`old`: the counterpart of the value, or None."""
+        """Evaluate the rules for a value and its children. `old` is its previous value, or None."""
         if value is None or self._left <= 0:
             return
         rules = schema.get("x-kubernetes-validations") or ()
@@ -217,7 +217,10 @@ def _type(schema: Obj) -> str:
 
 
 def counterparts(schema: Obj, new: list[Any], old: Any) -> list[Any]:
-    """For each item, that of the old list with the same keys; None unless the list is a map."""
+    """Return the old list item with the same keys for each new item.
+
+    All results are None unless the list type is "map".
+    """
     if schema.get("x-kubernetes-list-type") != "map" or not isinstance(old, list):
         return [None] * len(new)
     by_keys = {_identity(schema, item): item for item in reversed(old)}

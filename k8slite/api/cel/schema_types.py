@@ -41,7 +41,10 @@ class SchemaTypes:
     """
 
     def __init__(self, places: list[Obj]) -> None:
-        """`places`: the schemas with rules, the root with the fields of `with_root`."""
+        """Build the CEL types for `places`, the schemas that have rules.
+
+        The root schema must include the fields that `with_root` adds.
+        """
         table = TypeTable(places)
         self._numbers = {id(place): number for number, place in enumerate(places)}
         types = [table.type_of(place) for place in places]

@@ -33,14 +33,14 @@ _BOOLS: Final = {
 
 
 def signed(number: int) -> int:
-    """Raises ValueError outside of 64 bits."""
+    """Convert a number to a CEL int. Raises ValueError if it does not fit in 64 bits."""
     if not -(2**63) <= number < 2**63:
         raise ValueError("integer overflow")
     return int(number)
 
 
 def unsigned(number: int) -> Uint:
-    """Raises ValueError outside of 64 bits."""
+    """Convert a number to a CEL uint. Raises ValueError if it does not fit in 64 bits."""
     if not 0 <= number < 2**64:
         raise ValueError("unsigned integer overflow")
     return Uint(number)

@@ -23,14 +23,14 @@ _OFFSET: Final = re.compile(r"([+-]?)(\d{1,2}):(\d{1,2})", re.ASCII)
 
 
 def timestamp(nanos: int, offset: int = 0) -> Timestamp:
-    """Raises ValueError outside of the range."""
+    """Create a CEL timestamp. Raises ValueError if it is out of range."""
     if not _FIRST <= nanos // SECOND <= _LAST:
         raise ValueError("timestamp overflow")
     return Timestamp(nanos, offset)
 
 
 def duration(nanos: int) -> Duration:
-    """Raises ValueError outside of the range."""
+    """Create a CEL duration. Raises ValueError if it is out of range."""
     if not -(2**63) <= nanos < 2**63:
         raise ValueError("integer overflow")
     return Duration(nanos)

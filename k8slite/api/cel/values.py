@@ -178,7 +178,7 @@ _ORDERED: Final = frozenset((bool, str, bytes, Timestamp, Duration))
 
 
 def is_less(left: Any, right: Any, or_equal: bool = False) -> bool:
-    """Raises ValueError for values without an order."""
+    """Compare two CEL values with `<` or `<=`. Raises ValueError if they are not comparable."""
     one, other = type(left), type(right)
     if (one in _NUMBERS and other in _NUMBERS) or (one is other and one in _ORDERED):
         return bool(left <= right if or_equal else left < right)

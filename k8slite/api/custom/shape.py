@@ -97,7 +97,10 @@ def _has_embedded(schema: Any) -> bool:
 
 
 def _read_defaults(schema: Any, around: Obj | None, path: tuple[str, ...]) -> None:
-    """In place. `around`: the schema of the enclosing embedded object; `path`: the path in it."""
+    """Normalize a schema's defaults for embedded resources, in place.
+
+    `around` is the schema of the enclosing embedded resource, and `path` is the path within it.
+    """
     if not isinstance(schema, dict):
         return
     if schema.get("x-kubernetes-embedded-resource"):

@@ -56,7 +56,10 @@ def default_endpoint_slice(o: Obj) -> None:
 
 
 def default_secret(o: Obj) -> None:
-    """Also encodes the write-only field stringData into data, before admission sees the Secret."""
+    """Default a Secret's type, and merge the write-only `stringData` into `data`.
+
+    This happens before admission sees the Secret.
+    """
     o.setdefault("type", "Opaque")
     for key, text in (o.pop("stringData", None) or {}).items():
         o.setdefault("data", {})[key] = base64.b64encode(text.encode()).decode()

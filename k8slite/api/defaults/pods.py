@@ -117,7 +117,10 @@ def _requests_from_limits(container: Obj) -> None:
 
 
 def _default_pod_level_requests(spec: Obj) -> None:
-    """If the pod has limits: the sum of its containers' requests, or else the limit."""
+    """Default the pod-level requests of a pod that has pod-level limits.
+
+    Each request defaults to the sum of the containers' requests, or else to the limit.
+    """
     resources = spec["resources"]
     limits = resources.get("limits")
     if not limits:

@@ -93,7 +93,7 @@ def from_parsed(
     problems: list[str] | None = None,
     body: bytes = b"",
 ) -> Decoded:
-    """Like `decode`, for parsed data such as a patched object."""
+    """Decode data that is already parsed, such as a patched object. See `decode`."""
     problems = [] if problems is None else problems
     raw = {} if raw is None else raw
     if type(raw) is not dict:
@@ -286,7 +286,10 @@ def check_depth(raw: Any, body: bytes) -> None:
 
 
 def _may_repeat_keys(body: bytes, raw: Any) -> bool:
-    """False if duplicate keys are impossible: encoding `raw` again gives as many colons."""
+    """Return whether a JSON body might contain duplicate keys.
+
+    It cannot if re-encoding the parsed value `raw` gives the same number of colons.
+    """
     text = orjson.dumps(raw)
     if len(text) == len(body) and text == body:
         return False

@@ -36,7 +36,7 @@ class Unknown(NamedTuple):
 
 
 def read_envelope(body: bytes) -> Unknown:
-    """Raises ProtobufError if the body has no envelope."""
+    """Parse the Kubernetes protobuf envelope. Raises ProtobufError if the body has none."""
     if body[:4] != MAGIC:
         raise ProtobufError(
             "provided data does not appear to be a protobuf message, expected prefix"

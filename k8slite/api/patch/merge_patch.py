@@ -8,7 +8,10 @@ from k8slite.api.meta import Obj, copy
 
 
 def merge_patch(obj: Any, patch: Any) -> Any:
-    """Returns a new value. The arguments are not changed, and nothing is shared with the patch."""
+    """Apply a JSON merge patch and return the result.
+
+    The arguments are not modified, and the result shares nothing with the patch.
+    """
     if isinstance(patch, list):  # unlike the RFC, Go's library drops nulls in the maps of lists
         return [merge_patch(None, item) for item in patch]
     if not isinstance(patch, dict):

@@ -193,7 +193,7 @@ def _one_owner_each(metadata: Obj) -> None:
 
 
 def _create_job(o: Obj) -> None:
-    """Without manualSelector, a Job selects its pods by its own uid."""
+    """Generate a Job's selector and pod labels from its UID, unless `manualSelector` is set."""
     spec = o["spec"]
     if spec.get("manualSelector"):
         return
@@ -311,7 +311,7 @@ def _create_namespace(o: Obj) -> None:
 
 
 def _drop_topology(endpoint_slice: Obj, _old: Obj | None = None) -> None:
-    """Only v1beta1 could write it."""
+    """Drop `deprecatedTopology`, which only the v1beta1 API could write."""
     for endpoint in endpoint_slice.get("endpoints") or ():
         endpoint.pop("deprecatedTopology", None)
 

@@ -69,7 +69,7 @@ def _gets_node_ports(spec: Obj) -> bool:
 
 
 def _keep_node_ports(spec: Obj, was: Obj) -> None:
-    """By the ports' names. A node port may have been moved to another port."""
+    """Carry over allocated node ports by port name, unless another port now uses them."""
     given = {port.get("name", ""): port.get("nodePort") for port in was.get("ports") or ()}
     ports = spec.get("ports") or ()
     used = {port.get("nodePort") for port in ports}

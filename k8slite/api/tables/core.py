@@ -43,7 +43,7 @@ def _restartable_init(pod: Obj) -> set[str]:
 
 
 def pod_cells(pod: Obj, now: float) -> list[Any]:
-    """Like printPod in kubernetes/pkg/printers/internalversion."""
+    """Return a pod's table cells, like printPod in kubernetes/pkg/printers/internalversion."""
     spec, status = pod.get("spec") or {}, pod.get("status") or {}
     sidecars = _restartable_init(pod)
     total = len(spec.get("containers") or ()) + len(sidecars)
@@ -291,7 +291,7 @@ def _first_three(items: list[str]) -> str:
 
 
 def event_cells(o: Obj, now: float) -> list[Any]:
-    """For Events of both API groups."""
+    """Return the table cells for an Event of either API group."""
     regarding = o.get("involvedObject") or o.get("regarding") or {}
     first = o.get("firstTimestamp") or o.get("deprecatedFirstTimestamp") or o.get("eventTime")
     last = o.get("lastTimestamp") or o.get("deprecatedLastTimestamp")

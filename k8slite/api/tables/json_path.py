@@ -103,7 +103,7 @@ def _all_below(value: Any) -> Iterable[Any]:
 
 
 def _items(text: str) -> _Step:
-    """`0`, `-1`, `1:3`, `-1:`, `0,2`"""
+    """Compile a list subscript such as `0`, `-1`, `1:3`, `-1:` or `0,2`."""
     slices = []
     for part in text.split(","):
         bounds = [int(b) if b.strip(" -") else None for b in part.split(":")]

@@ -55,7 +55,7 @@ def validate_service_cidr(o: Obj) -> list[FieldError]:
 
 
 def validate_service_cidr_update(new: Obj, old: Obj) -> list[FieldError]:
-    """Only the addition of a second IP family is allowed."""
+    """Validate a ServiceCIDR update, which may only add a second IP family."""
     now, was = ((o.get("spec") or {}).get("cidrs") or [] for o in (new, old))
     grows = (len(was), len(now)) == (1, 2)
     if len(now) != len(was) and not grows:

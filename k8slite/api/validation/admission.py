@@ -157,7 +157,10 @@ def _rule(rule: Obj, path: str, errors: Errors) -> None:
 
 
 def _resources(resources: list[str], path: str, errors: Errors) -> None:
-    """`pods`, `pods/log`, `pods/*`, `*/scale`, `*`, `*/*`: none may include another one."""
+    """Validate a rule's resource patterns, which must not overlap.
+
+    Examples are `pods`, `pods/log`, `pods/*`, `*/scale`, `*` and `*/*`.
+    """
     if not resources:
         errors.append(required(path))
     whole: set[str] = set()

@@ -70,7 +70,7 @@ def _type_of(reference: Obj) -> tuple[str, str]:
 def _reference(
     reference: Obj, path: str, errors: Errors, *, judges_version: bool = True, core: bool = True
 ) -> None:
-    """`core`: the apiVersion may have no group."""
+    """Validate an object reference. If `core` is true, its apiVersion may omit the group."""
     for field in ("kind", "name"):
         _segment(reference.get(field, ""), f"{path}.{field}", "", errors)
     version = reference.get("apiVersion", "")

@@ -89,7 +89,10 @@ def validate_certificate_request(o: Obj) -> list[FieldError]:
 
 
 def signer_name(name: str, path: str, errors: Errors) -> None:
-    """`domain/path`: the domain must contain a dot, the path can have several segments."""
+    """Validate a signer name of the form `domain/path`.
+
+    The domain must contain a dot, and the path can have several segments.
+    """
     if not name:
         errors.append(required(path))
         return

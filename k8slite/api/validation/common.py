@@ -28,7 +28,7 @@ POSITIVE = "must be greater than 0"
 def with_repeats(
     items: Iterable[T], key: Callable[[T], Hashable] = lambda item: item
 ) -> Iterator[tuple[int, T, bool]]:
-    """Like `enumerate`, and whether the item was there before. Takes linear time."""
+    """Yield (index, item, whether it is a duplicate) for each item, in linear time."""
     first: dict[Hashable, int] = {}
     return ((i, item, first.setdefault(key(item), i) != i) for i, item in enumerate(items))
 
@@ -49,7 +49,7 @@ def positive(value: int | None, path: str, errors: Errors) -> None:
 
 
 def one_of(value: Any, supported: Collection[str], path: str, errors: Errors) -> None:
-    """`supported` is shown in the given order."""
+    """Add an error unless the value is in `supported`, which it lists in the given order."""
     if value not in supported:
         errors.append(not_supported(path, value, supported))
 

@@ -207,7 +207,7 @@ _REFERENCE = (
 
 
 def reference(name: str, known: dict[Any, list[Any]], path: str, errors: Errors) -> None:
-    """`known`: from `known_requests`."""
+    """Validate a reference to a device request. `known` comes from `known_requests`."""
     request, slash, part = name.partition("/")
     if name.count("/") <= 1:
         for text in (request, part) if slash else (request,):

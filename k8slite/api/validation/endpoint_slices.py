@@ -63,7 +63,10 @@ def _address(address: str, type_: str, path: str, i: int, errors: Errors) -> Non
 
 
 def _hints(items: list[Obj], path: str, check: names.Check, errors: Errors) -> bool:
-    """Returns False if there are too many, so that other errors about hints are omitted."""
+    """Validate a list of topology hints.
+
+    Returns False if there are too many, so that other errors about hints are omitted.
+    """
     if len(items) > _MOST_HINTS:
         errors.append(too_many(path, len(items), _MOST_HINTS))
         return False

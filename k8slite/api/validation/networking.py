@@ -31,7 +31,7 @@ _PROTOCOLS = ("TCP", "UDP", "SCTP")
 
 
 def validate_network_policy(o: Obj, kept: Collection[str] = ()) -> list[FieldError]:
-    """`kept`: CIDRs of the old object, which remain valid."""
+    """Validate a NetworkPolicy. The old object's CIDRs, given in `kept`, remain valid."""
     errors: Errors = []
     spec = o.get("spec") or {}
     label_selector(spec.get("podSelector") or {}, "spec.podSelector", errors)

@@ -78,7 +78,11 @@ def _is_standard(name: str) -> bool:
 def _scope(
     scope: str, counted: list[str], at: str, value: Any, whole: str, shown: Any, errors: Errors
 ) -> None:
-    """`at` and `value`: for unknown scopes; `whole` and `shown`: for scopes that do not apply."""
+    """Check that a quota scope is known and applies to the counted resources.
+
+    An unknown scope is reported with the path `at` and `value`, an inapplicable one with the path
+    `whole` and the value `shown`.
+    """
     if scope not in _SCOPES:
         errors.append(invalid_value(at, value, "unsupported scope"))
     for name in counted:

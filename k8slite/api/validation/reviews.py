@@ -13,7 +13,11 @@ __all__ = ["validate_access_review"]
 def validate_access_review(
     review: Obj, *, about_others: bool, namespace: str = ""
 ) -> list[FieldError]:
-    """`about_others`: a user or group is required. `namespace`: for a LocalSubjectAccessReview."""
+    """Validate a SubjectAccessReview or one of its variants.
+
+    If `about_others` is true, it must name a user or group. `namespace` is given for a
+    LocalSubjectAccessReview.
+    """
     errors: list[FieldError] = []
     spec = review.get("spec") or {}
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")

@@ -50,7 +50,7 @@ def validate_service(o: Obj) -> list[FieldError]:
 
 
 def _service(o: Obj, old: Obj) -> list[FieldError]:
-    """`old` is {} for a new Service."""
+    """Validate a Service. `old` is {} on creation."""
     errors: Errors = []
     spec, annotations = o.get("spec") or {}, o["metadata"].get("annotations") or {}
     hints, mode = annotations.get(_HINTS), annotations.get(_MODE)

@@ -52,7 +52,7 @@ def _namespace(new: Obj, _old: Obj) -> list[FieldError]:
 
 
 def _balancer(new: Obj, old: Obj) -> list[FieldError]:
-    """For Services and Ingresses. Only the addresses of Services have an ipMode."""
+    """Validate the load balancer status of a Service or Ingress. Only Services have ipMode."""
     errors: Errors = []
     is_service = new.get("kind") == "Service"
     given = ((new.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()

@@ -31,7 +31,10 @@ _ALWAYS = ("Always",)
 
 
 def selector_matches(selector: Obj, labels: dict[str, str]) -> bool:
-    """Also True if the selector is invalid, which is reported separately."""
+    """Return whether a selector matches the labels.
+
+    An invalid selector counts as matching, because it is reported separately.
+    """
     return not _selector_ok(selector) or selectors.from_object(selector).matches(labels)
 
 
@@ -60,7 +63,7 @@ def _restart_always(template: Obj, errors: Errors, owner: str = "ReplicaSet") ->
 
 
 def _selector(selector: Obj | None, what: str, errors: Errors) -> bool:
-    """Returns False if the selector is missing and cannot be compared with labels."""
+    """Validate a workload's selector. Returns False if it is missing."""
     if selector is None:
         errors.append(required("spec.selector"))
         return False
@@ -132,7 +135,7 @@ def validate_deployment_update(new: Obj, old: Obj) -> list[FieldError]:
 
 
 def immutable(new: Obj, old: Obj, field: str, errors: Errors, type_name: str = "") -> None:
-    """`type_name`: the internal type shown in the message."""
+    """Add an error if a spec field has changed. `type_name` is the type shown in the message."""
     now, was = (new.get("spec") or {}).get(field), (old.get("spec") or {}).get(field)
     if now != was:
         shown = internal(type_name, now) if type_name else now

@@ -29,7 +29,7 @@ def parse_leniently(text: str) -> int:
 
 
 def format_duration(seconds: float) -> str:
-    """`1h0m0s`, `2m3.5s`, `12ms`, `0s`; to the nearest millisecond."""
+    """Format seconds as a Go duration, such as `1h0m0s` or `12ms`, to the nearest millisecond."""
     milliseconds = round(abs(seconds) * 1000)
     sign = "-" if seconds < 0 and milliseconds else ""
     if 0 < milliseconds < 1000:

@@ -18,7 +18,7 @@ class NotANumber(ValueError):
 
 
 def parse_int(text: str) -> int:
-    """Raises NotANumber."""
+    """Parse a 64-bit integer like Go's strconv.ParseInt. Raises NotANumber."""
     shown = text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}..."
     if _INTEGER.fullmatch(text) is None:
         raise NotANumber(f'strconv.ParseInt: parsing "{shown}": invalid syntax')
@@ -29,7 +29,7 @@ def parse_int(text: str) -> int:
 
 
 def int_or_none(text: str) -> int | None:
-    """Returns None instead of raising an error."""
+    """Parse a 64-bit integer, or return None if the text is not one."""
     try:
         return parse_int(text)
     except NotANumber:

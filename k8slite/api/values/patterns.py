@@ -25,7 +25,7 @@ _IN_GO = {
 
 @lru_cache(maxsize=256)
 def _compiled(pattern: str) -> Any:
-    """Raises ValueError with Go's message."""
+    """Compile an RE2 pattern. Raises ValueError with Go's error message."""
     import re2  # most processes never need it
 
     options = re2.Options()
@@ -64,7 +64,10 @@ def matches(pattern: str, text: str) -> bool:
 
 
 def find_all(pattern: str, text: str) -> Iterator[str]:
-    """Raises ValueError. As in Go, an empty match directly after another one does not count."""
+    """Yield all matches of a pattern. Raises ValueError if the pattern is invalid.
+
+    As in Go, an empty match directly after another match is skipped.
+    """
     data, end = text.encode(), -1
     for match in _compiled(pattern).finditer(data):
         within_a_character = b"\x80" <= data[match.end() : match.end() + 1] < b"\xc0"

@@ -44,13 +44,13 @@ def parse(text: str) -> Decimal:
 
 @memoised
 def value(text: str) -> int:
-    """In whole units, rounded up: bytes of memory, number of pods."""
+    """Parse a quantity into whole units, such as bytes, rounding up."""
     return int(parse(text).to_integral_value(ROUND_CEILING))
 
 
 @memoised
 def milli_value(text: str) -> int:
-    """In thousandths, rounded up: milli-CPUs."""
+    """Parse a quantity into thousandths, such as millicores, rounding up."""
     return int((parse(text) * 1000).to_integral_value(ROUND_CEILING))
 
 

@@ -60,7 +60,9 @@ _nothing_wrong: FifoCache[bool] = FifoCache(256)
 
 
 def pod_warnings(pod: Obj, root: str) -> list[str]:
-    """`root`: the path of a pod template with a trailing dot; "" for a pod. Specs without warnings
+    """Return the API warnings for a pod or pod template.
+
+    `root` is the template's field path with a trailing dot, or "" for a pod. Specs without warnings
     are cached.
     """
     spec = pod.get("spec") or {}

@@ -94,7 +94,7 @@ async def admit_part(
 
 
 async def _no_plugins() -> None:
-    """No built-in plugin handles these objects."""
+    """Do nothing, for objects that no built-in admission plugin handles."""
 
 
 async def _mutate(attributes: Attributes, plugins: Callable[[], Awaitable[None]]) -> None:

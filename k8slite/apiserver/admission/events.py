@@ -43,7 +43,7 @@ class EventLimits:
         self._buckets = [_Buckets(limit) for limit in limits]
 
     async def check(self, call: Call, new: Obj, old: Obj | None) -> None:
-        """Raises ApiError 429."""
+        """Enforce the event rate limits. Raises ApiError 429 if one is exceeded."""
         if is_dry_run(call):
             return
         reached = [

@@ -58,7 +58,7 @@ def _fill(resources: Obj, part: str, defaults: Obj) -> list[str]:
 
 
 async def within_limits(call: Call, new: Obj, old: Obj | None) -> None:
-    """Raises ApiError 403 for violations."""
+    """Enforce the namespace's LimitRanges. Raises ApiError 403 for violations."""
     if old is not None and call.kind.plural == "pods" and call.info.subresource != "resize":
         return
     if not call.context.watch_cache.cache(LIMIT_RANGES).entries:

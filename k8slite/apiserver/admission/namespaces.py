@@ -15,7 +15,10 @@ _ALWAYS = frozenset(
 
 
 async def namespace_lifecycle(call: Call, new: Obj, old: Obj | None) -> None:
-    """Raises ApiError 404 if the namespace does not exist, 403 if it is terminating."""
+    """Check that a new object's namespace is active.
+
+    Raises ApiError 404 if the namespace does not exist, 403 if it is terminating.
+    """
     if old is not None or not call.kind.namespaced or call.kind.resource in _ALWAYS:
         return
     name = call.namespace

@@ -302,7 +302,7 @@ def _node_of(obj: Obj | None) -> str:
 
 
 def _stored_pod(asked: Attributes, name: str) -> Obj:
-    """Raises ApiError 404."""
+    """Look up a pod in the watch cache. Raises ApiError 404 if it is missing."""
     entry = asked.call.context.watch_cache.cache(PODS).get(asked.namespace, name)
     if entry is None:
         raise not_found(PODS, name)

@@ -51,7 +51,7 @@ def _judge(call: Call, metadata: Obj, spec: Obj, name: str, *, enforced: bool) -
 
 
 async def pod_security(call: Call, new: Obj, old: Obj | None) -> None:
-    """Raises ApiError 403 for a pod that its namespace does not allow."""
+    """Enforce the namespace's Pod Security level. Raises ApiError 403 for violations."""
     metadata = new["metadata"]
     if old is None or _images(new) != _images(old):
         _judge(call, metadata, new["spec"], metadata.get("name", ""), enforced=True)

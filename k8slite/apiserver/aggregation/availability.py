@@ -55,7 +55,10 @@ async def run_availability(core: Core) -> None:
 
 
 async def _round(core: Core, looked: dict[str, tuple[Hashable, float]]) -> bool:
-    """Returns False if a check must be repeated soon. `looked`: inputs and times of checks."""
+    """Check the APIServices that are due. Returns False if a check must be repeated soon.
+
+    `looked` records the inputs and the time of each service's last successful check.
+    """
     core.remotes.refresh()
     results: list[bool] = []
 
@@ -197,7 +200,7 @@ def _of_version(listed: Obj, service: Service) -> list[Obj]:
 
 
 async def _get_if_there(core: Core, service: Service, path: str, accept: str) -> Obj:
-    """Returns {} if the server does not have this path."""
+    """Fetch a document from an aggregated API server, or return {} if that fails."""
     try:
         return await _get(core, service, path, accept)
     except BackendError as error:

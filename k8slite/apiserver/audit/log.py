@@ -29,7 +29,7 @@ IDENT_MAX = 64
 
 
 class AuditLog:
-    """See the module."""
+    """Writes audit events for API requests to a file, according to an audit policy."""
 
     def __init__(self, policy: Policy, file: LogFile, host: Host) -> None:
         self._policy = policy

@@ -93,7 +93,7 @@ NOTHING = Decision("None")
 
 
 def read_policy(text: str) -> Policy:
-    """Raises ValueError with the field."""
+    """Parse an audit policy. Raises a ValueError that names the invalid field."""
     document = yaml_codec.load(text)
     if not isinstance(document, dict) or document.get("kind") != "Policy":
         raise ValueError("must be an audit.k8s.io/v1 Policy")

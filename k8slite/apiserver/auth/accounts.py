@@ -32,7 +32,7 @@ INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"
 
 
 class ServiceAccountTokens:
-    """See the module."""
+    """Authenticates service account tokens."""
 
     def __init__(self, watch_cache: WatchCache, verifier: Verifier, issuer: str) -> None:
         self._watch_cache = watch_cache

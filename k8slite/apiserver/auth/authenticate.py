@@ -51,7 +51,7 @@ class Authenticators:
 
 
 class Authenticator:
-    """See the module."""
+    """Identifies the user of a request with the configured authentication methods."""
 
     def __init__(self, watch_cache: WatchCache, ways: Authenticators) -> None:
         self._watch_cache = watch_cache

@@ -36,7 +36,7 @@ class Token:
 
 
 def read_token(text: str) -> Token:
-    """Raises InvalidToken."""
+    """Parse a JSON Web Token without verifying it. Raises InvalidToken."""
     parts = text.split(".")
     if len(parts) != 3:
         raise InvalidToken("not a JSON Web Token")

@@ -35,7 +35,10 @@ T = TypeVar("T")
 def make_authenticator(
     config: ApiserverConfig, watch_cache: WatchCache, backends: Backends, signer: Signer | None
 ) -> Authenticator:
-    """Raises OSError, or ValueError with the file and the field."""
+    """Build the authenticator from the server's configuration.
+
+    Raises OSError, or a ValueError that names the file and the field.
+    """
     public_keys = config.service_account_public_keys
     if signer is not None:
         public_keys = public_keys or (signer.public_key(),)
@@ -66,7 +69,10 @@ def make_authenticator(
 def make_authorizer(
     config: ApiserverConfig, watch_cache: WatchCache, backends: Backends
 ) -> Authorizer:
-    """Raises OSError, or ValueError with the file and the field."""
+    """Build the authorizer chain from the server's configuration.
+
+    Raises OSError, or a ValueError that names the file and the field.
+    """
     rbac = Rbac(watch_cache)
     nodes = NodeAuthorizer(watch_cache, lambda: rbac.role_rules("system:node"))
     if not config.authorization:

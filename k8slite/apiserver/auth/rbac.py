@@ -104,7 +104,7 @@ class _Grant(NamedTuple):
 
 
 class Rbac:
-    """See the module."""
+    """Authorizes requests against the RBAC roles and bindings in the watch cache."""
 
     def __init__(self, watch_cache: WatchCache) -> None:
         self._caches = [watch_cache.cache(kind) for kind in _KINDS]
@@ -198,7 +198,7 @@ def _aggregated(roles: list[Entry]) -> dict[str, list[Rule]]:
 
 
 def _grants_in(binding: Entry) -> dict[tuple[str, str, str], _Grant]:
-    """By the binding's namespace, and the kind and name of each subject."""
+    """Return a binding's grants, keyed by (namespace, subject kind, subject name)."""
     namespace, role = binding.namespace, binding.peek()["roleRef"]
     shown = f'ClusterRoleBinding "{binding.name}"'
     if namespace:

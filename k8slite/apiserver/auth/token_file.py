@@ -34,7 +34,7 @@ def read_token_file(path: str) -> tuple[StaticToken, ...]:
 
 
 def tokens_in(text: str, path: str) -> tuple[StaticToken, ...]:
-    """Like `read_token_file`, for the text of the file. Raises ValueError."""
+    """Parse the contents of a static token file. Raises ValueError."""
     lines = ["" if line.lstrip().startswith(("#", "sep=")) else line for line in text.split("\n")]
     rows = [line for line in lines if line.strip()]
     delimiter = _delimiter(rows[0]) if rows else ","

@@ -182,7 +182,7 @@ async def _clean(context: Context, definition: Obj) -> bool:
 
 
 async def _delete_objects(context: Context, definition: Obj) -> bool:
-    """Returns whether all are gone."""
+    """Delete a CRD's custom resources, and return whether all of them are gone."""
     customs = sorted(custom_kinds(definition), key=lambda c: c.kind.api_version != c.storage)
     group, plural = definition["spec"]["group"], definition["spec"]["names"]["plural"]
     if definition["metadata"]["name"] in KIND:  # its objects are those of the built-in kind

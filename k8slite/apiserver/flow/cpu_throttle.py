@@ -34,7 +34,7 @@ class _Rest:
 
 
 class CpuThrottle:
-    """See the module."""
+    """Measures the CPU time of requests, and delays users who consume too much."""
 
     def __init__(self, processor_seconds: Callable[[], float]) -> None:
         self._processor_seconds = processor_seconds

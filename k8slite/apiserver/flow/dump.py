@@ -23,8 +23,10 @@ _COLUMNS: tuple[str, ...] = (
 
 
 def levels_text(levels: Iterable[Level]) -> str:
-    """In the columns of kube-apiserver. A level that is gone has no requests, and who waits for too
-    long is rejected; the columns for these say 0.
+    """Format the priority levels as a table with kube-apiserver's columns.
+
+    Some columns are constant: a removed level has no requests, and a request that waits too long
+    counts as rejected.
     """
     rows = [_COLUMNS]
     for level in sorted(levels, key=lambda level: level.name):

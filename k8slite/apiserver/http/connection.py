@@ -256,13 +256,16 @@ class _Connection:
         self._resume_reading.set()
 
     def _end(self) -> None:
-        """No more requests will arrive. Complete ones are still answered, but not by streams."""
+        """Mark the end of input.
+
+        Complete requests are still answered, but streams are cancelled.
+        """
         self._ended = True
         self._streaming.cancel()
         self._news.set()
 
     def flush(self) -> None:
-        """Called by the flusher."""
+        """Send buffered output without blocking. The flusher calls this."""
         if self._flushing and self._unsent is not None:
             self._flushing = False
             self._unsent = send_nowait(self._stream, self._unsent)
@@ -275,7 +278,10 @@ class _Connection:
             await _send_all(self._stream, data)
 
     async def _serve_in_turn(self) -> bool:
-        """Returns True if the crowd has cancelled the scope too late: there is work to do."""
+        """Serve the connection's requests in order.
+
+        Returns True if the scope was cancelled too late, when a request had already arrived.
+        """
         parser = self._parser
         while True:
             if not parser.ready:

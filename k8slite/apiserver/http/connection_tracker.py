@@ -97,7 +97,7 @@ class ConnectionTracker:
             self._sooner.set()
 
     async def run(self) -> None:
-        """Must run while connections are served."""
+        """Run the poller, the flusher and the deadline checks that open connections depend on."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.poller.run)
             nursery.start_soon(self.flusher.run)

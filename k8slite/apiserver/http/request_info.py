@@ -39,7 +39,10 @@ _NO_NAMESPACE = re.compile(r"^(/api/[^/]+|/apis/[^/]+/[^/]+)/namespaces//")
 
 @define
 class RequestInfo:
-    """`resource` is empty for a non-resource path; then `verb` is the lower-case method."""
+    """The verb and target of an API request.
+
+    For a non-resource path, `resource` is empty and `verb` is the lower-case HTTP method.
+    """
 
     path: str
     verb: str
@@ -66,7 +69,7 @@ def is_true(text: str) -> bool:
 
 
 def request_info(request: Request) -> RequestInfo:
-    """Never fails: a path that cannot be parsed is a non-resource request."""
+    """Parse a request's verb and target. An unparsable path gives a non-resource request."""
     parts = request.path.strip("/").split("/")
     if "" in parts:
         parts = [part for part in _NO_NAMESPACE.sub(r"\1/", request.path).split("/") if part]

@@ -29,7 +29,7 @@ _PATHS = ("/healthz", "/livez", "/metrics", "/readyz", "/statusz", "/version")
 
 
 def serve_statusz(core: Core, request: Request) -> Response:
-    """Raises ApiError 406."""
+    """Serve /statusz. Raises ApiError 406 for an unsupported Accept header."""
     version = _structured(request, "Statusz")
     seconds = int(core.now() - core.started_at)
     binary = VERSION["gitVersion"].removeprefix("v")
@@ -60,7 +60,7 @@ def serve_statusz(core: Core, request: Request) -> Response:
 
 
 def serve_flagz(core: Core, request: Request) -> Response:
-    """Raises ApiError 406."""
+    """Serve /flagz. Raises ApiError 406 for an unsupported Accept header."""
     version = _structured(request, "Flagz")
     flags = {name: read(core.config) for name, read in sorted(FLAGS.items())}
     if version:

@@ -68,7 +68,7 @@ class DiscoveryDocuments(NamedTuple):
 
 
 class Remotes:
-    """See the module."""
+    """Tracks aggregated API servers and their discovery documents."""
 
     def __init__(self, watch_cache: WatchCache, kinds: KindTable, host: Host) -> None:
         self._watch_cache = watch_cache

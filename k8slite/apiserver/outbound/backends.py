@@ -118,7 +118,10 @@ def place_at(url: str, ca: str) -> Place:
 
 
 def place_of_webhook(url: str, ca: str) -> Place:
-    """As in client-go, the path is cleaned, and a query is dropped. Raises ValueError."""
+    """Parse a webhook URL into a backend location. Raises ValueError.
+
+    As in client-go, the path is cleaned and any query is dropped.
+    """
     place = place_at(url, ca)
     path = webhook_path(unquote(urlsplit(url).path, errors="surrogateescape"))
     return place._replace(path=path, url=f"https://{place.host}{path}")
@@ -185,7 +188,10 @@ def _context(ca: str, insecure: bool, identity: tuple[str, str] | None) -> ssl.S
 
 
 class Backends:
-    """See the module. `identity`: paths of certificate and key, used where `as_proxy` is set."""
+    """The HTTP client that the API server uses for outbound requests.
+
+    `identity` holds the paths of the client certificate and key, used where `as_proxy` is set.
+    """
 
     def __init__(
         self,
@@ -221,7 +227,7 @@ class Backends:
         headers: Sequence[tuple[str, str]],
         body: bytes | None,
     ) -> Response:
-        """Like `send`, but follows redirects. Credentials go only to the first server."""
+        """Send a request and follow redirects. Credentials go only to the first server."""
         for _ in range(REDIRECTS_MAX):
             answer = await self.send(place, method, target, headers, body)
             if answer.status not in REDIRECTS or "location" not in answer.headers:

@@ -23,7 +23,7 @@ REASON_BYTES_MAX = 1024
 
 
 def address_of_kubelet(watch_cache: WatchCache, node: str) -> Address:
-    """Raises ApiError 404 or 500."""
+    """Return the address of a node's kubelet. Raises ApiError 404 or 500."""
     entry = watch_cache.cache(NODES).get("", node)
     if entry is None:
         raise not_found(NODES, node)

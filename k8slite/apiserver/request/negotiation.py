@@ -225,7 +225,7 @@ def _item(kind: Kind, obj: Obj) -> Obj:
 
 
 def _check_shape(call: Call, style: str) -> None:
-    """Raises ApiError 406 if the metadata of one object are asked of a list, or vice versa."""
+    """Reject a request for list metadata of a single object, or vice versa, with ApiError 406."""
     is_list = call.info.verb == "list"
     if call.info.verb in ("get", "list") and is_list != style.endswith("List"):
         go_type = f"*{call.kind.group.partition('.')[0] or 'core'}.{call.kind.kind}"
@@ -276,7 +276,7 @@ def _is_meta(params: Mapping[str, str]) -> bool:
 
 
 def may_need_rewriting(request: Request) -> bool:
-    """False if `translated` and `indented` would certainly leave the response as it is."""
+    """Return whether `translated` or `indented` might change the response."""
     headers = request.headers
     return (
         _OTHER_FORMS.search(headers.get(b"accept", b"")) is not None

@@ -119,7 +119,10 @@ DEFAULTS = ListOptions(
 
 
 def list_options(call: Call, kind: Kind, *, watch: bool = False) -> ListOptions:
-    """Raises ApiError 400 or 422, or 500 for a watch from an invalid version."""
+    """Parse the query parameters of a list or watch request.
+
+    Raises ApiError 400 or 422, or 500 for a watch from an invalid version.
+    """
     if not call.request.query_string:
         return DEFAULTS
     param = call.param
@@ -201,7 +204,10 @@ def _boolean(request: Request, name: str) -> bool | None:
 
 
 def resource_version(text: str, *, of_list: bool = False) -> int | None:
-    """None if it is empty. Raises ApiError 400 for a list, otherwise 500."""
+    """Parse a resourceVersion parameter, or return None if it is empty.
+
+    An invalid value raises ApiError 400 for a list request, and 500 otherwise.
+    """
     if not text:
         return None
     why = "invalid syntax"

@@ -111,7 +111,9 @@ class Watch(Protocol):
 
 
 class Store(Protocol):
-    """Raises the errors of `raftkv.errors`, such as UnknownOutcome for a commit whose response was
+    """The key-value store interface that the API server depends on.
+
+    Raises the errors of `raftkv.errors`, such as UnknownOutcome for a commit whose response was
     lost.
 
     Reads wait until a majority of the store's members can be reached; callers limit that.

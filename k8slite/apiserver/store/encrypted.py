@@ -52,7 +52,7 @@ def open_encrypted(path: str, inner: Store) -> EncryptedStore | None:
 
 
 class EncryptedStore:
-    """See `Store`."""
+    """A `Store` wrapper that encrypts values at rest."""
 
     def __init__(self, inner: Store, encryption: Encryption) -> None:
         self._inner = inner
@@ -80,7 +80,7 @@ class EncryptedStore:
         return item._replace(value=self._open(item.key, item.value))
 
     def _readable(self, item: Item) -> Item:
-        """Raises Unreadable."""
+        """Return the item, or raise Unreadable if its value could not be decrypted."""
         if isinstance(item.value, Sealed):
             raise Unreadable(item.value.why)
         return item

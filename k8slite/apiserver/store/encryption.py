@@ -30,7 +30,7 @@ NONCE_BYTES = 12
 
 
 class Undecipherable(Exception):
-    """No configured key can decrypt a value; the text says why."""
+    """Raised when no configured key can decrypt a value."""
 
 
 class Transformer(Protocol):
@@ -39,7 +39,7 @@ class Transformer(Protocol):
     def seal(self, value: bytes, key: bytes) -> bytes: ...
 
     def open(self, sealed: bytes, key: bytes) -> bytes:
-        """Raises ValueError."""
+        """Decrypt a stored value. Raises ValueError on failure."""
         ...
 
 
@@ -159,7 +159,7 @@ class Encryption:
 
 
 def read_encryption(text: str) -> Encryption:
-    """Raises ValueError with the field."""
+    """Parse an EncryptionConfiguration. Raises a ValueError that names the invalid field."""
     document = yaml_codec.load(text)
     kind, version = "EncryptionConfiguration", "apiserver.config.k8s.io/v1"
     if not isinstance(document, dict) or (document.get("kind"), document.get("apiVersion")) != (

@@ -33,7 +33,7 @@ STEP_REVISIONS = 2_000
 
 
 class MemoryStore:
-    """See `Store`."""
+    """A `Store` that keeps its data in this process's memory."""
 
     def __init__(self) -> None:
         self._machine = Machine()
@@ -118,14 +118,14 @@ class _MemoryWatch:
         self._news.set()
 
     def wake(self) -> None:
-        """Called when there are new events."""
+        """Wake the reader because new events are available."""
         self._news.set()
 
     def __aiter__(self) -> AsyncIterator[Batch]:
         return self
 
     async def __anext__(self) -> Batch:
-        """Raises Compacted if the history has been deleted."""
+        """Return the next batch of changes. Raises Compacted if they have been compacted away."""
         await self._news.wait()
         start = self._next
         self._next = min(max(start, self._machine.revision + 1), start + STEP_REVISIONS)

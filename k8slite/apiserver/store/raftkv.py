@@ -49,7 +49,7 @@ async def open_raftkv_store(config: StoreConfig, host: Host) -> AsyncIterator[Ra
 
 
 class RaftkvStore:
-    """See `Store`."""
+    """A `Store` backed by a raftkv cluster."""
 
     def __init__(self, client: KvClient) -> None:
         self._client = client

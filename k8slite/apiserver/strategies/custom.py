@@ -23,7 +23,7 @@ CLEANUP = "customresourcecleanup.apiextensions.k8s.io"
 
 
 class CustomStrategy(Strategy):
-    """See the module."""
+    """The strategy for custom resources, which follows their CRD's schema."""
 
     unconditional_update = False
 

@@ -41,7 +41,7 @@ Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class ServiceStrategy(Strategy):
-    """See the module."""
+    """The strategy for Services, which allocates and frees cluster IPs and node ports."""
 
     has_companions = True
 

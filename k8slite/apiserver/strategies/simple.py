@@ -55,7 +55,10 @@ class CertificateStrategy(Strategy):
 
 
 class StatefulSetStrategy(Strategy):
-    """`maxUnavailable` is dropped unless its feature gate is enabled, or the set has it already."""
+    """The strategy for StatefulSets.
+
+    `maxUnavailable` is dropped unless its feature gate is enabled, or the set has it already.
+    """
 
     def defaults(self, call: Call, obj: Obj) -> None:
         super().defaults(call, obj)

@@ -88,4 +88,4 @@ class Strategy:
         return None
 
     def mark_deleted(self, obj: Obj) -> None:
-        """Called when the object has just got its deletionTimestamp."""
+        """Adjust an object whose deletionTimestamp has just been set."""

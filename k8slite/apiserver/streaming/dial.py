@@ -18,7 +18,7 @@ __all__ = ["open_backend", "kubelet_address", "open_kubelet", "open_pod"]
 
 
 def kubelet_address(call: Call, node: str) -> Address:
-    """Raises ApiError 404 or 500."""
+    """Return the address of a node's kubelet. Raises ApiError 404 or 500."""
     return address_of_kubelet(call.context.watch_cache, node)
 
 

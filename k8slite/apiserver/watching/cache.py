@@ -33,7 +33,7 @@ def _end(prefix: str) -> str | None:
 
 
 class KindCache:
-    """See the module. The history is complete after revision `floor`."""
+    """The watch cache of one resource. Its event history is complete after revision `floor`."""
 
     def __init__(
         self,
@@ -123,7 +123,7 @@ class KindCache:
         self._forget(revision)
 
     def check(self, prefix: str) -> None:
-        """Raises ApiError 500 if an object with this prefix could not be decrypted."""
+        """Check that all objects with this prefix could be decrypted. Raises ApiError 500."""
         for key, why in self.sealed.items():
             if key.startswith(prefix):
                 raise unreadable(why)

@@ -57,7 +57,7 @@ class Entry:
 
     @classmethod
     def of(cls, key: str, revision: int, value: bytes) -> Entry:
-        """From a stored value. Raises ApiError 500 if it could not be decrypted."""
+        """Create an entry from a stored value. Raises ApiError 500 if it could not be decrypted."""
         if isinstance(value, Sealed):
             raise unreadable(value.why)
         return cls(key, revision, body_of(value, revision), version_of(value))
@@ -102,7 +102,10 @@ class Entry:
         return obj
 
     def peek(self) -> dict[str, Any]:
-        """Like `parsed`, but not kept: a decoded pod takes eight times the memory of its bytes."""
+        """Decode the object without caching the result.
+
+        A decoded pod takes eight times as much memory as its bytes.
+        """
         return self._obj or _decoded(self.body)
 
     def labels(self) -> dict[str, str]:

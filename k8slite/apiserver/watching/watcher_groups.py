@@ -77,7 +77,7 @@ class WatcherGroup:
         self._dispatcher.add(self)
 
     def tell(self) -> Iterator[None]:
-        """See `waker.Told`."""
+        """Deliver pending events to each watcher in the group. See `waker.Told`."""
         members, known_to_all = self.members, self._count
         parcel, numbers = _Parcel([]), (0, 0)
         for member in list(members):
@@ -115,7 +115,10 @@ class _Parcel:
             member.put(pair)
 
     def _frame(self, connection: Connection) -> list[tuple[int, bytes]]:
-        """After an error each member's own task tries, so that only its connection ends."""
+        """Frame the events once for all watchers.
+
+        If that fails, each watcher's task retries by itself, so an error ends only its connection.
+        """
         with suppress(*RECOVERABLE):
             self._framed = [(len(each), connection.frame(each)) for each in pieces(self._events)]
         return self._framed

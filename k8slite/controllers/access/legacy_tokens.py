@@ -37,7 +37,10 @@ def day_of(text: str | None) -> float | None:
 def plan(
     secret: Obj, account: Obj | None, mounted: bool, tracked_since: float, now: float, period: float
 ) -> list[Action]:
-    """`tracked_since`: since when uses are recorded. Nothing happens before a full period."""
+    """Plan the cleanup of an unused legacy service account token.
+
+    `tracked_since` is when usage tracking began. Nothing happens until a full `period` later.
+    """
     notes = meta.annotations(secret)
     if secret.get("type") != TYPE or account is None or uid(account) != notes.get(ACCOUNT_UID):
         return []

@@ -118,7 +118,7 @@ async def _scale_of(context: Context, kinds: CustomKinds, autoscaler: Obj) -> tu
 
 
 def _kind_of(kinds: CustomKinds, reference: Obj) -> Kind:
-    """Raises ApiError for unknown kinds."""
+    """Resolve the kind of an object reference. Raises ApiError if it is unknown."""
     version, own = reference.get("apiVersion", "v1"), reference["kind"]
     kind = kinds.find(version, own)
     if kind is None:
@@ -130,8 +130,9 @@ def _kind_of(kinds: CustomKinds, reference: Obj) -> Kind:
 def _target(
     scale: Obj, pods: Sequence[Obj], where: str, selectors: dict[str, LabelSelector]
 ) -> Target:
-    """`where`: the autoscaler's key. `selectors`: the selectors of all autoscalers; this one is
-    added.
+    """Find the replica counts and the pods of an autoscaler's scale target.
+
+    Adds its selector to `selectors`, which covers all autoscalers, under the key `where`.
 
     If several autoscalers select the same pod, none of them may scale.
     """

@@ -82,7 +82,10 @@ def plan(
     now: float,
     downscale_window: float,
 ) -> Decision:
-    """`measured`: in the order of spec.metrics. Adds the recommendation to `memory`."""
+    """Decide an autoscaler's replica count and status.
+
+    `measured` is in the order of spec.metrics. The recommendation is added to `memory`.
+    """
     spec = autoscaler["spec"]
     status = copy(autoscaler.get("status") or {})
     status["observedGeneration"] = generation(autoscaler)

@@ -34,7 +34,7 @@ NO_METRICS = "did not receive metrics for targeted pods (pods might be unready)"
 
 
 class MetricsMissing(Exception):
-    """No calculation is possible; the text is for the condition."""
+    """Raised when replicas cannot be calculated. The message goes into the status condition."""
 
 
 @frozen
@@ -163,7 +163,10 @@ def average_replicas(
     tolerance: Tolerance,
     now: float,
 ) -> tuple[int, int]:
-    """For an average per pod in thousandths. Returns (replicas, average). Raises MetricsMissing."""
+    """Calculate replicas for a per-pod average `target`, given in thousandths.
+
+    Returns (replicas, current average). Raises MetricsMissing.
+    """
     groups = group_pods(pods, readings, resource, now)
     usage = {own: readings[own].milli for own in groups.ready}
     if not usage:
@@ -212,7 +215,7 @@ def _replicas(
 def value_replicas(
     current: int, usage: int, target: int, pods: Sequence[Obj], tolerance: Tolerance
 ) -> int:
-    """For the total value of a metric that is not about pods. Raises MetricsMissing."""
+    """Calculate replicas for an object or external metric's total. Raises MetricsMissing."""
     ratio = usage / target
     if not current:
         return math.ceil(ratio)
@@ -224,7 +227,7 @@ def value_replicas(
 
 
 def per_pod_replicas(current: int, usage: int, target: int, tolerance: Tolerance) -> int:
-    """For a target per pod. `current`: the present number of replicas."""
+    """Calculate how many replicas must share `usage` to meet a per-pod `target`."""
     if current and tolerance.allows(usage / (target * current)):
         return current
     return math.ceil(usage / target)

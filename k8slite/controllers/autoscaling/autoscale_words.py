@@ -21,7 +21,11 @@ __all__ = [
 
 
 class Failure(NamedTuple):
-    """`reason` and `message`: of event and condition. `summary`: as first error of all metrics."""
+    """The messages that report a failure to get a metric.
+
+    `reason` and `message` go into the event and the condition. `summary` is used when this is the
+    first error among all metrics.
+    """
 
     reason: str
     message: str
@@ -51,7 +55,7 @@ def unreadable(error: Exception) -> SelectorProblem:
 
 
 def ambiguous(selector: str, autoscalers: Iterable[str]) -> SelectorProblem:
-    """`autoscalers`: keys of all that select some of the same pods."""
+    """Describe an AmbiguousSelector problem, given the keys of the overlapping autoscalers."""
     shown = " ".join(sorted(autoscalers))
     text = f"pods by selector {selector} are controlled by multiple HPAs: [{shown}]"
     return SelectorProblem("AmbiguousSelector", text, "AmbiguousSelector", text)

@@ -95,7 +95,7 @@ Schedule = Cron | Every
 
 
 def parse_schedule(text: str) -> Schedule:
-    """Raises CronError."""
+    """Parse a cron schedule. Raises CronError if it is invalid."""
     text = WORDS.get(text, text).strip()
     if text.startswith("@every "):
         return Every(max(1, int(_duration(text.removeprefix("@every ")))))

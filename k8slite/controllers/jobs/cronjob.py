@@ -55,7 +55,10 @@ class CronPlan(NamedTuple):
 
 
 def plan(cron_job: Obj, jobs: Sequence[Obj], now: float, zone: tzinfo | None) -> CronPlan:
-    """`jobs`: those controlled by the CronJob. `zone`: its time zone, None if unknown."""
+    """Plan the actions for a CronJob, given the Jobs that it controls.
+
+    `zone` is the CronJob's time zone, or None if that zone is unknown.
+    """
     actions = _history(cron_job, jobs)
     status, notes = _status(cron_job, jobs)
     if status != (cron_job.get("status") or {}):

@@ -49,7 +49,11 @@ def size(
     backoff: Backoff,
     backoff_seconds: float,
 ) -> Sizing:
-    """`active`: pods that run and are kept. `backoff_seconds`: delay after the first failure."""
+    """Decide which pods a Job must create or delete.
+
+    `active` holds the running pods that are being kept. `backoff_seconds` is the delay after the
+    first failure.
+    """
     spec = job["spec"]
     completions = spec.get("completions")
     wanted: int = spec.get("parallelism", 1)
@@ -76,7 +80,10 @@ def size(
 
 
 def _surplus(job: Obj, active: Sequence[Obj], count: int) -> list[Obj]:
-    """At least `count` pods. For an Indexed Job, pods without a unique index come first."""
+    """Choose at least `count` pods to delete.
+
+    In an Indexed Job, pods with an invalid or duplicate index go first.
+    """
     gone: list[Obj] = []
     left = [*active]
     if is_indexed(job):

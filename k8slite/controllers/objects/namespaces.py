@@ -152,7 +152,10 @@ async def run_namespace_controller(context: Context) -> None:
 async def _delete_contents(
     context: Context, kinds: Sequence[Kind], space: str
 ) -> tuple[list[Remaining], list[str]]:
-    """Returns what remains, and which kinds failed. A failure does not stop the others."""
+    """Delete all objects in a namespace, continuing past errors.
+
+    Returns the remaining objects and the error messages.
+    """
     remaining, failures = [], []
     for kind in kinds:
         try:

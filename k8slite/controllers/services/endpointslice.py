@@ -286,7 +286,7 @@ async def run_endpointslice_controller(context: Context) -> None:
         return "" if node is None else meta.labels(node).get(ZONE, "")
 
     def on_node(old: Obj | None, new: Obj | None) -> None:
-        """If the zone of a node has changed, update its endpoints."""
+        """Enqueue the Services that a change to a node's zone or capacity affects."""
         if (old and zone_share(old)) != (new and zone_share(new)):
             processors.cache_clear()
             for service in loop.services.list():

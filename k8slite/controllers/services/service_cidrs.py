@@ -53,12 +53,12 @@ def is_needed(cidr: Obj, others: Iterable[Obj], addresses: Iterable[Obj]) -> boo
 
 
 def unsettled(cidr: Obj, now: float) -> float:
-    """For how many seconds an apiserver may still allocate addresses of a deleted range."""
+    """Return the seconds for which an API server may still allocate from a deleted range."""
     return max(0.0, parse_time(cidr["metadata"]["deletionTimestamp"]) + SETTLE_SECONDS - now)
 
 
 def plan(cidr: Obj, others: Iterable[Obj], addresses: Iterable[Obj], now: float) -> list[Action]:
-    """`others`: all other ServiceCIDRs."""
+    """Plan the finalizer and status updates of a ServiceCIDR, given all the `others`."""
     held = cidr["metadata"].get("finalizers") or []
     if not deleting(cidr):
         if FINALIZER not in held:

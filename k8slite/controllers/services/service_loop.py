@@ -22,7 +22,9 @@ class ServiceLoop:
     """Informers and their handlers. A pod enqueues the Services that select it or did so before."""
 
     def __init__(self, context: Context, written: Kind, service_label: str = "") -> None:
-        """`written`: the kind that the controller writes. Changes of such objects enqueue their
+        """Set up the work queue and the informers.
+
+        `written`: the kind that the controller writes. Changes of such objects enqueue their
         Service, which is named by the label `service_label`, or else has the same name.
         """
         self.queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
@@ -47,7 +49,10 @@ class ServiceLoop:
         failed: tuple[str, str],
         done: Done | None = None,
     ) -> None:
-        """Like `execute.carry_out`. Errors become events on `about` with the texts `failed`."""
+        """Execute actions, and record API errors as Warning events on `about`.
+
+        `failed` gives the event's reason and message prefix. See `execute.carry_out`.
+        """
         try:
             await carry_out(self._api, recorder, actions, done)
         except ApiError as error:

@@ -103,7 +103,9 @@ def new_claim(pod: Obj, wanted: str, own: str, template: Obj) -> Obj:
 
 
 def plan_claim(claim: Obj, is_using: Callable[[Obj], bool], owner: Obj | None) -> list[Action]:
-    """`is_using`: whether an entry in reservedFor is still valid. `owner`: the pod for which the
+    """Plan the cleanup of a ResourceClaim's stale reservations and allocation.
+
+    `is_using`: whether an entry in reservedFor is still valid. `owner`: the pod for which the
     claim was created, if it exists.
     """
     status = claim.get("status") or {}

@@ -55,7 +55,9 @@ def plan_claim(
     default: str = "",
     consumers: Sequence[str] = (),
 ) -> list[Action]:
-    """`volumes`: all volumes. `storage_class`: the claim's class, if it exists. `default`: the
+    """Plan the next step in binding a PersistentVolumeClaim.
+
+    `volumes`: all volumes. `storage_class`: the claim's class, if it exists. `default`: the
     class for claims without one. `consumers`: unscheduled pods that use the claim.
     """
     volumes = [*volumes]
@@ -191,7 +193,7 @@ def _provision(claim: Obj, storage_class: Obj | None) -> list[Action]:
 
 
 def plan_volume(volume: Obj, claim: Obj | None) -> list[Action]:
-    """`claim`: the one in the volume's claimRef, if it exists."""
+    """Plan the next step for a PersistentVolume. `claim` is its claimRef's target, or None."""
     reference = volume["spec"].get("claimRef")
     phase = (volume.get("status") or {}).get("phase")
     if not reference or not reference.get("uid"):

@@ -120,7 +120,7 @@ def volume_for(claim: Obj, storage_class: Obj, node: Obj | None, source: Obj) ->
 
 
 def plan_reclaim(volume: Obj, source: Obj) -> tuple[bool, list[Action]]:
-    """Returns whether to delete the data of a volume, and further actions."""
+    """Plan how to reclaim a volume. Returns whether to delete its data, and further actions."""
     spec = volume["spec"]
     ours = is_ours(volume) and _OUR_VOLUME.fullmatch(name(volume))
     released = (volume.get("status") or {}).get("phase") == "Released"
@@ -229,7 +229,7 @@ async def run_local_provisioner(context: Context) -> None:
 
 
 async def _create_once(context: Context, action: Create) -> bool:
-    """Returns False if the object exists already, which the cache will show later."""
+    """Create an object. Returns False if it already exists, which the cache will show later."""
     with ignoring(CONFLICT):
         await context.api.create(action.kind, action.obj)
         return True

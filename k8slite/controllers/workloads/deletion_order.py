@@ -22,7 +22,7 @@ NANOSECONDS = 1e9
 
 @frozen
 class _Rank:
-    """`state`: lower values are deleted first. Then age and restarts decide."""
+    """A pod's deletion priority. Lower `state` goes first, then age and restarts break ties."""
 
     state: tuple[int, ...]
     ready_since: float | None

@@ -54,7 +54,9 @@ class PodFleet:
         failed: str = "Error {doing}: {error}",
         finalizer: str | None = None,
     ) -> None:
-        """`created`, `deleted` and `failed` are event messages with the placeholders {pod} and
+        """Set up the work queue and the informers for pods and their owners.
+
+        `created`, `deleted` and `failed` are event messages with the placeholders {pod} and
         {owner}; `failed` also has {error}, {do} ("create") and {doing} ("creating"). `finalizer`:
         added to all pods.
         """

@@ -28,7 +28,10 @@ def is_marked(pod: Obj) -> bool:
 
 
 def plan(pod: Obj, now: float) -> tuple[list[Action], float | None]:
-    """Returns the update, or after how many seconds to check again."""
+    """Plan to reset a stale DisruptionTarget condition.
+
+    Returns the actions, and the seconds until the next check if one is needed.
+    """
     if not is_marked(pod):
         return [], None
     status = copy(pod["status"])

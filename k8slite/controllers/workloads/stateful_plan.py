@@ -82,7 +82,9 @@ def max_unavailable(stateful_set: Obj) -> int:
 
 @define
 class StatefulPlan:
-    """In order: claims to create, pods to delete, pods to create. `notes`: events, and patches that
+    """The actions of one StatefulSet sync.
+
+    In order: claims to create, pods to delete, pods to create. `notes`: events, and patches that
     restore identity labels.
     """
 

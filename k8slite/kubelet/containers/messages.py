@@ -16,7 +16,7 @@ LOG_LINES_MAX = 80
 
 
 async def termination_message(container: Obj | None, status: ContainerStatus) -> str:
-    """Returns "" if there is none; then the runtime's message is used."""
+    """Read a container's termination message, or return "" to use the runtime's message."""
     if not status.termination_message_file:
         return ""
     policy = (container or {}).get("terminationMessagePolicy", "File")

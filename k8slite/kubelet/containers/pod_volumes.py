@@ -320,7 +320,10 @@ class PodVolumes:
         )
 
     def _reads_only_below(self, entry: Obj) -> bool:
-        """Raises ConfigFailure."""
+        """Return whether a mount should be recursively read-only.
+
+        Raises ConfigFailure if it must be and the runtime does not support that.
+        """
         wanted, can = entry.get("recursiveReadOnly"), self._context.runtime.features.read_only_below
         if wanted == "Enabled" and not can:
             raise ConfigFailure(

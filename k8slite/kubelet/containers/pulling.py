@@ -31,7 +31,9 @@ log = logging.getLogger(__name__)
 
 
 async def ensure_image(context: Context, pod: Obj, image: str, policy: str, name: str) -> None:
-    """`policy`: Always, IfNotPresent or Never. `name`: the container's name, for events.
+    """Make a container's image available, pulling it if the pull policy requires that.
+
+    `policy`: Always, IfNotPresent or Never. `name`: the container's name, for events.
 
     Raises StartProblem.
     """

@@ -37,7 +37,9 @@ Allocated = Mapping[str, Obj]
 
 @attrs.frozen
 class Resize:
-    """`refused`: reason (Deferred, Infeasible) and message if nothing changes. `changed`: the
+    """The decision about an in-place pod resize.
+
+    `refused`: reason (Deferred, Infeasible) and message if nothing changes. `changed`: the
     containers with changed resources, and whether each must be restarted.
     """
 
@@ -109,7 +111,7 @@ def differs(pod: Obj, allocated: Allocated) -> dict[str, Obj]:
 def plan_resize(
     pod: Obj, allocated: Allocated, others: Iterable[Obj], allocatable: Mapping[str, str]
 ) -> Resize:
-    """`others`: the other pods on the node."""
+    """Decide whether a pod can be resized in place, given the node's other pods."""
     changed = {
         name: _restarts(each, allocated.get(name) or {})
         for name, each in differs(pod, allocated).items()

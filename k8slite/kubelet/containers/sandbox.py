@@ -14,7 +14,7 @@ __all__ = ["sandbox_config"]
 
 
 async def sandbox_config(context: Context, pod: Obj, attempt: int) -> SandboxConfig:
-    """Raises ConfigFailure, ApiError, ClientError."""
+    """Build a pod's sandbox configuration. Raises ConfigFailure, ApiError or ClientError."""
     meta, spec, config = pod["metadata"], pod["spec"], context.config
     features, handler = context.runtime.features, await _handler(context, pod)
     own_users = spec.get("hostUsers") is False

@@ -70,7 +70,10 @@ class Starter:
     async def start(
         self, pod: Obj, container: Obj, attempt: int, sandbox: SandboxStatus, *, first: bool = False
     ) -> None:
-        """`first`: the runtime knows no earlier run, see `first_attempt`. Raises StartProblem."""
+        """Prepare, create and start a container. Raises StartProblem.
+
+        `first` is true if the runtime knows of no earlier run. See `first_attempt`.
+        """
         name, image = container["name"], container["image"]
         with self._step(pod, name, "ErrImagePull", image=image):
             policy = container.get("imagePullPolicy", "IfNotPresent")

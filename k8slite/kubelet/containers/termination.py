@@ -32,7 +32,10 @@ async def stop_containers(
     *,
     tell: bool = False,
 ) -> None:
-    """Returns when all have been stopped as far as possible. `tell`: record an event for each."""
+    """Stop a pod's containers on a best-effort basis, with sidecars last and in reverse order.
+
+    If `tell` is true, records an event for each container.
+    """
     ends_at = trio.current_time() + grace
     order = [c["name"] for c in init_containers(pod) if is_sidecar(c)]
     sidecars = sorted(

@@ -80,7 +80,7 @@ def _find(name: str, specs: Sequence[Obj]) -> tuple[Obj | None, Obj | None]:
 
 
 def _edits(name: str, edits: Obj) -> Grant:
-    """Raises ConfigFailure for invalid edits."""
+    """Parse CDI container edits. Raises ConfigFailure if they are invalid."""
     try:
         return Grant(
             env=tuple(_variable(text) for text in edits.get("env") or ()),

@@ -124,7 +124,7 @@ def check_driver(plugin: Plugin) -> str:
 
 @attrs.define
 class ClaimManager:
-    """`cdi`: directories with CDI specifications."""
+    """Prepares ResourceClaims through DRA drivers. `cdi` lists the CDI spec directories."""
 
     api: Api
     registry: PluginRegistry
@@ -150,7 +150,7 @@ class ClaimManager:
             self._known[namespace, name] = Prepared(namespace, name, own, shares, set(pods))
 
     def _save(self) -> None:
-        """Raises OSError."""
+        """Write the prepared claims to the checkpoint file. Raises OSError."""
         stored = [
             [
                 each.namespace,

@@ -36,7 +36,7 @@ def health_service(plugin: Plugin) -> str:
 
 @attrs.define
 class DeviceHealth:
-    """`changed`: called when a driver has reported a change."""
+    """Tracks the device health that DRA drivers report, and calls `changed` on each change."""
 
     changed: Callable[[], None] = lambda: None
     _known: dict[tuple[str, str, str], tuple[int, str, float]] = attrs.field(factory=dict)

@@ -25,7 +25,9 @@ class NoDevices(Exception):
 
 @attrs.define
 class Ledger:
-    """`devices`: by resource, device ID to whether it is healthy. `sick`: devices reported as
+    """Tracks a node's devices and the containers that they are allocated to.
+
+    `devices`: by resource, device ID to whether it is healthy. `sick`: devices reported as
     unhealthy by their plugin, also while it is disconnected.
     """
 
@@ -122,7 +124,7 @@ class Ledger:
         return bool(held)
 
     def save(self, path: Path) -> None:
-        """Raises OSError."""
+        """Write the devices and allocations to a checkpoint file. Raises OSError."""
         taken = [[*key, list(ids)] for key, ids in self._taken.items()]
         known = {resource: sorted(found) for resource, found in self.devices.items()}
         write_json(path, {"taken": taken, "devices": known})

@@ -32,8 +32,10 @@ INSIDE: Final = "/usr/local/nvidia"
 
 @attrs.frozen
 class Gpus:
-    """`root`: of the machine's files. `isolated`: whether containers have a file system of their
-    own; plain processes only need to be told which GPUs to use. Methods block, but only briefly.
+    """Discovers the host's NVIDIA GPUs and exposes them to containers.
+
+    `root` is the host's root directory. `isolated` says whether containers have their own file
+    system; plain processes only need to be told which GPUs to use. Methods block briefly.
     """
 
     root: Path

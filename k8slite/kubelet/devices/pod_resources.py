@@ -48,7 +48,7 @@ Allocatable: devices=1 Devices*, cpu_ids=2 int64*
 
 @attrs.frozen
 class PodResources:
-    """`pods`: all pods of the node."""
+    """Serves the kubelet's PodResources API. `pods` returns all pods on the node."""
 
     pods: Callable[[], Sequence[Obj]]
     ledger: Ledger

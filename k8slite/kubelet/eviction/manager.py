@@ -42,7 +42,9 @@ DISK = "DiskPressure"
 
 @attrs.define
 class EvictionManager:
-    """`machine`: measures the host. `evict`: stops a pod, and returns when its containers have
+    """Evicts pods when the node runs low on resources.
+
+    `machine`: measures the host. `evict`: stops a pod, and returns when its containers have
     exited. `tell`: records an event for the node, with reason and message.
     """
 

@@ -21,7 +21,7 @@ from typing import Any
 
 
 def httpd(arguments: list[str]) -> int:
-    """`httpd [-f] [-v] [-p [IP:]PORT] [-h HOME]`, always in the foreground."""
+    """Serve files in the foreground: `httpd [-f] [-v] [-p [IP:]PORT] [-h HOME]`."""
     options = dict(getopt.getopt(arguments, "fvp:h:c:u:r:")[0])
     address, _, port = options.get("-p", "80").rpartition(":")
     os.chdir(options.get("-h", "."))
@@ -76,7 +76,7 @@ def wget(arguments: list[str]) -> int:
 
 
 def nc(arguments: list[str]) -> int:
-    """`nc [-z] [-w SECONDS] HOST PORT`: connects, and copies standard input."""
+    """Send stdin over TCP and print the reply: `nc [-z] [-w SECONDS] HOST PORT`."""
     options, rest = getopt.getopt(arguments, "zvw:")
     chosen = dict(options)
     address = (rest[0], int(rest[1]))

@@ -46,7 +46,7 @@ MALFORMED = (KeyError, TypeError, AttributeError, IndexError)
 
 
 class BadArchive(Exception):
-    """Not an image archive, or an invalid one; the text is for users."""
+    """Raised when a file is not a valid image archive. The message is shown to users."""
 
 
 @attrs.frozen
@@ -227,7 +227,7 @@ class Archive:
         return foreign
 
     def _oci_image(self, manifest: dict[str, Any], digests: tuple[str, ...]) -> ImageSource | None:
-        """None for an artifact that is no image, such as a signature."""
+        """Read the image of an OCI manifest. Returns None for other artifacts, like signatures."""
         kind = manifest["config"].get("mediaType") or "image"
         if "image" not in kind or manifest.get("artifactType"):
             return None

@@ -50,7 +50,9 @@ LOADER_CACHE: Final = "/etc/ld.so.cache"
 
 @attrs.frozen(kw_only=True)
 class Recipe:
-    """`root`: a directory or a tar file (`docker export`); None: the built-in image. `files`:
+    """The contents and settings of an image to build.
+
+    `root`: a directory or a tar file (`docker export`); None: the built-in image. `files`:
     files of this host, each with its absolute path in the image. `includes`: files and
     directories that keep their paths. `packages`: the only Python packages to take, if any.
     `uses`: what a Python program uses, which selects packages in addition to those.
@@ -81,7 +83,10 @@ class _Collected:
 
 @attrs.frozen
 class _Layer:
-    """`fingerprint`: of all that decides its content, or "". `write`: appends to a tar file."""
+    """An image layer to be built.
+
+    `fingerprint` covers all inputs of the layer, or is "". `write` appends it to a tar file.
+    """
 
     fingerprint: str
     write: Callable[[Path], None]

@@ -43,7 +43,10 @@ SHIMMED = ("httpd", "sleep", "wget", "true", "false", "hostname", "nc")
 
 @attrs.frozen
 class BuiltinLayer:
-    """`is_root`: whether it is a complete root file system, not only programs for processes."""
+    """The layer of the built-in image.
+
+    `is_root`: whether it is a complete root file system, not only programs for processes.
+    """
 
     path: Path
     digest: str

@@ -50,7 +50,10 @@ class Pruned(NamedTuple):
 
 
 class BlobCache:
-    """`layout`: the directory that contains `blobs/sha256`, as an OCI layout does."""
+    """An on-disk cache of image blobs.
+
+    `layout`: the directory that contains `blobs/sha256`, as an OCI layout does.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory

@@ -14,7 +14,7 @@ SCHEME: Final = re.compile(rf"[\s,]*({TOKEN})(?=[\s,]|$)(?!\s*=)( +[\w.~+/-]+=* 
 
 
 class Challenge(NamedTuple):
-    """`scheme` and parameter names are in lower case."""
+    """A WWW-Authenticate challenge, with its scheme and parameter names in lower case."""
 
     scheme: str
     parameters: dict[str, str]

@@ -32,7 +32,9 @@ class BadCredentials(ValueError):
 
 @attrs.frozen
 class Credential:
-    """`identity_token`: exchanged for an access token at the registry's token server.
+    """A credential for an image registry.
+
+    `identity_token`: exchanged for an access token at the registry's token server.
     `registry_token`: sent as it is. `only_for`: "" if it is for the image's registry; otherwise the
     key of another host, which a mirror or a redirect may lead to.
     """

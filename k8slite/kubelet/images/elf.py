@@ -18,7 +18,9 @@ MISSING: Final = re.compile(r"(\S+) => not found|loading shared librar(?:y|ies:)
 
 
 class Libraries(NamedTuple):
-    """`search_path`: directories that the loader knows only from this machine's `ld.so.cache` or
+    """The shared libraries that an ELF file needs, both found and missing.
+
+    `search_path`: directories that the loader knows only from this machine's `ld.so.cache` or
     LD_LIBRARY_PATH.
     """
 

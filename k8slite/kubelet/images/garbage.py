@@ -37,7 +37,10 @@ class Candidate(NamedTuple):
 
 
 class Plan(NamedTuple):
-    """`remove`: in this order. `missing_bytes`: how much more should be freed, but cannot be."""
+    """An image garbage collection plan.
+
+    `remove` lists images in removal order. `missing_bytes` is the shortfall that cannot be freed.
+    """
 
     usage_percent: int
     wanted_bytes: int = 0

@@ -33,7 +33,9 @@ class CannotBuild(Exception):
 
 @attrs.define
 class HostFiles:
-    """`path`, `library_path`, `env`: what the files need in the image's environment.
+    """Collects the host files to copy into an image.
+
+    `path`, `library_path`, `env`: what the files need in the image's environment.
 
     `consulted`: paths that have decided which files there are, also those that do not exist.
     """
@@ -117,7 +119,7 @@ class HostFiles:
         return real
 
     def _add_libraries(self, path: str, loader: str) -> list[str]:
-        """Returns the names of the missing ones."""
+        """Add a program's shared libraries, and return the names of any that are missing."""
         self._inspected.add(path)
         self.add_file(loader)
         libraries = libraries_of(path, loader)

@@ -68,7 +68,10 @@ def copy_directory(source: Entry, directory: Path) -> None:
 def _lay(
     source: Entry, target: str, make_file: Callable[[Entry, str], None], *, inherit: bool = False
 ) -> None:
-    """`inherit`: files get their directory's default ACL, as in containerd's copies."""
+    """Recreate a merged directory tree at `target`.
+
+    If `inherit` is true, files get their directory's default ACL, as in containerd's copies.
+    """
     os.mkdir(target)
     if inherit:
         copy_metadata(source.paths[0], target)

@@ -89,9 +89,11 @@ def is_no_source(path: str) -> bool:
 
 @attrs.define
 class Programs:
-    """`provided`: the interpreters that the base image has. `packages`: if there are any, Python
-    comes only with these and their requirements. `uses`: what the program of the first Python
-    uses, which then comes with those packages as well, and no others.
+    """Adds host programs and their interpreters to an image.
+
+    `provided` lists the interpreters that the base image already has. If `packages` is not empty,
+    Python includes only those packages and their requirements. If `uses` is given, the first Python
+    includes only the packages that its program uses, plus `packages`.
     """
 
     files: HostFiles

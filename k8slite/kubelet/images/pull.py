@@ -146,7 +146,7 @@ async def _ask_trusted(hosts: Sequence[Sequence[Registry]], tag: str) -> str:
 def _registries(
     reference: Reference, credentials: Sequence[Credential], net: Net, patience: Patience
 ) -> list[list[Registry]]:
-    """For each host to try, a client for each credential. Raises BadHosts."""
+    """Create registry clients, one per credential for each host to try. Raises BadHosts."""
     own = [each for each in credentials if not each.only_for]
     keyring = Keyring()
     for each in credentials:
@@ -178,7 +178,7 @@ class _Pull:
     _manifests: dict[str, bytes] = attrs.field(factory=dict)
 
     async def run(self, reference: Reference, top: str = "") -> StoredImage:
-        """`top`: the digest of the reference, if another host has told it."""
+        """Pull the image. `top` is the reference's digest, if another host has resolved it."""
         wanted = reference.digest or reference.tag
         if not (top or wanted.startswith("sha512:")):  # That needs the manifest, to be verified.
             top = await self._retry(partial(self.registry.resolve, wanted))
@@ -213,7 +213,10 @@ class _Pull:
         return digest
 
     async def _download_manifest(self, digest: str, tag: str, file: BinaryIO) -> None:
-        """`tag`: what led to the digest, if anything. Static file servers know only that name."""
+        """Download a manifest into `file`.
+
+        Falls back to `tag`, if there is one, because static file servers know only that name.
+        """
         if digest not in self._manifests:
             try:
                 await self._get_manifest(digest)

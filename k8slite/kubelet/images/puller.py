@@ -52,7 +52,7 @@ class _Request(NamedTuple):
 
 @attrs.define
 class _Pull:
-    """`expires`: until then, on trio's clock, the same request gets this result."""
+    """A shared image pull. Identical requests reuse its result until `expires` (trio time)."""
 
     done: trio.Event = attrs.field(factory=trio.Event)
     answer: dict[str, Any] = attrs.field(factory=lambda: {"error": "the pull was cancelled"})
@@ -124,7 +124,7 @@ class Puller:
 
 
 async def _run(way: Way, request: bytes) -> subprocess.CompletedProcess[bytes]:
-    """Raises OSError, subprocess.SubprocessError."""
+    """Run the pull subprocess. Raises OSError or subprocess.SubprocessError."""
     command = module_command("k8slite.kubelet.images.child")
     if not callable(way):
         return await trio.run_process(

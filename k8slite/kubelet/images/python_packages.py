@@ -24,14 +24,20 @@ EXTRA: Final = re.compile(r"""extra\s*==\s*["']([^"']+)""")
 
 @attrs.frozen
 class Selection:
-    """`unneeded`: names directly in site-packages. `has_editable`: a needed one is elsewhere."""
+    """The Python packages to leave out of an image.
+
+    `unneeded` holds top-level names in site-packages. `has_editable` is true if a required package
+    is installed elsewhere.
+    """
 
     unneeded: frozenset[str] = frozenset()
     has_editable: bool = True
 
 
 def select(wanted: Sequence[str], search_path: list[str]) -> Selection:
-    """`wanted`: names, perhaps with extras as for pip. Raises CannotBuild.
+    """Work out which installed packages are required. Raises CannotBuild.
+
+    `wanted` lists package names, optionally with pip-style extras.
 
     A requirement that is not installed is left out, since it may be for another platform.
     """

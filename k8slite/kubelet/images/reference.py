@@ -19,7 +19,7 @@ DIGEST = re.compile(r"sha256:[0-9a-f]{64}|sha512:[0-9a-f]{128}")
 
 
 class InvalidReference(ValueError):
-    """Not a valid image name; the text is Kubernetes'."""
+    """Raised for an invalid image name, with the same message as in Kubernetes."""
 
     @property
     def reason(self) -> str:
@@ -29,7 +29,7 @@ class InvalidReference(ValueError):
 
 @attrs.frozen
 class Reference:
-    """`repository`: the full `DOMAIN/PATH`. `digest`: "" or `sha256:HEX`."""
+    """A parsed image name. `repository` is `DOMAIN/PATH`, and `digest` is `sha256:HEX` or ""."""
 
     repository: str
     tag: str
@@ -42,7 +42,7 @@ class Reference:
 
 
 def parse_reference(text: str) -> Reference:
-    """Raises InvalidReference."""
+    """Parse and normalize an image name. Raises InvalidReference."""
     problem = f'Failed to apply default image tag "{text}": couldn\'t parse image name "{text}"'
     name, _, digest = text.partition("@")
     if digest and not DIGEST.fullmatch(digest):

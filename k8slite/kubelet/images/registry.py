@@ -67,7 +67,7 @@ class Manifest(NamedTuple):
 
 
 def base_url(domain: str) -> tuple[str, bool]:
-    """Returns the URL, and whether it is a loopback address."""
+    """Return a registry's base URL, and whether it is on a loopback address."""
     if domain == HUB:
         return HUB_URL, False
     return f"https://{domain}", _is_local(domain)

@@ -67,7 +67,9 @@ Report = Callable[[int, int], None]
 
 @attrs.frozen
 class StoredImage:
-    """`layers`: directories, lowest first. `programs`: prepended to PATH for processes that run
+    """An unpacked image in the local image store.
+
+    `layers`: directories, lowest first. `programs`: prepended to PATH for processes that run
     without the image's root (built-in image only). `pulled`: whether it came from a registry, where
     it has `digest`. `digests`: those of all indexes and manifests that led to it. `architecture`:
     "" if unknown.
@@ -100,7 +102,7 @@ class StoredImage:
 
 
 def chain_ids(diff_ids: Iterable[str]) -> list[str]:
-    """For each layer, the digest that identifies it together with all layers below it."""
+    """Return each layer's chain ID, which identifies it together with all layers below it."""
 
     def chain(below: str, diff_id: str) -> str:
         return "sha256:" + hashlib.sha256(f"{below} {diff_id}".encode()).hexdigest()
@@ -251,7 +253,7 @@ class ImageStore:
             return self._load(archive, name_images(archive.images(), name), pulled, report)
 
     def load_manifest(self, directory: Path, digest: str, *, name: str, pulled: str) -> StoredImage:
-        """Like `load`, for the manifest with this digest in `directory`/blobs/sha256."""
+        """Load the image whose manifest has this digest in `directory`/blobs/sha256."""
         with open_archive(directory) as archive:
             (image,) = self._load(archive, name_images([archive.image_of(digest)], name), pulled)
         return image

@@ -195,7 +195,7 @@ def _address_of(url: str) -> Address:
 async def _start_tls(
     stream: trio.abc.Stream, context: ssl.SSLContext, address: Address
 ) -> trio.abc.Stream:
-    """Raises trio.BrokenResourceError, after closing the stream."""
+    """Perform a TLS handshake. On failure, close the stream and raise BrokenResourceError."""
     try:
         secure = trio.SSLStream(
             stream, context, server_hostname=address.host, https_compatible=True

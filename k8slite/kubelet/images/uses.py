@@ -24,7 +24,10 @@ class _Used:
 
 @attrs.frozen
 class Uses:
-    """`directory`: for the files of all nodes. `owner`: this node's. Images are IDs."""
+    """Records which image IDs each node uses.
+
+    `directory` holds one file per node, and `owner` names this node's file.
+    """
 
     directory: Path
     owner: str

@@ -18,7 +18,10 @@ S = TypeVar("S", bound=Sized)
 
 
 class Allowance:
-    """`what`: a plural for the error message."""
+    """A size budget that limits content to BYTES_MAX in total.
+
+    `what` is a plural noun that names the content in the error message.
+    """
 
     def __init__(self, what: str) -> None:
         self._what = what

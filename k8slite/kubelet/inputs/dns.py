@@ -107,7 +107,7 @@ def _parse(text: str) -> tuple[list[str], list[str], list[str]]:
 def hosts_file(
     pod: Obj, *, ips: Sequence[str], hostname: str, domain: str, machine: str = ""
 ) -> str:
-    """`machine`: the contents of the node's own file, for pods with host networking."""
+    """Generate a pod's /etc/hosts. `machine` is the node's own, used for hostNetwork pods."""
     own = [f"{ip}\t" + (f"{hostname}.{domain}\t" if domain else "") + hostname for ip in ips]
     if pod["spec"].get("hostNetwork"):
         lines = ["# Kubernetes-managed hosts file (host network).", *machine.splitlines(), *own]

@@ -34,7 +34,7 @@ class Sources:
     files: Mapping[tuple[str, str], str | None] = attrs.field(factory=dict)
 
     def find(self, kind: str, name: str, *, optional: bool) -> Obj | None:
-        """Raises ConfigFailure if the object is missing and not optional."""
+        """Look up a referenced object. Raises ConfigFailure if it is missing and not optional."""
         found = self.objects.get((kind, name))
         if found is None and not optional:
             raise ConfigFailure(f'{KINDS[kind]} "{name}" not found')

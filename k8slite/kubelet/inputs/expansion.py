@@ -15,7 +15,7 @@ _REFERENCE = re.compile(r"\$\$|\$\(([^)]*)\)")
 
 
 def expand_path(text: str, variables: Mapping[str, str]) -> str:
-    """Like `expand`, but raises ConfigFailure for unknown names."""
+    """Expand `$(NAME)` references in a path. Raises ConfigFailure for unknown names."""
     for match in _REFERENCE.finditer(text, 0, text.rfind(")") + 1):
         if match[1] is not None and match[1] not in variables:
             raise ConfigFailure(f'missing value for "{match[1]}"')
@@ -23,13 +23,13 @@ def expand_path(text: str, variables: Mapping[str, str]) -> str:
 
 
 def expand_words(words: Iterable[str] | None, variables: Mapping[str, str]) -> tuple[str, ...]:
-    """Raises ConfigFailure."""
+    """Expand `$(NAME)` references in arguments. Raises ConfigFailure if they grow too long."""
     allowance = Allowance("arguments")
     return tuple(allowance.take(expand(word, variables)) for word in words or ())
 
 
 def expand(text: str, variables: Mapping[str, str]) -> str:
-    """Raises ConfigFailure if the result would be too long."""
+    """Expand `$(NAME)` references. Raises ConfigFailure if the result would be too long."""
     allowance = Allowance("expanded variables")
 
     def value(match: re.Match[str]) -> str:

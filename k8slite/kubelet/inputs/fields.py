@@ -28,7 +28,7 @@ class NodeFacts:
 
 
 def field_value(pod: Obj, path: str, node: NodeFacts, pod_ip: str) -> str:
-    """Raises ConfigFailure for an unsupported path."""
+    """Resolve a downward API field path. Raises ConfigFailure if it is unsupported."""
     meta, addresses = pod["metadata"], pod_addresses(pod, pod_ip, node.ips, node.pod_cidr)
     simple: dict[str, Any] = {
         "metadata.name": meta["name"],
@@ -53,7 +53,7 @@ def field_value(pod: Obj, path: str, node: NodeFacts, pod_ip: str) -> str:
 
 
 def _quote(text: str) -> str:
-    """Like Go's strconv.Quote, for values of labels and annotations."""
+    """Quote a label or annotation value like Go's strconv.Quote."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
     return '"' + escaped.replace("\t", "\\t").replace("\r", "\\r") + '"'
 

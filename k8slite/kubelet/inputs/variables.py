@@ -21,7 +21,10 @@ _ENTRY: Final = re.compile(
 
 
 def parse_variables(text: str) -> dict[str, str]:
-    """If a name occurs twice, the first value is used. Raises ValueError with the line number."""
+    """Parse an environment file of `NAME='value'` lines.
+
+    If a name occurs twice, the first value is used. Raises ValueError with the line number.
+    """
     found: dict[str, str] = {}
     at = 0
     while at < len(text):

@@ -58,9 +58,11 @@ def admit(
     node: Obj | None = None,
     apparmor: bool = True,
 ) -> Rejection | None:
-    """None if the pod is admitted. `others`: pods that run or are starting. `conditions`: those
-    that are true, such as MemoryPressure. `node`: the Node, if known. `apparmor`: whether the host
-    supports it.
+    """Return why the node must reject a pod, or None to admit it.
+
+    `others` are the running and starting pods. `conditions` are the node conditions that are true,
+    such as MemoryPressure. `node` is the Node, if known, and `apparmor` says whether the host
+    supports AppArmor.
     """
     system = (pod["spec"].get("os") or {}).get("name") or "linux"
     if system != "linux":
@@ -125,7 +127,7 @@ def _collide(one: tuple[str, str, int], other: tuple[str, str, int]) -> bool:
 
 
 def forbidden_sysctl(pod: Obj) -> Rejection | None:
-    """Returns a Rejection for sysctls that are unsafe or not namespaced for this pod."""
+    """Reject a pod whose sysctls are unsafe or not namespaced. Returns None if all are allowed."""
     context = pod["spec"].get("securityContext") or {}
     for entry in context.get("sysctls") or ():
         name = entry["name"].replace("/", ".")
@@ -142,7 +144,10 @@ def forbidden_sysctl(pod: Obj) -> Rejection | None:
 
 
 class Shortage(NamedTuple):
-    """`amounts`: requested, used and capacity; CPU in millicores."""
+    """A resource that a node has too little of.
+
+    `amounts` is (requested, used, capacity), with CPU in millicores.
+    """
 
     resource: str
     amounts: tuple[int, int, int]

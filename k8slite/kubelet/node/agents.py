@@ -77,7 +77,7 @@ class Agents:
         return [*self._pods.values()]
 
     def containers(self, uid: str) -> tuple[ContainerStatus, ...]:
-        """Empty if the pod is not an agent."""
+        """Return the container statuses of an agent's pod, or () for any other pod."""
         return self._lives.get(uid, ())
 
     async def run(self) -> None:
@@ -109,7 +109,7 @@ class Agents:
             self._seen[name] = (record, is_alive), self._show(name, record, is_alive)
 
     def _show(self, name: str, record: dict[str, Any], is_alive: bool) -> str:
-        """Returns the uid of the pod."""
+        """Publish an agent process as a pod, and return the pod's UID."""
         now = self.host.now()
         pod = make_pod(name, self.config, record["started_at"])
         uid = pod["metadata"]["uid"]

@@ -166,7 +166,11 @@ class Heartbeat:
             await trio.sleep(self._pause(self._config.timings.lease))
 
     def _pause(self, period: float) -> float:
-        """Without a beat, up to 2 % more or less, so that nodes started together drift apart."""
+        """Return the delay until the next heartbeat.
+
+        Unless `on_beat` is set, it has up to 2% of jitter, so that nodes started together drift
+        apart.
+        """
         if self._config.timings.on_beat:
             return until_beat(self._host.now(), period)
         return period * (1 + 0.04 * (self._host.rng.random() - 0.5))

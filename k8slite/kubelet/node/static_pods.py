@@ -87,7 +87,9 @@ def mirror_of(pod: Obj, node: Obj) -> Obj:
 
 @attrs.define
 class StaticPods:
-    """`start` and `remove` are called with pods and uids. `mirrored` is called with a pod's mirror
+    """Runs static pods from manifest files, and maintains their mirror pods.
+
+    `start` and `remove` are called with pods and uids. `mirrored` is called with a pod's mirror
     pod, or None if it was deleted.
     """
 

@@ -41,7 +41,9 @@ ANSWER_SECONDS: Final = 10.0
 
 @attrs.frozen
 class Plugin:
-    """`endpoint`: the path of the driver's service socket. `is_in_pod`: whether it runs in a pod,
+    """A registered kubelet plugin.
+
+    `endpoint`: the path of the driver's service socket. `is_in_pod`: whether it runs in a pod,
     which sees the kubelet's directory at the standard path.
     """
 
@@ -58,7 +60,9 @@ Check = Callable[[Plugin], str]
 
 @attrs.define
 class PluginRegistry:
-    """`kinds`: the accepted plugin types with their checks. `changed`: called with type and name
+    """Discovers and registers kubelet plugins through their sockets.
+
+    `kinds`: the accepted plugin types with their checks. `changed`: called with type and name
     when a plugin is added or removed.
     """
 

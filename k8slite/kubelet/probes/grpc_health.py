@@ -34,7 +34,10 @@ NOT_THERE: Final = (
 async def ask_health(
     net: Net, address: Address, service: str, seconds: float, user_agent: str
 ) -> tuple[bool, str]:
-    """Returns whether the service is serving, and a message. Does not raise if the call fails."""
+    """Run a gRPC health check.
+
+    Returns whether the service is serving, and a message. Does not raise if the call fails.
+    """
     request = MESSAGES["HealthCheckRequest"](service=service)
     try:
         with trio.fail_after(seconds):

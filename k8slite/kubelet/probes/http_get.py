@@ -25,7 +25,7 @@ PORTS: Final = {"http": 80, "https": 443}
 
 
 class Answer(NamedTuple):
-    """`body`: only its beginning."""
+    """The status code and the start of the body of an HTTP response."""
 
     status: int
     body: bytes
@@ -36,7 +36,7 @@ class NoAnswer(Exception):
 
 
 async def http_get(host: Host, action: Obj, address: str, port: int, seconds: float) -> Answer:
-    """Raises NoAnswer."""
+    """Send the request of an `httpGet` action. Raises NoAnswer if there is no response."""
     scheme = (action.get("scheme") or "HTTP").lower()
     path = action.get("path") or "/"
     where = Address(address, port)

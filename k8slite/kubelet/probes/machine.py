@@ -57,7 +57,10 @@ class ProbeSpec:
 
 @attrs.frozen
 class ProbeState:
-    """`verdict`: the result to use. `last`, `run`: the latest outcome, and its repetitions."""
+    """The state of one container probe.
+
+    `verdict` is the effective result. `last` is the latest outcome, seen `run` times in a row.
+    """
 
     verdict: bool | None
     last: bool | None = None

@@ -39,7 +39,9 @@ class _Watched:
 
 
 class ProbeManager:
-    """`report`: called with a reason and a message when a probe fails or has a warning, to record
+    """Runs the startup, liveness and readiness probes of containers.
+
+    `report`: called with a reason and a message when a probe fails or has a warning, to record
     an event. `count`: called after each probe with the container's name, the kind, whether it
     succeeded, and its seconds.
     """

@@ -9,7 +9,10 @@ BODY_MAX: Final = 10 * 1024
 
 
 class Outcome(NamedTuple):
-    """`text`: the reason of a failure. `warning`: a message for an event despite success."""
+    """The result of one probe attempt.
+
+    `text` explains a failure. `warning` is recorded as an event even though the probe succeeded.
+    """
 
     success: bool
     text: str

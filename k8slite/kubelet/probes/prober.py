@@ -47,7 +47,7 @@ async def probe(
 async def _probe_exec(
     runtime: Runtime, container: Obj, container_id: str, action: Obj, seconds: float
 ) -> Outcome:
-    """As in the kubelet, `$(NAME)` stands only for values that are written in the spec."""
+    """Run an exec probe. As upstream, `$(NAME)` expands only literal values from the spec."""
     written = {entry["name"]: entry.get("value", "") for entry in container.get("env") or ()}
     with trio.move_on_after(seconds):
         try:

@@ -72,7 +72,7 @@ _NUMBERS: dict[str, Callable[[str], float]] = {
 
 
 def _check_annotations(notes: Mapping[str, str]) -> None:
-    """Raises ConfigFailure, which the pod's status then shows."""
+    """Validate the numeric annotations. Raises ConfigFailure, which the pod's status shows."""
     for key, parse in _NUMBERS.items():
         with suppress(ValueError):
             if key not in notes or 0 <= parse(notes[key]) < 2**63:

@@ -401,7 +401,7 @@ class Runtime(Protocol):
         ...
 
     async def start_container(self, container_id: str) -> None:
-        """Raises StartFailure; the container is then EXITED with code 128, reason StartError."""
+        """Start a container. On StartFailure, it is EXITED with code 128 and reason StartError."""
         ...
 
     async def update_container(self, container_id: str, resources: Resources) -> None:
@@ -427,7 +427,7 @@ class Runtime(Protocol):
         ...
 
     async def container_status(self, container_id: str) -> ContainerStatus:
-        """Raises ContainerNotFound."""
+        """Return a container's status. Raises ContainerNotFound."""
         ...
 
     async def exec_sync(self, container_id: str, command: tuple[str, ...]) -> ExecResult:

@@ -66,7 +66,7 @@ class Gate:
     _tokens: dict[bytes, tuple[Obj | None, float]] = field(factory=dict)
 
     async def require(self, request: Request) -> None:
-        """Raises Refusal."""
+        """Authenticate and authorize a request. Raises Refusal if either step fails."""
         who = await self._authenticate(request)
         if who is None:
             raise Refusal(401, "Unauthorized")

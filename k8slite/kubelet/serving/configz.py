@@ -10,7 +10,7 @@ __all__ = ["configuration"]
 
 
 def configuration(config: KubeletConfig) -> Obj:
-    """Only fields that the kubelet supports."""
+    """Build the KubeletConfiguration for /configz, with only the supported fields."""
     timings, images = config.timings, config.image_policy
     hard = {each.signal: each.least for each in config.eviction if not each.grace_seconds}
     soft = [each for each in config.eviction if each.grace_seconds]

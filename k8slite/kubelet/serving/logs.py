@@ -20,7 +20,11 @@ POLL_SECONDS = 0.2  # trio has no events for growing files
 
 
 class Line(NamedTuple):
-    """`time`: as written, in RFC 3339, which sorts as text. `partial`: the line continues."""
+    """One entry of a container log.
+
+    `time` is the RFC 3339 timestamp as written, which sorts as text. `partial` is true if the line
+    continues in a later entry.
+    """
 
     time: bytes
     stream: bytes
@@ -43,7 +47,7 @@ def parse_line(line: bytes) -> Line | None:
 
 @attrs.frozen
 class LogOptions:
-    """Like PodLogOptions. `since`: an RFC 3339 time in UTC, or ""."""
+    """The options of a log request (PodLogOptions). `since` is an RFC 3339 UTC time, or ""."""
 
     follow: bool = False
     tail_lines: int | None = None

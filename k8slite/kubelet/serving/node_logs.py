@@ -29,13 +29,16 @@ NOT_FOUND: Final = Answer(404, b"404 page not found\n")
 
 @attrs.frozen
 class NodeLogs:
-    """`own`: the log files of the node's programs, by the name under which they are listed."""
+    """Serves the kubelet's /logs endpoint.
+
+    `own` maps listed names to the log files of the node's components.
+    """
 
     paths: Paths
     own: Mapping[str, Path]
 
     async def answer(self, path: str) -> Answer:
-        """`path`: the part of the URL's path after `/logs`."""
+        """Serve a log file or directory listing. `path` is the URL path after `/logs`."""
         try:
             return await trio.to_thread.run_sync(self._answer, path)
         except PermissionError:

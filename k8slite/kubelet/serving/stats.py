@@ -53,7 +53,7 @@ class Stats:
         return self.host.now()
 
     async def answer(self, request: Request) -> Answer | None:
-        """None for other paths."""
+        """Serve a request for stats or metrics. Returns None for other paths."""
         sampler = self.sampler
         match request.path.rstrip("/"):
             case "/stats/summary":

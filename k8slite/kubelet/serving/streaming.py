@@ -59,7 +59,7 @@ class Streaming:
     node_ip: str = "127.0.0.1"
 
     async def handle(self, request: Request) -> Answer | Takeover | None:
-        """Returns None for other paths."""
+        """Serve an exec, attach, run or port-forward request. Returns None for other paths."""
         parts = request.path.strip("/").split("/")
         try:
             if parts[0] in ("exec", "attach") and len(parts) in (4, 5):
@@ -229,7 +229,7 @@ class Streaming:
 
 
 def _wants(request: Request) -> Wants:
-    """Raises Refused if no stream is requested, as in Kubernetes."""
+    """Parse which streams a request asks for. Raises Refused if none, as in Kubernetes."""
 
     def asked(name: str) -> bool:
         return request.query.get(name, "") in _TRUE
@@ -242,7 +242,7 @@ def _wants(request: Request) -> Wants:
 
 
 def _ports(request: Request) -> tuple[int, ...]:
-    """Raises Refused."""
+    """Parse the ports of a port-forward request. Raises Refused if they are invalid."""
     words = [word for value in request.all("port") for word in value.split(",") if word]
     if len(words) > PORTS_MAX:
         raise Refused(400, f"at most {PORTS_MAX} ports can be forwarded by one connection")

@@ -50,7 +50,7 @@ def measure(mounted: Mapping[Claim, Path]) -> dict[Claim, FileSystem]:
 def kubelet_text(
     node_name: str, statuses: Iterable[ContainerStatus], volumes: Mapping[Claim, FileSystem]
 ) -> str:
-    """In Prometheus' text format, with the process metrics."""
+    """Render the kubelet and process metrics in the Prometheus text format."""
     metrics, known = Metrics(), list(statuses)
     pods = {each.pod_uid for each in known if each.state is ContainerState.RUNNING}
     states = Counter(_STATES[each.state] for each in known)

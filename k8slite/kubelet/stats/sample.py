@@ -13,8 +13,9 @@ NANO = 1_000_000_000
 
 @attrs.frozen
 class Sample:
-    """`at`: wall-clock seconds. `nano_cores` and `window_seconds`: None after the first
-    measurement.
+    """A usage measurement taken at the wall-clock time `at`, in seconds.
+
+    `nano_cores` and `window_seconds` are None in the first sample.
     """
 
     at: float

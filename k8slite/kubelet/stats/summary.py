@@ -75,7 +75,7 @@ def make_summary(
     *,
     only_cpu_and_memory: bool = False,
 ) -> Obj:
-    """`traffic`: by pod uid."""
+    """Build the response of /stats/summary. `traffic` is keyed by pod UID."""
     whole: Obj = {
         "nodeName": node_name,
         "startTime": format_time(machine.started_at),

@@ -24,7 +24,9 @@ ACCESS_MODES: Final = {
 
 @attrs.frozen
 class Source:
-    """`name`: of the volume's directory. `persistent`: a PersistentVolume, which may be staged and
+    """The parameters for mounting a CSI volume.
+
+    `name`: of the volume's directory. `persistent`: a PersistentVolume, which may be staged and
     attached. `secrets`: namespace and name by use (stage, publish, expand). `grows_to`: the
     requested size if the claim `claim` does not have it yet. `block`: the pod gets a block device.
     """
@@ -45,7 +47,7 @@ class Source:
 
 
 def source_of(volume: Obj, claim: Obj, *, read_only: bool = False) -> Source:
-    """For a PersistentVolume and its claim."""
+    """Build the CSI source for a PersistentVolume and its claim."""
     spec, csi = volume["spec"], volume["spec"]["csi"]
     references = {
         "stage": csi.get("nodeStageSecretRef"),
@@ -76,7 +78,7 @@ def _promised(volume: Obj, claim: Obj) -> str:
 
 
 def inline_source(pod: Obj, volume: Obj) -> Source:
-    """For an inline ephemeral volume."""
+    """Build the CSI source for an inline ephemeral volume."""
     csi, meta = volume["csi"], pod["metadata"]
     text = f"{meta['uid']}{volume['name']}{csi['driver']}"
     reference: dict[str, Any] = csi.get("nodePublishSecretRef") or {}

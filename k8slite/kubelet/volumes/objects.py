@@ -30,7 +30,7 @@ KINDS = {"configMap": CONFIG_MAPS, "secret": SECRETS}
 
 
 async def fetch(api: Api, namespace: str, references: Iterable[tuple[str, str]]) -> Sources:
-    """Raises ApiError (except for 404) and ClientError."""
+    """Fetch the referenced objects, skipping missing ones. Raises ApiError or ClientError."""
     found = {}
     for kind, name in dict.fromkeys(references):
         with ignoring(NOT_FOUND):
@@ -89,7 +89,10 @@ class TokenCache:
         self._tokens: dict[TokenRequest, _Token] = {}
 
     async def get(self, pod: Obj, wanted: Iterable[TokenRequest]) -> dict[TokenRequest, str]:
-        """Raises ApiError, ClientError."""
+        """Return the requested tokens, renewing any that are due.
+
+        Raises ApiError or ClientError.
+        """
         result = {}
         for request in wanted:
             kept = self._tokens.get(request)

@@ -96,7 +96,10 @@ def _host_path(content: HostPath) -> Path:
 
 
 def _mount_tmpfs(path: Path, size_bytes: int, mode: int, group: int | None) -> None:
-    """If root may not mount, as in most containers, the files stay on disk like any user's."""
+    """Mount a tmpfs if that is permitted.
+
+    In most containers even root may not mount. The files then stay on disk, as in rootless mode.
+    """
     options = f"mode={mode:o},gid={group or 0}" + (f",size={size_bytes}" if size_bytes else "")
     failed = libc.mount(b"tmpfs", os.fsencode(path), b"tmpfs", 0, options.encode())
     if failed and ctypes.get_errno() not in (errno.EPERM, errno.EACCES):

@@ -36,7 +36,7 @@ class Files:
 
 @attrs.frozen
 class EmptyDirectory:
-    """`memory`: a tmpfs of `size_bytes` (0: no limit)."""
+    """An emptyDir volume. With `memory`, it is a tmpfs of `size_bytes` (0 means no limit)."""
 
     memory: bool = False
     size_bytes: int = 0

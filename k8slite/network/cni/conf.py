@@ -30,7 +30,7 @@ class InvalidConf(ValueError):
 
 @attrs.frozen
 class NetworkConf:
-    """`plugins`: in the order in which they are called."""
+    """A CNI network configuration, with its plugins in call order."""
 
     name: str
     version: str

@@ -219,7 +219,7 @@ def _arguments(pod_id: str, pod: Obj) -> str:
 
 
 def _answer(what: str, code: int, output: bytes, errors: bytes) -> Obj:
-    """Raises OSError with the plugin's message."""
+    """Parse a CNI plugin's result. Raises OSError with the plugin's message if it failed."""
     try:
         answer = json.loads(output) if output.strip() else {}
     except ValueError:

@@ -47,7 +47,7 @@ class PolicyWriter:
         self._written: Ruleset | None = None
 
     async def write(self, wanted: Ruleset) -> None:
-        """Raises WriteFailed."""
+        """Update the nftables rules to match `wanted`. Raises WriteFailed."""
         text = changes(self._written, wanted)
         if text:
             self._written = None  # unknown in case this fails

@@ -58,7 +58,10 @@ async def _ask(message: bytes) -> bool:
 
 
 class Gate:
-    """`enforcers`: one for each IP family."""
+    """Lets a new pod wait until its network policies are enforced.
+
+    `enforcers` has one enforcer for each IP family.
+    """
 
     def __init__(self, enforcers: Sequence[Enforcer]) -> None:
         self._enforcers = enforcers

@@ -70,7 +70,10 @@ class Plan(NamedTuple):
 
 
 def view_of_pod(pod: Obj, family: str = "IPv4") -> PodView | None:
-    """None for a pod without its own address in this IP family."""
+    """Extract the fields of a pod that network policies depend on.
+
+    None for a pod without its own address in this IP family.
+    """
     spec, status, metadata = pod["spec"], pod.get("status") or {}, pod["metadata"]
     ips = [each["ip"] for each in status.get("podIPs") or [{"ip": status.get("podIP") or ""}]]
     ip = next((ip for ip in ips if ip and is_of(family, ip)), "")

@@ -71,7 +71,10 @@ def in_family(family: str, text: str) -> str:
 
 @attrs.define
 class Ruleset:
-    """`chains`: rules by name. `sets`: (definition, elements). `elements`: chain by (map, key)."""
+    """The nftables objects that enforce network policies.
+
+    `chains`: rules by name. `sets`: (definition, elements). `elements`: chain by (map, key).
+    """
 
     chains: dict[str, tuple[str, ...]] = attrs.Factory(dict)
     sets: dict[str, tuple[str, tuple[str, ...]]] = attrs.Factory(dict)

@@ -13,7 +13,10 @@ __all__ = ["WaitingPod", "WaitingPods"]
 
 @define(eq=False)
 class WaitingPod:
-    """`pending`: the plugins that must still allow it, with their deadlines."""
+    """A pod that is waiting in the Permit phase.
+
+    `pending`: the plugins that must still allow it, with their deadlines.
+    """
 
     pod: PodInfo
     node: str

@@ -101,7 +101,7 @@ class VolumeBinder:
         return handler
 
     async def bind(self, info: PodInfo, chosen: dict[str, str]) -> None:
-        """Raises BindFailed, ApiError, ClientError."""
+        """Bind a pod's claims and wait for them. Raises BindFailed, ApiError or ClientError."""
         with trio.move_on_after(WAIT_SECONDS):
             for where, own in chosen.items():
                 if own:

@@ -188,7 +188,7 @@ class PodInfo:
 
     @property
     def constraints(self) -> tuple[tuple[Obj, Choice], ...]:
-        """Its topology spread constraints, each with the selection of pods to count."""
+        """The pod's topology spread constraints, each with the selection of pods to count."""
         if self._constraints is None:
             self._constraints = tuple(
                 (rule, Choice(selector_of(rule, self.labels), (self.namespace,), living=True))

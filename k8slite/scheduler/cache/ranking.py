@@ -19,7 +19,7 @@ class Ranking:
     __slots__ = ("_equals", "_totals", "_where")
 
     def __init__(self, size: int) -> None:
-        """`size`: the number of nodes; indexes are below it."""
+        """Create an empty ranking for `size` nodes, indexed from 0."""
         self._equals: dict[int, list[int]] = {}
         """Nodes by total, in no order."""
         self._totals: list[int] = []

@@ -26,7 +26,9 @@ Look = Callable[[NodeInfo], tuple[Verdict | None, int]]
 
 
 class Memo:
-    """`totals`: for each node the sum of its absolute scores, or UNKNOWN, or REFUSED (with the
+    """Cached filter results and scores for all nodes.
+
+    `totals`: for each node the sum of its absolute scores, or UNKNOWN, or REFUSED (with the
     reason in `refusals`). `ranking`: all other nodes, sorted by score.
     """
 

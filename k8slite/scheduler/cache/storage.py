@@ -103,7 +103,7 @@ class Storage:
         return True
 
     def needs(self, pod: Obj) -> Needs | None:
-        """None for a pod without claims. Raises Unusable."""
+        """Return a pod's storage requirements, or None if it has no claims. Raises Unusable."""
         volumes: list[Obj] = []
         unbound: list[Obj] = []
         found = False

@@ -191,7 +191,7 @@ def _all_claims(
 
 
 class Allocation(NamedTuple):
-    """`part`: the amount of each capacity, for a shared device."""
+    """A device allocated to a request. `part` is the consumed capacity of a shared device."""
 
     wish: DeviceRequest
     device: Device
@@ -338,7 +338,7 @@ def _constraints_hold(spec: Obj, chosen: Chosen) -> bool:
 
 
 def result_of(claim: Obj, number: int, given: Allocation) -> Obj:
-    """`number`: how many results the claim has before this one."""
+    """Build the allocation result at index `number` of a claim's status."""
     wish, device, part = given
     driver, pool, own = device.id
     result: Obj = {"request": wish.name, "driver": driver, "pool": pool, "device": own}

@@ -82,7 +82,7 @@ def claim_for(pod: Obj, resources: Collection[str], classes: Mapping[str, str]) 
 
 
 def mappings_of(pod: Obj, resources: Collection[str]) -> list[Obj]:
-    """For the pod's status: the request for each resource of each container."""
+    """Map each container's extended resources to device requests, for the pod's status."""
     return [
         {
             "containerName": part.container,

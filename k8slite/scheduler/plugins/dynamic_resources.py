@@ -55,7 +55,9 @@ RESERVED_MAX = 256
 
 @frozen(eq=False)
 class State:
-    """`allocated`: node selectors of allocated claims. `waiting`: the other claims. `before`:
+    """The DynamicResources plugin's state for one pod.
+
+    `allocated`: node selectors of allocated claims. `waiting`: the other claims. `before`:
     devices in use. `extended`: resources that devices may have to provide.
     """
 

@@ -54,7 +54,10 @@ _POINTERS = ("maxProperties", "minProperties", "not")
 
 
 def validate_schema_of_definition(schema: Obj, path: str, *, with_status: bool) -> Errors:
-    """`with_status`: the subresource status is enabled, so its schema is removed from this one."""
+    """Validate the OpenAPI schema of a CRD.
+
+    `with_status` means that the status subresource is enabled, which restricts the root schema.
+    """
     errors: Errors = []
     if with_status:
         _root_with_status(schema, path, errors)

@@ -360,8 +360,9 @@ _PROTECTED = ("k8s.io", "kubernetes.io")
 
 
 def approval(definition: Obj) -> tuple[str, str] | None:
-    """For protected API groups of Kubernetes: the status and message of the approval condition.
-    None for other groups.
+    """Return the status and message of a CRD's API approval condition.
+
+    Returns None unless the CRD is in a protected Kubernetes API group.
     """
     group = (definition.get("spec") or {}).get("group", "")
     if not group.endswith(tuple(f".{domain}" for domain in _PROTECTED)):

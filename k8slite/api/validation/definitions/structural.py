@@ -104,7 +104,10 @@ def _type(schema: Obj, level: str, path: str, errors: Errors) -> None:
 
 
 def _resource(schema: Obj, level: str, path: str, errors: Errors) -> None:
-    """At the root and in embedded objects, the common fields can hardly be restricted."""
+    """Validate the schemas of `apiVersion`, `kind` and `metadata`.
+
+    At the root and in embedded resources, few restrictions on these fields are allowed.
+    """
     properties, whole = schema.get("properties") or {}, level == ROOT or schema.get(_EMBEDDED)
     for name in ("kind", "apiVersion"):
         type_ = (properties.get(name) or {}).get("type") or ""

@@ -26,7 +26,7 @@ def validate_cron_job(o: Obj) -> list[FieldError]:
 
 
 def _cron_job_spec(spec: Obj, was: Obj | None, errors: Errors) -> None:
-    """`was`: the spec before an update, whose invalid values may stay."""
+    """Validate a CronJob spec. Invalid values may stay if the old spec, `was`, had them."""
     schedule, zone = spec.get("schedule", ""), spec.get("timeZone")
     if not schedule:
         errors.append(required("spec.schedule"))
@@ -148,7 +148,10 @@ def _word_error(schedule: str) -> str:
 
 
 def _check_part(part: str, low: int, high: int, words: tuple[str, ...]) -> None:
-    """`5`, `1-5`, `*/2`, `mon-fri`. Raises ValueError with robfig/cron's messages."""
+    """Validate one term of a cron field, such as `5`, `1-5`, `*/2` or `mon-fri`.
+
+    Raises ValueError with the same messages as robfig/cron.
+    """
 
     def number(text: str) -> int:
         return words.index(text.lower()) + low if text.lower() in words else _cron_number(text)

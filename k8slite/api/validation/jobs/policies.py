@@ -38,7 +38,7 @@ def _chosen(value: str, known: Iterable[str], path: str, errors: Errors) -> None
 
 
 def failure_policy(spec: Obj, path: str, errors: Errors) -> None:
-    """`path`: the path of the policy."""
+    """Validate a Job's `podFailurePolicy`, whose field path is `path`."""
     rules = spec["podFailurePolicy"].get("rules") or []
     if len(rules) > RULES_MAX:
         errors.append(too_many(f"{path}.rules", len(rules), RULES_MAX))
@@ -101,7 +101,7 @@ def _pod_conditions(conditions: list[Obj], path: str, errors: Errors) -> None:
 
 
 def success_policy(spec: Obj, path: str, errors: Errors) -> None:
-    """`path`: the path of the policy, which may be missing."""
+    """Validate a Job's optional `successPolicy`, whose field path is `path`."""
     policy = spec.get("successPolicy")
     if policy is None:
         return

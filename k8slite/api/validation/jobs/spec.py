@@ -206,7 +206,7 @@ def validate_job_update(new: Obj, old: Obj) -> list[FieldError]:
 
 
 def _completions_update(spec: Obj, was: Obj, errors: Errors) -> None:
-    """In an Indexed Job, completions may change together with parallelism."""
+    """Allow `completions` to change only in an Indexed Job, together with `parallelism`."""
     count, at = spec.get("completions"), "spec.completions"
     if count == was.get("completions"):
         return

@@ -39,7 +39,7 @@ _FALSE_IS_UNSET = ("hostPID", "hostIPC")
 
 
 def operating_system(spec: Obj, path: str, errors: Errors) -> None:
-    """`path`: the path of the pod's spec."""
+    """Validate `spec.os` and the fields that it restricts. `path` is the pod spec's path."""
     name = spec["os"].get("name", "")
     if not name:
         errors.append(required(f"{path}.os.name"))

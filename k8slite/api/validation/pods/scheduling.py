@@ -56,7 +56,10 @@ def node_selector(o: Obj, path: str, errors: Errors) -> None:
 
 
 def node_selector_term(term: Obj, path: str, errors: Errors, strict: bool = False) -> None:
-    """`strict`: values must be valid label values, which preferred terms do not require."""
+    """Validate a node selector term.
+
+    If `strict` is true, values must be valid label values. Preferred terms do not require that.
+    """
     for i, requirement in enumerate(term.get("matchExpressions") or ()):
         at = f"{path}.matchExpressions[{i}]"
         _expression(requirement, at, errors)
@@ -185,7 +188,7 @@ def tolerations(items: list[Obj], path: str, errors: Errors) -> None:
 
 
 def label_value(value: str, path: str, errors: Errors) -> None:
-    """For taints and tolerations: all errors in one message."""
+    """Validate the value of a taint or toleration, reporting all problems as one error."""
     problems = names.check_label_value(value)
     if problems:
         errors.append(invalid_value(path, value, ";".join(problems)))

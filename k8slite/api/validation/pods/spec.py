@@ -226,7 +226,10 @@ def _policies(spec: Obj, path: str, errors: Errors) -> None:
 
 
 def _host_ports(spec: Obj, containers: list[Obj], path: str, errors: Errors) -> None:
-    """With hostNetwork, hostPort must equal containerPort. Only templates can lack it."""
+    """Check that hostPort equals containerPort in a pod that uses the host network.
+
+    Only templates can omit hostPort.
+    """
     if not spec.get("hostNetwork"):
         return
     for i, container in enumerate(containers):

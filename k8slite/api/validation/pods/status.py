@@ -143,7 +143,10 @@ def _extended_claim(status: Obj, spec: Obj, errors: Errors) -> None:
 
 
 def _addresses(now: Obj, was: Obj, one: str, errors: Errors) -> None:
-    """`podIP` must be the first of `podIPs`, with one address per family; the same for the host."""
+    """Validate the pod IPs or host IPs in a pod's status.
+
+    The singular field must be first in the list, which can have one address per IP family.
+    """
     at = f"status.{one}s"
     given, before = ([each.get("ip", "") for each in s.get(f"{one}s") or ()] for s in (now, was))
     first = now.get(one, "")

@@ -21,7 +21,10 @@ _MAY_CHANGE = (
 
 
 def validate_pod_update(new: Obj, old: Obj) -> list[FieldError]:
-    """Only images, deadlines, additional tolerations and scheduling gates can change."""
+    """Validate a pod update.
+
+    Only images, deadlines, additional tolerations and scheduling gates can change.
+    """
     errors: Errors = []
     before, after = old["spec"], new["spec"]
     validate_whole(new, errors)
@@ -43,7 +46,10 @@ def validate_pod_update(new: Obj, old: Obj) -> list[FieldError]:
 
 
 def _containers(new: list[Obj], old: list[Obj], field: str, errors: Errors) -> bool:
-    """Returns False if the number has changed, which makes other errors redundant."""
+    """Validate an update to a pod's containers.
+
+    Returns False if containers were added or removed, which makes other errors redundant.
+    """
     at = f"spec.{field}"
     if len(new) != len(old):
         errors.append(forbidden_field(at, "pod updates may not add or remove containers"))
@@ -96,7 +102,7 @@ def _gates(after: Obj, before: Obj, errors: Errors) -> None:
 
 
 def _munge(after: Obj, before: Obj, errors: Errors) -> Obj:
-    """`after`, with all mutable fields restored to their old values."""
+    """Return a copy of the new spec with all mutable fields restored to their old values."""
     spec = copy(after)
     for field in ("containers", "initContainers"):
         for mine, theirs in zip(spec.get(field) or (), before.get(field) or (), strict=True):

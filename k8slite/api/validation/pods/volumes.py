@@ -37,7 +37,10 @@ Check = Callable[[Obj, str, Errors], None]
 
 
 def validate_volumes(volumes: list[Obj], path: str, errors: Errors) -> dict[str, Obj]:
-    """Returns the volumes with valid names, by name, to check the mounts that refer to them."""
+    """Validate a pod's volumes.
+
+    Returns the volumes with valid names, by name, to check the mounts that refer to them.
+    """
     known: dict[str, Obj] = {}
     for i, volume in enumerate(volumes):
         at = f"{path}[{i}]"

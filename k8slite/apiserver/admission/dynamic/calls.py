@@ -71,7 +71,10 @@ async def kind_for_webhook(attributes: Attributes, hook: Obj) -> Kind | None:
 
 
 async def ask(attributes: Attributes, hook: Obj, kind: Kind, *, mutating: bool) -> Verdict:
-    """Raises ApiError: the webhook's refusal, or 500 if the call failed."""
+    """Call an admission webhook.
+
+    Raises ApiError if it denies the request, or with code 500 if the call fails.
+    """
     name = hook["name"]
     request = attributes.request(kind, new_uid(attributes.call.context.host.rng))
     if request["dryRun"] and hook.get("sideEffects") not in ("None", "NoneOnDryRun"):
@@ -168,7 +171,7 @@ def _flaw(answer: Obj, frame: Obj, uid: str, mutating: bool) -> str:
 
 
 def _patch(response: Obj) -> list[Any] | None:
-    """Raises _CallFailed."""
+    """Decode the JSON patch in a webhook response, if any. Raises _CallFailed."""
     if not response.get("patch"):
         return None
     undecodable = "received undecodable patch in webhook response"

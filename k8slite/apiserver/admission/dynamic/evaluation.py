@@ -168,7 +168,10 @@ class Evaluation:
         *,
         patches: bool = False,
     ) -> Evaluation:
-        """`patches`: expressions may construct objects. Raises ApiError."""
+        """Prepare to evaluate a policy for one request. Raises ApiError.
+
+        If `patches` is true, expressions may construct objects.
+        """
         return cls(await Bindings.make(attributes, kind), spec, parameter, patches=patches)
 
     async def applies(self) -> bool:
@@ -198,7 +201,7 @@ class Evaluation:
         return compile_(source.strip(), self._names, result)
 
     async def _compute(self, name: str, program: Program) -> None:
-        """After an error the variable stays undefined."""
+        """Evaluate a policy variable. If that fails, the variable stays undefined."""
         try:
             value = await self._run(program)
         except (CompileError, EvaluationError) as error:

@@ -36,7 +36,10 @@ class _Failure(NamedTuple):
 
 
 async def validating_policies(attributes: Attributes) -> None:
-    """Raises ApiError with the first denial. Warnings are added to the response."""
+    """Evaluate the ValidatingAdmissionPolicies that match a request.
+
+    Raises ApiError with the first denial. Warnings are added to the response.
+    """
     if not attributes.call.context.watch_cache.cache(BINDINGS).entries:
         return
     denials: list[_Failure] = []

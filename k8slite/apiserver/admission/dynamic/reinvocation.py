@@ -39,7 +39,7 @@ class Pass:
         return int(self._shared.again)
 
     def begin(self, obj: Obj | None) -> None:
-        """Called before the group runs."""
+        """Start the group's pass, scheduling reinvocation if the object changed since its last."""
         if self._shared.again and obj != self._left:
             self._call_back()
 
@@ -48,7 +48,7 @@ class Pass:
         return not self._shared.again or who in self._due
 
     def changed(self) -> None:
-        """Called when the policy or webhook just called has changed the object."""
+        """Record that the policy or webhook just called has changed the object."""
         self._shared.wanted = True
         self._call_back()
 
@@ -57,7 +57,7 @@ class Pass:
         self._seen.add(who)
 
     def end(self, obj: Obj | None) -> None:
-        """Called after the group has run."""
+        """Remember the object as this group left it."""
         self._left = copy(obj)
 
     def _call_back(self) -> None:

@@ -85,7 +85,10 @@ async def _mutate(attributes: Attributes, hook: Obj, kind: Kind, verdict: Verdic
 
 
 async def validating_webhooks(attributes: Attributes) -> None:
-    """Raises the ApiError of the first refusal, in the order of the configurations."""
+    """Call the matching validating webhooks in parallel.
+
+    Raises ApiError for the first denial, in configuration order.
+    """
     if not attributes.call.context.watch_cache.cache(VALIDATING).entries:
         return
     wanted = [

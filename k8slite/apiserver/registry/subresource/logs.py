@@ -87,7 +87,7 @@ _STREAMS = ("All", "Stderr", "Stdout")
 
 
 def _check_options(call: Call) -> None:
-    """Raises ApiError 400 for malformed options, 422 for invalid ones."""
+    """Validate log options. Raises ApiError 400 if they are malformed, or 422 if invalid."""
     numbers = {
         name: integer(call.param(name)) for name in ("tailLines", "limitBytes", "sinceSeconds")
     }

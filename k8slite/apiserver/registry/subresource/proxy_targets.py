@@ -41,7 +41,7 @@ class _Name(NamedTuple):
 
 
 def _split(call: Call) -> _Name:
-    """`NAME`, `NAME:PORT` or `SCHEME:NAME:PORT`. Raises ApiError 400."""
+    """Parse `NAME`, `NAME:PORT` or `SCHEME:NAME:PORT`. Raises ApiError 400."""
     parts = call.info.name.split(":")
     if len(parts) == 1:
         return _Name("http", parts[0], "")
@@ -53,7 +53,7 @@ def _split(call: Call) -> _Name:
 
 
 async def locate(call: Call) -> Target:
-    """Raises ApiError 400, 404, 503."""
+    """Find the backend for a proxy request. Raises ApiError 400, 404 or 503."""
     given = _split(call)
     call.info.name = given.name
     obj = (await find(call)).parsed()
@@ -61,7 +61,7 @@ async def locate(call: Call) -> Target:
 
 
 def _node(call: Call, given: _Name, node: Obj) -> Target:
-    """For the kubelet's port, use our client certificate; other ports are ordinary backends."""
+    """Return the proxy target on a node. Only the kubelet port gets our client certificate."""
     address = kubelet_address(call, given.name)
     if given.port in ("", str(address.port)):
         return Target(address, call.context.config.kubelet_tls, kubelet=True)

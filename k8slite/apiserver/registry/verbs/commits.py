@@ -86,7 +86,7 @@ async def commit(
 
 
 async def _store(call: Call, operation: str, writes: list[Write]) -> int:
-    """Returns the revision. Raises Changed."""
+    """Commit the writes to the store and return the new revision. Raises Changed."""
     context, kind, begun = call.context, call.kind, trio.current_time()
     revision = await context.store.commit(writes, await claimed(call))
     report_write(call, revision)

@@ -125,7 +125,7 @@ def keep_times(new: Obj, old: Obj) -> None:
 
 
 def _untimed(entries: list[Obj]) -> set[bytes]:
-    """Without their order, too, which depends on the times."""
+    """Return managedFields entries as a set, ignoring their timestamps and therefore order."""
     return {orjson.dumps({**each, "time": ""}, option=orjson.OPT_SORT_KEYS) for each in entries}
 
 
@@ -179,7 +179,10 @@ def is_apply(call: Call) -> bool:
 
 
 def check_apply_options(call: Call) -> None:
-    """Raises ApiError 422 if fieldManager is missing, or if force is given without apply."""
+    """Validate the server-side apply options of a PATCH request.
+
+    Raises ApiError 422 if fieldManager is missing, or if force is given without apply.
+    """
     problems, apply = [], is_apply(call)
     if apply and not call.param("fieldManager"):
         problems.append(required("fieldManager", "is required for apply patch"))
@@ -228,7 +231,10 @@ class Configuration:
     """The body of an apply request: the fields that one manager wants to own."""
 
     def __init__(self, call: Call, level: str, kind: Kind | None = None) -> None:
-        """`kind`: the kind of the body, if not that of the call. Raises ApiError 400."""
+        """Parse the body of an apply request. Raises ApiError 400.
+
+        `kind` is the body's kind, if it differs from the request's.
+        """
         self._kind = kind or call.kind
         repeated: list[str] = []
         self._schema = _schema(call) if kind is None else None

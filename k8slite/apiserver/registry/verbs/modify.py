@@ -201,7 +201,10 @@ def _check_preconditions(call: Call, new: Obj, old: Obj) -> None:
 
 
 def other_object(call: Call, wanted: str, found: str) -> ApiError:
-    """`found`: the uid of the object that now has this name, or ""."""
+    """Build the Conflict error for a failed UID precondition.
+
+    `found` is the UID of the object that now has this name, or "".
+    """
     key = storage_key(storage_kind(call.kind), call.namespace, call.info.name).decode()
     return conflict(
         call.kind,

@@ -229,7 +229,7 @@ def _mirrored(
 
 
 def _candidates(cache: KindCache, selection: Selection, prefix: str, start: str) -> Iterable[Entry]:
-    """At least the selected entries, in key order."""
+    """Return a superset of the selected entries in key order, using an index if possible."""
     name = selection.fields.required("metadata.name")
     if name is not None and prefix and not start:
         entry = cache.entries.get(prefix + name)

@@ -87,7 +87,7 @@ async def watch(call: Call) -> StreamResponse:
 
 
 def _scope(call: Call, options: ListOptions) -> str:
-    """See `Entry.scopes`."""
+    """Return the narrowest scope that covers a watch. See `Entry.scopes`."""
     if call.kind.namespaced and not call.namespace:
         return ""
     prefix = f"{call.namespace}/" if call.kind.namespaced else ""

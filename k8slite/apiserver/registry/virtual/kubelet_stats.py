@@ -73,7 +73,10 @@ class Summaries:
 
 
 async def _read(call: Call, node: str) -> Obj:
-    """Raises ApiError, BROKEN's errors, TooSlowError, JSONDecodeError."""
+    """Fetch a kubelet's stats summary.
+
+    Raises ApiError, TooSlowError, JSONDecodeError or one of the errors in BROKEN.
+    """
     with trio.fail_after(ANSWER_SECONDS):
         address = kubelet_address(call, node)
         backend = await open_kubelet(call, address)

@@ -127,7 +127,7 @@ def _labels(selector: Obj) -> LabelSelector:
 
 
 async def _decide(call: Call, user: User, review: Obj, problems: list[FieldError]) -> Response:
-    """Raises ApiError 422."""
+    """Answer an access review. Raises ApiError 422 if there are validation `problems`."""
     if problems:  # kube-apiserver omits the kind here, too
         raise invalid_kind("", call.kind.group, "", problems)
     decision = await call.context.authorizer.decide(user, _asked(review["spec"]))

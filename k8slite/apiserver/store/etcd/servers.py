@@ -16,7 +16,9 @@ PORT: Final = 2379
 def read_servers(
     urls: str, ca: str = "", certificate: str = "", key: str = "", prefix: str = "/registry"
 ) -> EtcdConfig:
-    """`urls` is a comma-separated list. The other arguments are paths, or "".
+    """Build the store configuration for an external etcd cluster.
+
+    `urls` is a comma-separated list. `ca`, `certificate` and `key` are paths, or "".
 
     Raises ValueError with a message for the user, OSError, ssl.SSLError.
     """

@@ -40,7 +40,7 @@ async def open_etcd_store(config: EtcdConfig, host: Host) -> AsyncIterator[EtcdS
 
 
 class EtcdStore:
-    """See `Store`."""
+    """A `Store` backed by etcd's gRPC API."""
 
     def __init__(self, endpoints: Endpoints, prefix: bytes = ROOT) -> None:
         self._endpoints = endpoints

@@ -34,7 +34,7 @@ def has_reliable_progress(version: str) -> bool:
 
 
 class EtcdWatch:
-    """See `Watch`. Call `open` first and `close` last.
+    """A `Watch` on etcd that reconnects after failures. Call `open` first and `close` last.
 
     `name` converts etcd's keys. `touch` writes a marker below a prefix, whose event shows the
     progress of the watch. It is used for versions with unreliable progress requests.
@@ -105,7 +105,10 @@ class EtcdWatch:
         return self
 
     async def __anext__(self) -> Batch:
-        """Raises Compacted, or KvError for errors that every member would report."""
+        """Return the next batch of changes, reconnecting if necessary.
+
+        Raises Compacted, or KvError for errors that every member would report.
+        """
         while True:
             if self._call is None:
                 await self.open()

@@ -43,7 +43,7 @@ class Unreachable(RuntimeFailure):
 
 @attrs.define
 class CriClient:
-    """`revive`: called when the runtime is unreachable; may restart it."""
+    """A gRPC client for a CRI runtime. `revive` may restart the runtime if it is unreachable."""
 
     socket: str
     channel: Channel

@@ -82,8 +82,10 @@ def sandbox_message(
     cgroup_parent: str,
     privileged: bool = False,
 ) -> Any:
-    """`node`: identifies this kubelet's pods among others of the runtime. `cgroup_parent`: "" for
-    the runtime's default.
+    """Build a CRI PodSandboxConfig.
+
+    `node` distinguishes this kubelet's pods from others in the runtime. An empty `cgroup_parent`
+    selects the runtime's default.
     """
     own = attrs.asdict(config)
     del own["annotations"]
@@ -169,7 +171,7 @@ def _user(security: Security, image: Any) -> tuple[int | None, str]:
 
 
 def _profile(profile: str) -> Any:
-    """See `Security.seccomp` and `apparmor`."""
+    """Convert a `Security.seccomp` or `Security.apparmor` value to a CRI SecurityProfile."""
     kind = {"runtime": RUNTIME_DEFAULT, "": UNCONFINED}.get(profile, LOCALHOST)
     path = profile if kind == LOCALHOST else ""
     return MESSAGES["SecurityProfile"](profile_type=kind, localhost_ref=path)
@@ -182,7 +184,7 @@ def _below(path: str, directory: str) -> str:
 def container_message(
     config: ContainerConfig, sandbox: SandboxConfig, image: Any, *, node: str, log_directory: str
 ) -> Any:
-    """`image`: the CRI Image message. Raises ConfigFailure."""
+    """Build a CRI ContainerConfig. `image` is a CRI Image message. Raises ConfigFailure."""
     security = config.security
     user, username = _user(security, image)
     kept = {name: getattr(config, name) for name in KEPT}
@@ -242,7 +244,7 @@ def container_message(
 
 
 def container_status(message: Any, sandbox_id: str) -> ContainerStatus:
-    """`message`: CRI's ContainerStatus for one of our containers."""
+    """Convert the CRI ContainerStatus of a container that this kubelet created."""
     kept = json.loads(message.annotations[OWN])
     known = message.state < len(STATES)
     state = STATES[message.state] if known else ContainerState.EXITED

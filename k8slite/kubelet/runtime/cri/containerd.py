@@ -84,7 +84,9 @@ esac
 
 @attrs.define
 class Containerd:
-    """`outside`: a command prefix that enters the host's network. `netns`: the path of the node's
+    """Manages a node's own containerd process.
+
+    `outside`: a command prefix that enters the host's network. `netns`: the path of the node's
     network namespace; "" if the kubelet runs in the host's.
     """
 
@@ -207,7 +209,7 @@ def _write_script(path: Path, text: str) -> Path:
 
 
 def find_containerd() -> str:
-    """Raises RuntimeFailure."""
+    """Return the path of containerd. Raises RuntimeFailure if it is not installed."""
     found = shutil.which("containerd", path=f"{os.environ.get('PATH', '')}:{PATH}")
     if found is None:
         raise RuntimeFailure(

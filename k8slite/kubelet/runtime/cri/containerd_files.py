@@ -33,7 +33,7 @@ def arguments_of(root_dir: str | Path) -> set[bytes]:
 
 
 def remove_sockets(root_dir: str | Path) -> None:
-    """Called when all its processes have exited."""
+    """Remove containerd's sockets after all of its processes have exited."""
     for address in (config_of(root_dir).parent / "state").glob("*/*/*/address"):
         with contextlib.suppress(OSError):
             Path(address.read_text().removeprefix("unix://")).unlink()

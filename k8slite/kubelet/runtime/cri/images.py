@@ -46,7 +46,9 @@ Exporter = Callable[[str, Path], None]
 
 @attrs.define
 class CriImages:
-    """`give` and `take` copy images to and from the runtime, in a thread. They raise RuntimeFailure
+    """Manages the images of a CRI runtime.
+
+    `give` and `take` copy images to and from the runtime, in a thread. They raise RuntimeFailure
     if the runtime does not support that.
     """
 
@@ -118,7 +120,7 @@ class CriImages:
         self._has_pause = True
 
     async def pull(self, image: str, credentials: Sequence[Credential]) -> Image:
-        """Raises RuntimeFailure."""
+        """Pull an image with the given credentials. Raises RuntimeFailure."""
         if self._local(image) is not None:
             return await self.own.pull(image, credentials)
         name = str(parse_reference(image))
@@ -173,8 +175,9 @@ class CriImages:
             archive.unlink(missing_ok=True)
 
     async def collect(self, policy: Policy, in_use: Iterable[str], now: float) -> Plan:
-        """Like `Runtime.collect_images`. Imported images may be removed too, as they can be
-        imported again.
+        """Garbage-collect unused images. See `Runtime.collect_images`.
+
+        Imported images may be removed too, because they can be imported again.
         """
         images = (await self.client.call("ListImages")).images
         used = frozenset(in_use)

@@ -177,8 +177,10 @@ class Executions:
         client: Streams,
         wants: Mapping[str, bool],
     ) -> int:
-        """Like `run_stream`. `first`: the container's first process. If the caller is cancelled or
-        the client disconnects, the command's session is killed.
+        """Run an exec session with `run_stream`, and clean up if it is interrupted.
+
+        `first` is the container's init process. If the caller is cancelled or the client
+        disconnects, the command's session is killed.
         """
         begins, over = trio.Event(), trio.Event()
         leader = 0

@@ -30,7 +30,9 @@ _BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError)
 
 
 async def attach(directory: Path, client: Streams, *, stdin: bool) -> None:
-    """Returns when the container has exited, or when the client's input has ended and the
+    """Attach a client to a running container's standard streams.
+
+    Returns when the container has exited, or when the client's input has ended and the
     container's stays open. Raises RuntimeFailure, HangUp.
     """
     async with await _connect(directory) as stream:

@@ -59,11 +59,11 @@ class Backend(Protocol):
         ...
 
     def forget(self, directory: Path) -> None:
-        """Called before a container's directory is removed."""
+        """Release a container's resources before its directory is removed."""
         ...
 
     def forget_pod(self, pod_uid: str) -> None:
-        """Called before a sandbox's directory is removed."""
+        """Release a pod's resources before its sandbox directory is removed."""
         ...
 
 

@@ -27,8 +27,10 @@ NO_BUSYBOX: Final = "; to run it without a registry, install busybox on this mac
 
 @attrs.frozen
 class Images:
-    """`uses_files`: whether containers run in their image's files. If not, there is no point in
-    pulling an image that is built in.
+    """The image service of the local runtime.
+
+    `uses_files` says whether containers run in their image's file system. If they do not, built-in
+    images need not be pulled.
     """
 
     store: ImageStore
@@ -64,7 +66,10 @@ class Images:
             raise RuntimeFailure(f"{error}{advice}") from None
 
     def _usable(self, image: str) -> StoredImage | None:
-        """Without busybox on this machine, the built-in image has no files for a container."""
+        """Return the stored image if a container can run from it, or else None.
+
+        Without busybox on this machine, the built-in image has no files for a container.
+        """
         found = self.store.resolve(image)
         return None if found and found.programs and self.uses_files and not found.layers else found
 
@@ -89,7 +94,7 @@ class Images:
         return found
 
     def unpack(self, image: str, directory: Path, now: float) -> None:
-        """See `Runtime.unpack_image`."""
+        """Merge an image's layers into a directory. See `Runtime.unpack_image`."""
         found = self.use(image, now)
         if os.geteuid() != 0 or not found.layers:
             raise RuntimeFailure(f"image {image} has no files here: without root none are kept")

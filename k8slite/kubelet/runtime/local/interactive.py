@@ -47,7 +47,10 @@ class _Pump:
 
 
 async def run_interactive(how: Exec, client: Streams, *, stdin: bool, tty: bool) -> int:
-    """Returns the exit code. Raises RuntimeFailure if the command cannot start, or HangUp."""
+    """Run a command with its standard streams connected to a client.
+
+    Returns the exit code. Raises RuntimeFailure if the command cannot start, or HangUp.
+    """
     _check(how)
     try:
         run = _run_with_terminal if tty else _run
@@ -183,7 +186,10 @@ async def _pump(source: trio.abc.ReceiveStream, name: str, client: Streams, stat
 
 
 async def _until_quiet(pumps: list[_Pump], scope: trio.CancelScope) -> None:
-    """After the exit: cancel if a remaining child holds the outputs open, but writes nothing."""
+    """Cancel `scope` once an exited command's output goes quiet.
+
+    A surviving child process may hold the pipes open without writing anything.
+    """
     seen = -1
     while True:
         done = sum(pump.done_bytes for pump in pumps)
@@ -229,7 +235,7 @@ def _give_size(path: str, size: tuple[int, int]) -> None:
 
 
 def _exit_code(process: trio.Process, how: Exec) -> int:
-    """Raises RuntimeFailure if the command could not be started."""
+    """Return a command's exit code. Raises RuntimeFailure if it could not be started."""
     code = process.returncode
     assert code is not None, "it has ended"
     if how.pid_file and not os.path.exists(how.pid_file):

@@ -37,7 +37,7 @@ def socket_inside(netns: str, family: socket.AddressFamily) -> socket.socket:
 
 
 async def connect(host: str, port: int) -> trio.abc.Stream:
-    """Raises OSError with a message for users."""
+    """Open a TCP connection. Raises OSError with a user-facing message."""
     try:
         return await trio.open_tcp_stream(host, port)
     except OSError as error:

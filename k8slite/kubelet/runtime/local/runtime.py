@@ -151,7 +151,7 @@ class ShimRuntime:
         return status
 
     def refresh(self, container_id: str) -> None:
-        """Called when a shim has reported a change."""
+        """Reload a container's state after its shim has reported a change."""
         if container_id in self._containers:
             self._refresh(container_id)
 

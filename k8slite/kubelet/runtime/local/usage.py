@@ -35,7 +35,7 @@ RSS_STEP_BYTES: Final = 256 * 1024
 
 
 def check_fits(usage: Usage | None, resources: Resources) -> None:
-    """Raises RuntimeFailure if a new memory limit is below the usage.
+    """Check that a new memory limit is not below current usage. Raises RuntimeFailure.
 
     With version 2 the kernel would accept the limit, and kill the container.
     """
@@ -109,7 +109,10 @@ def of_shims(containers: Mapping[Path, ContainerStatus]) -> dict[str, Usage]:
 
 @attrs.frozen
 class _Process:
-    """`cpu_ns`: of the process itself; `waited_ns`: of children that it has waited for."""
+    """The resource usage of one process.
+
+    `cpu_ns` is its own CPU time, and `waited_ns` is that of the children that it has reaped.
+    """
 
     parent: int
     cpu_ns: int

@@ -112,7 +112,7 @@ class Attachments:
         return any(len(client.to_send) > BUFFER_MAX for client in self._clients.values())
 
     def finish(self) -> None:
-        """Called when the container has exited: flush the clients' buffers, and close."""
+        """Flush the clients' buffers and disconnect them after the container has exited."""
         self._listener.close()
         deadline = time.monotonic() + FLUSH_SECONDS
         while any(client.to_send for client in self._clients.values()):

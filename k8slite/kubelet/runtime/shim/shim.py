@@ -69,7 +69,7 @@ LAG_SECONDS = 0.05  # how often to check whether slow clients have caught up
 
 
 def exec_child(spec: dict[str, Any], streams: tuple[int, int, int], failed: int) -> NoReturn:
-    """In the forked child: execute the command. Errors are written to `failed`."""
+    """Execute the command in the forked child. Errors are written to `failed`."""
     doing = "start"
     try:
         if spec.get("die_with_shim", True):
@@ -406,7 +406,7 @@ def announce(container_id: str) -> None:
 
 
 def become(request: dict[str, Any]) -> NoReturn:
-    """In the orphaned grandchild: respond on standard output, close it, and run the shim."""
+    """Run the shim in the orphaned grandchild, which replies on stdout and then closes it."""
 
     def reply(answer: dict[str, Any]) -> None:
         line = json.dumps({"ticket": request["ticket"], **answer}).encode() + b"\n"

@@ -60,9 +60,7 @@ class Streams:
             self.stdin = os.dup(master)
 
     def started(self, spec: dict[str, Any]) -> None:
-        """Called when the container has its ends: close them here, and receive the terminal's
-        master.
-        """
+        """Close our copies of the started container's descriptors, and receive its PTY master."""
         if self._console is not None:
             with self._console:
                 self._console.settimeout(CONSOLE_SECONDS)

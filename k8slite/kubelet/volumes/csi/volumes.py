@@ -146,8 +146,9 @@ class CsiVolumes:
         return target
 
     async def _grow(self, pod: Obj, source: Source, target: Path, staging: str) -> None:
-        """After the volume was expanded: expand the file system on this node if the driver needs
-        that, then update the claim's status.
+        """Finish a volume expansion on this node.
+
+        Expands the file system if the driver requires it, then updates the claim's status.
         """
         if not source.grows_to:
             return
@@ -273,7 +274,7 @@ class CsiVolumes:
         return any(each.rpc.type == what for each in found.capabilities)
 
     async def ask(self, plugin: Plugin, name: str, **fields: Any) -> Any:
-        """Raises ConfigFailure."""
+        """Call a method of a CSI plugin. Raises ConfigFailure."""
         from k8slite.kubelet.volumes.csi.messages import MESSAGES, method
 
         request = MESSAGES.get(f"{name}Request", MESSAGES["Empty"])(**fields)

@@ -29,7 +29,9 @@ FIRST_CHAINS_AT_ONCE: Final = 100
 
 
 class IptablesWriter:
-    """`cluster_cidr`: the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
+    """Implements Services with iptables rules.
+
+    `cluster_cidr`: the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
     `command` precedes every program, to enter a namespace in tests.
     """
 
@@ -42,13 +44,13 @@ class IptablesWriter:
         ]
 
     async def sync(self, table: Table) -> list[str]:
-        """See `Writer`. The rules of an IP family are written completely or not at all."""
+        """Write the rules for the table, atomically for each IP family."""
         for side in self._sides:
             await side.sync(table)
         return []
 
     async def check(self) -> None:
-        """See `Writer`. Like kube-proxy, checks only a canary chain."""
+        """Check that the rules still exist. Like kube-proxy, this tests only a canary chain."""
         for side in self._sides:
             await side.check()
 

@@ -59,7 +59,10 @@ SYSCTLS: Final = {
 
 
 class Kernel:
-    """`balancer`, `links`: pyroute2's IPVS and IPRoute for one network namespace."""
+    """Reads and changes the kernel's IPVS state.
+
+    `balancer`, `links`: pyroute2's IPVS and IPRoute for one network namespace.
+    """
 
     def __init__(self, balancer: Any, links: Any) -> None:
         self._balancer = balancer

@@ -88,7 +88,7 @@ def _no_elements() -> dict[str, Sets]:
 
 @attrs.define
 class IpvsPlan:
-    """`sets`: by IP family."""
+    """The desired IPVS servers, interface addresses and nftables sets (per IP family)."""
 
     servers: dict[VirtualServer, Server] = attrs.Factory(dict)
     addresses: dict[str, None] = attrs.Factory(dict)

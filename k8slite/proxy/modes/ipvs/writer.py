@@ -109,7 +109,9 @@ class _Written:
 
 
 class IpvsWriter:
-    """`cluster_cidr`: the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
+    """Implements Services with IPVS.
+
+    `cluster_cidr`: the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
     `node_addresses`: addresses for node ports. `command` and `enter` lead into a namespace, for
     tests.
     """
@@ -131,7 +133,7 @@ class IpvsWriter:
         self._written: _Written | None = None
 
     async def sync(self, table: Table) -> list[str]:
-        """See `Writer`."""
+        """Update the IPVS servers and the nftables sets to match the table."""
         wanted = make_plan(table, self._node_addresses, self._ranges)
         written, self._written = self._written, None
         old = written.plan if written is not None else IpvsPlan()
@@ -165,7 +167,7 @@ class IpvsWriter:
         return self._written is not None
 
     async def check(self) -> None:
-        """See `Writer`. Also deletes endpoints that have drained."""
+        """Check that the kernel's state is intact, and delete endpoints that have drained."""
         written = self._written
         if written is None:
             return

@@ -241,7 +241,10 @@ class Table:
         return self._message(f"table {self._name}", DELETE_TABLE, 0)
 
     def add_chain(self, chain: str, hook: tuple[str, int, int] | None = None) -> Message:
-        """`hook`: ("nat" or "filter", its number, the priority), for base chains."""
+        """Build the message that adds a chain.
+
+        A base chain needs a `hook`: ("nat" or "filter", hook number, priority).
+        """
         more = b""
         if hook is not None:
             kind, place, priority = hook
@@ -267,8 +270,9 @@ class Table:
         verdicts: bool = False,
         seconds: int = 0,
     ) -> Message:
-        """`key` and `value`: the types of the fields. `seconds`: for sets that packets fill, the
-        timeout of elements.
+        """Build the message that adds a set or map.
+
+        `key` and `value` are the field types. `seconds` is the element timeout of a dynamic set.
         """
         flags = 0x8 if value or verdicts else 0
         more = b""
@@ -320,7 +324,7 @@ class Table:
 
 
 def element(key: bytes, value: bytes = b"", comment: str = "") -> bytes:
-    """`value`: for maps, `verdict(...)` or `data(...)`."""
+    """Encode an element of a set or map. For maps, `value` is `verdict(...)` or `data(...)`."""
     more = nest(2, value) if value else b""
     if comment:
         encoded = comment.encode()[:COMMENT_BYTES] + b"\0"

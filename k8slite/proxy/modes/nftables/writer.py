@@ -42,7 +42,7 @@ Enter = Callable[[], AbstractContextManager[None]]
 
 
 class NftablesWriter:
-    """Must be closed after use.
+    """Implements Services with nftables rules. It must be closed after use.
 
     `cluster_cidr`: the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
     `enter` leads into a namespace, for tests.
@@ -58,7 +58,7 @@ class NftablesWriter:
         self._kernel: socket.socket | None = None
 
     async def sync(self, table: Table) -> list[str]:
-        """See `Writer`. Rules are written completely or not at all."""
+        """Write the rules for the table in one atomic transaction."""
         written, self._written = self._written, None  # unknown in case this fails
         wanted = {}
         messages: list[Message] = []
@@ -78,7 +78,7 @@ class NftablesWriter:
         return []
 
     async def check(self) -> None:
-        """See `Writer`. Checks only the chain that leads to all others."""
+        """Check that the rules still exist, by testing only the entry chain."""
         if self._written is None:
             return
         if not all(self._is_there(FAMILIES[name]) for name in self._builders):
@@ -130,7 +130,7 @@ class NftablesWriter:
             self._kernel = None
 
     def _open(self) -> socket.socket:
-        """Raises WriteFailed."""
+        """Open a netfilter netlink socket. Raises WriteFailed."""
         try:
             with self._enter():
                 return socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETFILTER)

@@ -67,7 +67,7 @@ def _entry(pod: Obj, port: Obj, node_addresses: Sequence[str]) -> ServicePort:
 
 
 class PodPorts:
-    """`pods`: those of the node. `run` is its task."""
+    """Relays the host ports of a node's pods while its `run` task is running."""
 
     def __init__(
         self, pods: Informer, writer: Writer, node_addresses: Sequence[str], *, ready: bool

@@ -87,7 +87,7 @@ class Balancer:
         ranges: tuple[str, ...] = (),
         lasting: Sequence[Endpoint] = (),
     ) -> None:
-        """`ranges`: allowed clients; empty: all."""
+        """Update the endpoints and settings. Empty `ranges` allow all clients."""
         if ranges != self._ranges:
             self._ranges = ranges
             self._networks = tuple(ipaddress.ip_network(each, strict=False) for each in ranges)

@@ -43,7 +43,7 @@ class Front(NamedTuple):
 
 
 class _Wanted(NamedTuple):
-    """`ranges`: allowed sources; empty: all."""
+    """The desired configuration of one relay. Empty `ranges` allow all sources."""
 
     key: str
     endpoints: tuple[Endpoint, ...]
@@ -86,7 +86,7 @@ class UserspaceWriter:
         return sorted(map(str, self._relays))
 
     async def sync(self, table: Table) -> list[str]:
-        """See `Writer`."""
+        """Open, update and close relays to match the table."""
         wanted, problems = self._wanted(table)
         for front in [front for front in self._relays if front not in wanted]:
             self._relays.pop(front).close()
@@ -152,7 +152,7 @@ class UserspaceWriter:
             return bind(kind, front.ip, port + PRIVILEGED_OFFSET, self._make_socket)
 
     async def check(self) -> None:
-        """See `Writer`. Nothing to check, as others cannot remove this process's sockets."""
+        """Do nothing, because other programs cannot remove this process's sockets."""
         await trio.lowlevel.checkpoint()
 
     async def cleanup(self) -> None:

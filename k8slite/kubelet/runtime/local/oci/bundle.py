@@ -140,7 +140,7 @@ def limits_of(
     nodes: Sequence[dict[str, Any]] = (),
     one_tree: bool = False,
 ) -> dict[str, Any]:
-    """`one_tree`: whether the host uses cgroup version 2."""
+    """Build the resource limits of an OCI spec. `one_tree` is true on cgroup v2."""
     limits: dict[str, Any] = {
         "devices": [
             {"allow": privileged, "access": "rwm"},

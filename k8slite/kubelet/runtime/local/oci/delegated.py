@@ -29,7 +29,7 @@ ATTEMPTS_MAX: Final = 20
 
 
 def own_group(own: str | None = None) -> str:
-    """This process's cgroup (version 2) as it was before `settle`; "" for the root, or none."""
+    """Return this process's cgroup v2 path from before `settle`, or "" for the root or none."""
     text = Path("/proc/self/cgroup").read_text(errors="surrogateescape") if own is None else own
     lines = [line for line in text.splitlines() if line.startswith("0::/")]
     return lines[0].removeprefix("0::").strip("/").removesuffix(f"/{OWN}") if lines else ""

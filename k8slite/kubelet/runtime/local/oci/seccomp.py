@@ -80,7 +80,10 @@ def usual_filter(capabilities: Iterable[str]) -> dict[str, Any]:
 
 
 def filter_of(seccomp: str, capabilities: Iterable[str]) -> dict[str, Any] | None:
-    """See `Security.seccomp`. Raises ConfigFailure if the profile is missing or invalid."""
+    """Return the seccomp filter for a `Security.seccomp` value, or None if unconfined.
+
+    Raises ConfigFailure if the profile is missing or invalid.
+    """
     if not seccomp:
         return None
     if seccomp == "runtime":

@@ -29,8 +29,9 @@ class RootRefused(ConfigFailure):
 
 
 def refuse_root(security: Security, user: str) -> None:
-    """Raises RootRefused if `runAsNonRoot` is set and the user is root or may be root. `user`: name
-    or number from the pod or the image.
+    """Enforce `runAsNonRoot`. Raises RootRefused if the user is, or might be, root.
+
+    `user` is the name or UID from the pod or the image.
     """
     if not security.run_as_non_root:
         return

@@ -15,7 +15,9 @@ SHARES_MAX: Final = 262144
 
 
 def container_weight(shares: int) -> int:
-    """As runc since 1.3.2 and crun since 1.23: a curve through the minimum, the default (1024
+    """Convert a container's CPU shares to a cgroup v2 weight.
+
+    Like runc 1.3.2+ and crun 1.23+, this uses a curve through the minimum, the default (1024
     shares, weight 100) and the maximum.
     """
     x = math.log2(_within_range(shares))
@@ -23,7 +25,7 @@ def container_weight(shares: int) -> int:
 
 
 def pod_weight(shares: int) -> int:
-    """As Kubernetes' kubelet: a line from the minimum to the maximum."""
+    """Convert a pod's CPU shares to a cgroup v2 weight linearly, like the upstream kubelet."""
     return 1 + (_within_range(shares) - SHARES_MIN) * 9999 // (SHARES_MAX - SHARES_MIN)
 
 
