@@ -1,4 +1,4 @@
-# A deployment that grows while it works: at more than half of the CPU it asks for, up to three pods.
+# A Deployment that scales up to three pods when CPU usage exceeds 50% of the request.
 #   kubectl get hpa worker --watch; kubectl top pods -l app=worker
 apiVersion: apps/v1
 kind: Deployment

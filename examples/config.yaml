@@ -1,4 +1,5 @@
-# A ConfigMap as variables and as files, an init container, and a directory that both share.
+# A ConfigMap used as environment variables and as files, in a pod whose init container shares a
+# volume with the main container.
 apiVersion: v1
 kind: ConfigMap
 metadata:

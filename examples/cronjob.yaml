@@ -1,4 +1,4 @@
-# Every minute a report; the last three are kept.
+# A CronJob that prints a report every minute and keeps the last three Jobs.
 #   kubectl create job now --from=cronjob/report && kubectl logs -f job/now
 apiVersion: batch/v1
 kind: CronJob

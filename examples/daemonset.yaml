@@ -1,4 +1,4 @@
-# An agent on every node, also on those that are tainted.
+# A DaemonSet that runs an agent on every node, including tainted nodes.
 #   kubectl logs -l app=agent --prefix
 apiVersion: apps/v1
 kind: DaemonSet

@@ -1,14 +1,14 @@
-# A guestbook: two web servers before a database that keeps its entries on a volume.
+# A guestbook: two web servers in front of a database that keeps its entries on a volume.
 #   kubectl apply -f examples/guestbook.yaml
 #   kubectl port-forward service/guestbook 8080 &
 #   curl 'localhost:8080/cgi-bin/sign?hello'; curl localhost:8080/cgi-bin/read
-# All of it is busybox, which works without a registry; the pods are containers (`up` as root).
+# It uses only busybox, so it needs no registry. Pods must run as containers.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: guestbook
 data:
-  # The database: it appends what it is asked to, and tells all it has.
+  # The database appends entries to a file and lists them.
   db-append: |
     #!/bin/sh
     echo "$QUERY_STRING" >> /data/entries
@@ -17,7 +17,7 @@ data:
     #!/bin/sh
     printf 'Content-Type: text/plain\r\n\r\n'
     cat /data/entries 2>/dev/null
-  # The web servers: they keep nothing, and find the database by its name.
+  # The web servers are stateless, and find the database through DNS.
   web-sign: |
     #!/bin/sh
     printf 'Content-Type: text/plain\r\n\r\n'

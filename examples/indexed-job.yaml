@@ -1,4 +1,4 @@
-# Work in six parts, three at a time; each pod knows its part by an index.
+# An Indexed Job with six parts, which run three at a time. A pod's index selects its part.
 #   kubectl logs -l job-name=parts --prefix
 apiVersion: batch/v1
 kind: Job

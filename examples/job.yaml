@@ -1,4 +1,4 @@
-# A Job that counts to five and is done.
+# A Job that counts to five and exits.
 #   kubectl apply -f examples/job.yaml && kubectl logs -f job/count
 apiVersion: batch/v1
 kind: Job

@@ -1,5 +1,5 @@
-# A web site that this machine reaches at an address of its own, without an ingress.
-#   kubectl get service site        EXTERNAL-IP is where it answers: curl that, port 8080
+# A LoadBalancer Service that you can reach from your machine without an Ingress.
+#   kubectl get service site    # then curl port 8080 of the EXTERNAL-IP
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,6 +1,6 @@
-# A vault that only pods labelled `clearance: secret` reach.
-#   kubectl exec friend -- timeout 2 wget -q -O - vault:8080      answers
-#   kubectl exec stranger -- timeout 2 wget -q -O - vault:8080    does not
+# A server that only pods with the label `clearance: secret` can reach.
+#   kubectl exec friend -- timeout 2 wget -q -O - vault:8080      # succeeds
+#   kubectl exec stranger -- timeout 2 wget -q -O - vault:8080    # is blocked
 apiVersion: v1
 kind: Pod
 metadata:

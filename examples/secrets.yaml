@@ -1,4 +1,4 @@
-# A Secret as variables and as files that only one group may read.
+# A Secret used as environment variables, and as files that only one group can read.
 #   kubectl logs login
 apiVersion: v1
 kind: Secret

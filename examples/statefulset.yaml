@@ -1,5 +1,5 @@
-# Three members with names and volumes of their own, which find each other by DNS.
-#   kubectl delete pod member-1; kubectl logs member-1     the same name, the same volume
+# Three pods with stable names and their own volumes, which find each other through DNS.
+#   kubectl delete pod member-1; kubectl logs member-1    # it keeps its name and volume
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,4 +1,4 @@
-# A claim of the default storage class, and a pod that keeps its count in it over restarts.
+# A claim in the default storage class, and a pod that uses it to keep a counter across restarts.
 #   kubectl apply -f examples/volume.yaml
 #   kubectl logs counter; kubectl delete pod counter; kubectl apply -f examples/volume.yaml
 apiVersion: v1

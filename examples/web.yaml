@@ -1,8 +1,8 @@
 # Three replicas of a small web server that answers with the name of its pod, behind a Service.
 #   kubectl apply -f examples/web.yaml
 #   kubectl get pods -l app=web -o wide
-# Without a registry, the built-in busybox is used. Pods listen on their own address, so that
-# the same file works where pods have namespaces of their own and where they share the machine's.
+# Without a registry, the built-in busybox is used. Each pod listens only on its own IP address, so
+# this file also works when pods run as plain processes and share the host's network.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -11,7 +11,8 @@ stop() {
 }
 trap stop TERM INT
 
-# The host's port 6443 leads to 7443, so one kubeconfig works on both sides.
+# Docker forwards the host's port 6443 to 7443, so one kubeconfig works in and outside the
+# container.
 k8slite up --detach --port 6443 --publish 0.0.0.0:7443:apiserver "$@"
 install -m 600 "$KUBECONFIG" kubeconfig
 chown --reference=. kubeconfig || true

@@ -1,4 +1,4 @@
-# The driver, a volume of it, who claims that, and a pod that writes into it:
+# A CSIDriver, a PersistentVolume that uses it, a claim, and a pod that writes to the volume:
 #   kubectl apply -f claim.yaml; kubectl logs writer
 apiVersion: storage.k8s.io/v1
 kind: CSIDriver

@@ -1,12 +1,13 @@
-"""A storage driver (CSI) in its smallest form: volumes are directories of the machine.
+"""A minimal CSI storage driver whose volumes are directories on the host.
 
     python driver.py --directory DIR --data DIR
 
---directory is the kubelet's: /var/lib/kubelet in a container that mounts it by hostPath (with
-mountPropagation: Bidirectional), on the machine a node's own. It needs grpcio and root. Each volume
-is a directory below --data, made when it is staged first, and kept; one with `volumeMode: Block` is
-a file there, behind a loop device. Nothing is attached, so the driver's CSIDriver says
-`attachRequired: false`: see claim.yaml.
+It needs grpcio and root. --directory is the kubelet's directory. In a pod, mount /var/lib/kubelet
+as a hostPath with `mountPropagation: Bidirectional`. On the host, pass the node's directory.
+
+Each volume is a directory under --data, which is created when the volume is first staged and then
+kept. With `volumeMode: Block`, it is a file behind a loop device instead. There is no attach step,
+so the CSIDriver in claim.yaml sets `attachRequired: false`.
 """
 
 from __future__ import annotations
@@ -75,7 +76,7 @@ class Driver(grpc.GenericRpcHandler):
         asked = CSI["NodeStageVolumeRequest"].FromString(request)
         if asked.volume_capability.HasField("block"):
             print("stage", flush=True)
-            return b""  # a device is made for each who has it
+            return b""  # block devices are created when the volume is published
         directory = Path(self.arguments.data, asked.volume_id)
         directory.mkdir(parents=True, exist_ok=True)
         self.mount("stage", str(directory), asked.staging_target_path)
@@ -87,7 +88,7 @@ class Driver(grpc.GenericRpcHandler):
             self.publish_device(Path(self.arguments.data, f"{asked.volume_id}.disk"), asked)
             return b""
         source = asked.staging_target_path
-        if not source:  # a volume that lives and dies with its pod
+        if not source:  # an ephemeral volume, which is never staged
             source = f"{self.arguments.data}/{asked.volume_id}"
             Path(source).mkdir(parents=True, exist_ok=True)
             prefix, told = "csi.storage.k8s.io", asked.volume_context
@@ -112,7 +113,7 @@ class Driver(grpc.GenericRpcHandler):
         self.mount("publish", made.stdout.strip(), str(target))
 
     def expand(self, request: bytes, context: Any) -> bytes:
-        """A directory has room as it is."""
+        """Accept the new size. A directory has no size limit to raise."""
         asked = CSI["NodeExpandVolumeRequest"].FromString(request)
         print(f"expand:{asked.capacity_range.required_bytes}", flush=True)
         return b""
@@ -133,7 +134,7 @@ class Driver(grpc.GenericRpcHandler):
         return b""
 
     def mount(self, why: str, source: str, target: str) -> None:
-        if not is_mounted(target):  # asked twice, it does nothing
+        if not is_mounted(target):  # CSI calls must be idempotent
             print(why, flush=True)
             subprocess.run(["mount", "--bind", source, target], check=True)
 

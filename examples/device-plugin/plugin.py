@@ -1,12 +1,13 @@
-"""A device plugin in its smallest form: pretended devices, and a real one behind each if wanted.
+"""A minimal device plugin that offers fake devices, optionally backed by a real device.
 
     python plugin.py --directory DIR --resource example.com/toy --count 4
 
-DIR is /var/lib/kubelet/device-plugins in a container that mounts it by hostPath, on the machine a
-node's own: `device-plugins` in its directory. It needs grpcio. Each container that asks for
-`example.com/toy: N` gets N devices: their names in TOY_DEVICES and, with
---device /dev/zero, that device as /dev/toy. A device whose name stands in the file --broken is
-unhealthy. When the kubelet starts anew, the plugin registers again.
+It needs grpcio. In a pod, DIR is /var/lib/kubelet/device-plugins, mounted as a hostPath. On the
+host, it is `device-plugins` in the node's directory.
+
+A container that requests `example.com/toy: N` gets N device names in TOY_DEVICES. With
+--device /dev/zero, it also gets that device as /dev/toy. Devices listed in the --broken file are
+reported as unhealthy. The plugin registers again when the kubelet restarts.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ class Plugin(grpc.GenericRpcHandler):
             return []
 
     def prefer(self, request: bytes, context: Any) -> bytes:
-        """The last ones; a real plugin would say which are near each other."""
+        """Prefer the last devices. A real plugin would prefer devices that are close together."""
         answer = DEVICE_PLUGIN["PreferredAllocationResponse"]()
         for each in (
             DEVICE_PLUGIN["PreferredAllocationRequest"].FromString(request).container_requests
@@ -116,7 +117,7 @@ def main() -> None:
                 registered = inode
                 print("registered", flush=True)
         except (FileNotFoundError, grpc.RpcError):
-            pass  # no kubelet now
+            pass  # the kubelet is down, so try again later
         time.sleep(POLL_SECONDS)
 
 

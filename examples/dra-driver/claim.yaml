@@ -1,4 +1,4 @@
-# What driver.py has on node-1, and a pod with one of it:
+# The devices that driver.py offers on node-1, and a pod that claims one of them:
 #   kubectl apply -f claim.yaml; kubectl logs toy
 apiVersion: resource.k8s.io/v1
 kind: ResourceSlice

@@ -1,12 +1,13 @@
-"""A driver of dynamic resources (DRA) in its smallest form: pretended devices.
+"""A minimal Dynamic Resource Allocation (DRA) driver that offers fake devices.
 
     python driver.py --directory DIR --cdi DIR
 
---directory is the kubelet's: /var/lib/kubelet in a container that mounts it by hostPath, on the
-machine a node's own. It needs grpcio. The driver registers, and prepares each claim by writing a
-CDI file, by which containers get the claim's name in TOY_CLAIM and, with --device /dev/zero, that
-device as /dev/toy. Its devices are well as long as there is no file --broken. Which there are the
-API is told by a ResourceSlice: see claim.yaml.
+It needs grpcio. --directory is the kubelet's directory. In a pod, mount /var/lib/kubelet as a
+hostPath. On the host, pass the node's directory.
+
+The driver prepares each claim by writing a CDI file, which gives containers the claim's name in
+TOY_CLAIM. With --device /dev/zero, they also get that device as /dev/toy. The devices are healthy
+unless the --broken file exists. The ResourceSlice in claim.yaml lists them.
 """
 
 from __future__ import annotations
@@ -60,7 +61,7 @@ class Driver(grpc.GenericRpcHandler):
         return b""
 
     def health(self, request: bytes, context: Any) -> Iterator[bytes]:
-        """Of all devices, again and again: what is old does not count."""
+        """Report the health of all devices repeatedly, because old reports expire."""
         while context.is_active():
             answer = DRA["DeviceHealths"]()
             is_broken = self.arguments.broken and Path(self.arguments.broken).exists()

@@ -1,5 +1,5 @@
 #!/bin/sh
-# An end-to-end test as projects write them for kind: a cluster, an image, an Ingress, a request.
+# A typical end-to-end test for kind: create a cluster, load an image, and call it via an Ingress.
 # Docker must have the images traefik:v3 and app:dev, which answers /hello on port 8000.
 set -eu
 here=$(dirname "$0")

@@ -1,5 +1,5 @@
-# An ingress controller as kind's recipe places it: on the node with the label ingress-ready, at
-# that node's port 80.
+# An ingress controller set up as in kind's guide: it listens on host port 80 of the node that has
+# the label ingress-ready.
 apiVersion: v1
 kind: ServiceAccount
 metadata: {name: traefik, namespace: kube-system}

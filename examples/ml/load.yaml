@@ -1,4 +1,4 @@
-# Somebody who asks the model all the time.
+# A client that continuously sends requests to the model server.
 apiVersion: v1
 kind: Pod
 metadata:

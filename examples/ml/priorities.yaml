@@ -1,5 +1,5 @@
-# Serving goes before batch work: where GPUs are short, pods of the class `serving` take those of
-# `batch`, whose Job makes up for it later.
+# When there are not enough GPUs, `serving` pods preempt `batch` pods. The batch Job replaces its
+# preempted pods later.
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
 metadata:

@@ -1,5 +1,5 @@
-# A model server that follows its load: each prediction costs processor time, which the autoscaler
-# sees in the metrics of the pods.
+# A model server that scales with its load. Each prediction uses CPU time, which the autoscaler sees
+# in the pod metrics.
 #   kubectl apply -f serving.yaml; kubectl rollout status deployment/model
 #   kubectl apply -f load.yaml; kubectl get hpa model --watch
 apiVersion: apps/v1

@@ -1,4 +1,4 @@
-# A team with two GPUs of its own, and no pod without limits.
+# A team's namespace, with a quota of two GPUs and default resource limits for its pods.
 apiVersion: v1
 kind: Namespace
 metadata:

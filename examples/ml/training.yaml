@@ -1,5 +1,5 @@
-# A training run on four GPUs: an indexed Job with one worker for each, which find one another by name.
-# A worker that is evicted counts for nothing; one that ends with 42 (bad data) ends the run at once.
+# A training run on four GPUs: an Indexed Job with one worker per GPU. Workers find each other
+# through DNS. An eviction does not count as a failure, but exit code 42 (bad data) fails the Job.
 #   kubectl apply -f training.yaml; kubectl logs -f -l job-name=train --prefix
 apiVersion: v1
 kind: Service

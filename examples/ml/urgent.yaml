@@ -1,4 +1,4 @@
-# A server that needs a GPU now.
+# A high-priority server that preempts a batch pod to get a GPU.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -26,7 +26,7 @@ class Drain(lab.ScriptedFault):
             for pod in pods:
                 await api.delete(PODS, pod["metadata"]["name"], pod["metadata"]["namespace"])
             context.observe(f"cordoned {node}, pods deleted: {len(pods)}")
-        yield  # the fault lasts, and what follows heals it
+        yield  # the fault is now active; the code below heals it
         for node in context.targets:
             await api.patch(NODES, node, None, {"spec": {"unschedulable": None}})
 
@@ -88,7 +88,7 @@ class CounterClient(lab.LoadClient):
             await self.api.update(CONFIG_MAPS, counter)
         except REQUEST_ERRORS as error:
             if isinstance(error, ApiError) and error.reason == "Conflict":
-                return await self.invoke(op)  # another has written meanwhile
+                return await self.invoke(op)  # another client wrote first, so retry
             refused = isinstance(error, ApiError) and error.code < 500
             raise lab.Failed(str(error), certain=refused) from None
         return op

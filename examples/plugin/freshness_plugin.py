@@ -70,7 +70,7 @@ class FreshnessDriver(Driver):
 
 @attrs.frozen(kw_only=True)
 class Freshness(ApplicationLoad):
-    """Writes keys and reads them beside all pods. Finds replicas that lag too much."""
+    """Writes keys and reads them through every pod, to find replicas that lag too much."""
 
     kind = "freshness"
     operations = ("write", "read")

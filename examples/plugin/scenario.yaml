@@ -6,7 +6,7 @@ spec:
   description: A counter stays right while a node is drained and the store's leader is frozen
   plugins: [counter_plugin.py]
   load:
-  - counter: {rate: 5, careful: true}   # without care, increments that meet get lost
+  - counter: {rate: 5, careful: true}   # with `careful: false`, concurrent increments are lost
   steps:
   - drain: {target: node-1, for: 2s}
   - wait: 1s

@@ -1,5 +1,5 @@
-# A rolling upgrade of three members of etcd. `chaos run` kills the leader in the middle of it, and
-# `chaos search` tries other faults before and during it.
+# A rolling upgrade of a three-member etcd cluster. `chaos run` kills the leader during the upgrade,
+# and `chaos search` tries other faults before and during it.
 #   k8slite chaos run etcd-upgrade.yaml --set old=/opt/etcd-3.4/etcd --set new=/opt/etcd-3.5/etcd
 apiVersion: k8slite.io/v1
 kind: Scenario

@@ -1,4 +1,4 @@
-# One member of etcd. Versions 3.4.3 and 3.5.1 answer a put before their log is written.
+# A single etcd member. Versions 3.4.3 and 3.5.1 acknowledge a put before writing it to the WAL.
 #   k8slite chaos search etcd.yaml --set bin=DIRECTORY --keep-going --report out
 apiVersion: k8slite.io/v1
 kind: Scenario

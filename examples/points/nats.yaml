@@ -1,5 +1,5 @@
-# One server of NATS with JetStream. It does not find a stream after a crash during its update.
-# By default it syncs only every two minutes, so this leaves out power losses.
+# A single NATS server with JetStream. It loses a stream if it crashes while updating that stream.
+# By default it syncs only every two minutes, so the command below does not test power loss.
 #   k8slite chaos search nats.yaml --set bin=DIRECTORY --faults kill --report out
 apiVersion: k8slite.io/v1
 kind: Scenario
@@ -15,7 +15,7 @@ spec:
     kind: ConfigMap
     metadata: {name: nats}
     data:
-      # It talks to the server by its input and output. Each call sets another description.
+      # The script's stdin and stdout are connected to the server. Each run sets a new description.
       stream: |
         config="{\"name\": \"set\", \"subjects\": [\"set.*\"], \"description\": \"$RANDOM\"}"
         printf 'SUB answer 1\r\nPUB $JS.API.STREAM.%s.set answer %d\r\n%s\r\n' $1 ${#config} "$config"

@@ -17,9 +17,9 @@ class Connection:
     def __init__(self):
         with socket.create_connection((os.environ["K8SLITE_POD_IP"], 4222), timeout=2) as opened:
             self.file = opened.makefile("rwb")
-        self.inbox = uuid.uuid4().hex  # all who subscribe to a subject get its answers
+        self.inbox = uuid.uuid4().hex  # unique, so that other clients do not get our replies
         self.file.write(f'CONNECT {{"verbose": false}}\r\nSUB {self.inbox} 1\r\n'.encode())
-        self.request(INFO, "")  # without the stream, nobody would answer a write
+        self.request(INFO, "")  # check that the stream exists, or writes would get no reply
 
     def request(self, subject, body):
         self.file.write(f"PUB {subject} {self.inbox} {len(body)}\r\n{body}\r\n".encode())

@@ -1,4 +1,4 @@
-# Redis with `appendfsync always`. Version 5.0.6 ignores a sync that fails. This needs root.
+# Redis with `appendfsync always`. Version 5.0.6 ignores a failed fsync. This needs root.
 #   k8slite chaos search redis.yaml --set bin=DIRECTORY --report out
 apiVersion: k8slite.io/v1
 kind: Scenario

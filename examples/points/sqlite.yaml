@@ -1,4 +1,4 @@
-# A small service on SQLite. With synchronous=FULL and its write-ahead log it survives every point.
+# A small SQLite service. In WAL mode with synchronous=FULL, it survives every crash point.
 #   k8slite chaos search sqlite.yaml --report out
 apiVersion: k8slite.io/v1
 kind: Scenario

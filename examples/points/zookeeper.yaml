@@ -1,4 +1,4 @@
-# One server of ZooKeeper. Version 3.8.0 cannot start after a crash that leaves an empty log.
+# A single ZooKeeper server. Version 3.8.0 cannot start after a crash that leaves an empty log.
 #   apt-get install default-jre-headless libzookeeper-java; pip install kazoo
 #   k8slite chaos search zookeeper.yaml --keep-going --report out
 apiVersion: k8slite.io/v1

@@ -15,7 +15,7 @@ HOST = os.environ["K8SLITE_POD_IP"]
 
 
 def connect():
-    socket.create_connection((HOST, 2181)).close()  # kazoo would try a closed port without a pause
+    socket.create_connection((HOST, 2181)).close()  # kazoo would busy-loop on a closed port
     client = KazooClient(f"{HOST}:2181", timeout=1)
     client.start(timeout=1)  # a server that is starting may accept a connection and never answer
     return client

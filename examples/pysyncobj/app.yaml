@@ -1,8 +1,9 @@
 # PySyncObj 0.3.15 forgets its term at a restart, and can then lose an acknowledged write.
 #   python3 -m venv /tmp/old && /tmp/old/bin/pip install pysyncobj==0.3.15
 #   k8slite chaos search app.yaml --set python=/tmp/old --for 20m --report out
-# As root it may first find that a power loss of all pods loses writes, also in 0.3.16, because the
-# journal is never synced. To look past that, add --faults kill,restart,pause,partition,delay
+# As root, the search may first find that a power loss on all pods loses writes, even in 0.3.16,
+# because the journal is never synced. To skip that bug, add --faults
+# kill,restart,pause,partition,delay
 # With --set compaction=100, it finds that 0.3.17 loses writes if all pods crash after a dump.
 apiVersion: k8slite.io/v1
 kind: Scenario
@@ -10,7 +11,7 @@ metadata: {name: pysyncobj}
 spec:
   parameters:
     python: python3   # an interpreter or environment that has PySyncObj
-    compaction: 5000   # the entries after which it writes a dump
+    compaction: 5000   # the number of log entries between dumps (snapshots)
   cluster: {controlPlanes: 1, nodes: 1, fast: false}
   setup:
   - run: k8slite image build-python db:1 server.py --python "$(params.python)" --name "$K8SLITE_CLUSTER"

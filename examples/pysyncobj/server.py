@@ -14,7 +14,7 @@ class Numbers(SyncObj):
             fullDumpFile="/data/dump",
             logCompactionMinEntries=int(os.environ["COMPACTION"]),
             bindAddress="0.0.0.0:4321",
-            dnsFailCacheTime=0.5,  # the other pods get their names while this one starts
+            dnsFailCacheTime=0.5,  # the other pods' DNS names may not exist yet
         )
         super().__init__(own, others, settings)
         self._numbers = set()

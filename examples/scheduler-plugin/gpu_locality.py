@@ -1,8 +1,8 @@
 """A scheduler plugin: pods of one training job go to nodes whose GPUs are close to each other.
 
-Nodes say by a label in which block (a rack, an NVLink domain) they are. Pods say by a label to
-which group they belong. A pod of a group goes to the block where most of its group is; the first
-one goes to the block with the most free GPUs, where there is room for the others.
+A node label names the node's block, such as a rack or an NVLink domain. A pod label names the
+pod's group. Each pod goes to the block that holds most of its group. The group's first pod goes to
+the block with the most free GPUs, to leave room for the others.
 
     pip install ./examples/scheduler-plugin
     k8slite up --scheduler-config examples/scheduler-plugin/scheduler.yaml

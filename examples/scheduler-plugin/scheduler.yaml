@@ -1,4 +1,4 @@
-# Two schedulers in one process: the usual one, and one that knows where GPUs are.
+# Two scheduler profiles: the default one, and one that places related pods on nearby GPUs.
 apiVersion: kubescheduler.config.k8s.io/v1
 kind: KubeSchedulerConfiguration
 podInitialBackoffSeconds: 1
@@ -15,7 +15,7 @@ profiles:
         args:
           blockLabel: example.com/gpu-block
           groupLabel: example.com/gpu-group
-      - name: NodeResourcesFit # fill nodes one after another, by their GPUs
+      - name: NodeResourcesFit # use up one node's GPUs before the next node's
         args:
           scoringStrategy:
             type: MostAllocated

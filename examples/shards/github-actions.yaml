@@ -21,7 +21,7 @@ jobs:
     - run: command -v runc || sudo apt-get install -y runc
     - run: python -m pip install "k8slite[kubectl,clients] @ $K8SLITE_URL"
     - name: Search
-      continue-on-error: true   # the verdict is that of the last job
+      continue-on-error: true   # the last job merges the shards and gives the verdict
       run: >-
         sudo env "PATH=$PATH" k8slite chaos search app.yaml --for 40m
         --seed ${{ github.run_number }} --shard ${{ matrix.shard }}/4 --report out/${{ matrix.shard }}

@@ -1,11 +1,11 @@
-# A search in three shards, and one verdict on them. The image needs k8slite:
+# A search split into three shards, and a Job that merges their results. The image needs k8slite:
 #   k8slite image build-rootfs k8slite:local --program k8slite --package k8slite
 #   kubectl create configmap scenario --from-file=scenario.yaml
 #   kubectl apply -f job.yaml
 #   kubectl wait job/verdict --for=jsonpath={.status.ready}=1 --timeout=5m
 #   kubectl logs --follow job/verdict
-# On several machines, the claim needs a class with ReadWriteMany. A pod that is replaced continues
-# its shard. Without --simulate, the pods must be privileged, since each starts a cluster.
+# On a cluster of several machines, the claim needs a ReadWriteMany storage class. A replacement pod
+# resumes its shard. Without --simulate, the pods must be privileged, since each starts a cluster.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: search}

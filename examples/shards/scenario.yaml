@@ -1,4 +1,4 @@
-# Without `apps`, a search aims at k8slite's own control plane.
+# Without `apps`, a search targets k8slite's own control plane.
 apiVersion: k8slite.io/v1
 kind: Scenario
 metadata: {name: store}

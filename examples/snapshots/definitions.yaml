@@ -1,5 +1,5 @@
-# The kinds for volume snapshots, which no cluster has by itself. These are short versions; the
-# definitions of kubernetes-csi/external-snapshotter have the same fields. See restore.yaml.
+# The volume snapshot CRDs, which are not installed by default. These are shortened versions of the
+# CRDs in kubernetes-csi/external-snapshotter, with the same fields. See restore.yaml.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

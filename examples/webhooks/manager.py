@@ -1,6 +1,6 @@
 """An operator with a validating and a conversion webhook, which writes a ConfigMap for a Greeting.
 
-It stands for the Go program of a Kubebuilder project, and has its defaults: webhooks on port 9443,
+It imitates a Kubebuilder project's Go manager, with the same defaults: webhooks on port 9443,
 probes on port 8081, and the certificate in $TMPDIR/k8s-webhook-server/serving-certs.
 """
 

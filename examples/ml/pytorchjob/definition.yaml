@@ -1,4 +1,4 @@
-# A kind of one's own, in the shape of Kubeflow's PyTorchJob: a master and workers that train together.
+# A CRD modeled on Kubeflow's PyTorchJob: a master and workers that train together.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:

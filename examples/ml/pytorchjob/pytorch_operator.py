@@ -1,10 +1,10 @@
-"""A small operator for PyTorchJobs, on the official Python client (pip install kubernetes).
+"""A small PyTorchJob operator that uses the official Python client (pip install kubernetes).
 
     kubectl apply -f definition.yaml && python pytorch_operator.py
 
-It looks at all jobs twice a second and does what is missing: so it may be stopped and started at
-any moment. Pods have names that follow from the job and the rank: none is made twice. All of a
-job's objects belong to it, and go with it.
+It reconciles all jobs twice a second, so you can restart it at any time. Pod names are derived
+from the job and the rank, so no pod is created twice. A job owns its objects, so they are deleted
+with it.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def owned(job: Object, name: str) -> Object:
 
 
 def service_of(job: Object) -> Object:
-    """By its name the workers find the master."""
+    """Return the Service through which the workers find the master."""
     name = job["metadata"]["name"]
     spec = {"clusterIP": "None", "selector": {LABEL: name}, "publishNotReadyAddresses": True}
     return {"metadata": owned(job, name), "spec": spec}
@@ -62,7 +62,7 @@ def pod_of(job: Object, rank: int) -> Object:
 
 
 def status_of(job: Object, phases: list[str]) -> Object:
-    """The job has succeeded with all of its pods, and failed with any."""
+    """A job succeeds when all of its pods succeed, and fails when any of them fails."""
     size = job["spec"]["workers"] + 1
     ended = phases.count("Succeeded")
     state = "Pending"
@@ -76,7 +76,7 @@ def status_of(job: Object, phases: list[str]) -> Object:
 
 
 def create(call: Any, namespace: str, body: Object) -> None:
-    """Create what may be there already."""
+    """Create an object unless it already exists."""
     try:
         call(namespace, body)
     except ApiException as error:
@@ -85,7 +85,7 @@ def create(call: Any, namespace: str, body: Object) -> None:
 
 
 def reconcile(job: Object, core: Any, jobs: Any) -> None:
-    """Bring one job a step further."""
+    """Reconcile one job."""
     name, namespace = job["metadata"]["name"], job["metadata"]["namespace"]
     before = job.get("status", {})
     if before.get("state") in ("Succeeded", "Failed") or "deletionTimestamp" in job["metadata"]:
@@ -109,7 +109,7 @@ def main() -> None:
         for job in jobs.list_cluster_custom_object(GROUP, VERSION, PLURAL)["items"]:
             try:
                 reconcile(job, core, jobs)
-            except ApiException as error:  # the next look tries again
+            except ApiException as error:  # the next poll tries again
                 print(f"{job['metadata']['name']}: {error.status} {error.reason}", flush=True)
         time.sleep(LOOK_SECONDS)
 

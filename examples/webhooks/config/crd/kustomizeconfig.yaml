@@ -1,4 +1,4 @@
-# Lets the conversion follow the name and the namespace that the Service gets.
+# Makes kustomize update the conversion webhook when it changes the Service's name or namespace.
 nameReference:
 - kind: Service
   fieldSpecs:
