@@ -126,7 +126,7 @@ class VirtualClock(trio.abc.Clock):
 def deterministic_run(
     seed: int, main: Callable[..., Awaitable[T]], *args: Any, instruments: Any = ()
 ) -> T:
-    """`trio.run(main, *args)` with a virtual clock, and with all random choices from `seed`."""
+    """Call `trio.run(main, *args)` with a virtual clock and a scheduler seeded by `seed`."""
     collecting = gc.isenabled()
     gc.disable()
     try:

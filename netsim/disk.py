@@ -286,7 +286,7 @@ class SimFile:
             self._disk.append(self._inode, data)
 
     def begin_sync(self) -> None:
-        """Nothing; the sync begins in `sync`."""
+        """Check that the file is open. The simulated sync itself happens in `sync`."""
         self._require_open()
 
     async def sync(self) -> None:

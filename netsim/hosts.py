@@ -93,7 +93,7 @@ class SimHost:
         return self._world.epoch + elapsed * self.clock_rate + self.clock_offset
 
     def processor_seconds(self) -> float:
-        """Always 0, since computing takes no simulated time."""
+        """Return the CPU time used, which is 0 because computation takes no simulated time."""
         return 0.0
 
     # For scenarios

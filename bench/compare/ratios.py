@@ -1,4 +1,4 @@
-"""Turns the rounds of two checkouts into ratios, and says which differences are real. Pure."""
+"""Computes ratios between two checkouts' results, and separates real changes from noise (pure)."""
 
 from __future__ import annotations
 
@@ -38,8 +38,11 @@ def turns(rounds: int) -> list[int]:
 
 
 def compared(figure: Figure, before: Sequence[float], now: Sequence[float]) -> dict[str, Any]:
-    """One row of results. The ratio is the median of those of the rounds, because the two runs of a
-    round follow each other, and so have met the most similar machine."""
+    """Build the result row that compares one metric before and after a change.
+
+    The ratio is the median of the per-round ratios, because the two runs of a round are consecutive
+    and so see the most similar machine load.
+    """
     ratios = [ours / theirs for theirs, ours in zip(before, now, strict=True) if theirs]
     ratio = median(ratios) if ratios else None
     verdict = difference(now, before)

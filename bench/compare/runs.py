@@ -1,4 +1,4 @@
-"""The parts that time whole commands: runs of the first lesson, and the build of an image."""
+"""Benchmarks that time whole commands: the first tutorial's runs and an image build."""
 
 from __future__ import annotations
 

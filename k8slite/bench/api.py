@@ -1,4 +1,4 @@
-"""Requests per second of one API server, with three store members, TLS and JSON.
+"""Measures one API server's throughput, with three store members, TLS and JSON.
 
 Members, API server and load generators are separate processes. Each part of the benchmark gets
 fresh servers. With `--compare kubernetes`, the same part then runs against kube-apiserver, so that
@@ -124,7 +124,9 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 async def run_api(options: argparse.Namespace) -> dict[str, Any]:
-    """`results`: one row for each load and server: that of the round with the median rate.
+    """Benchmark the API server under each load.
+
+    `results` has one row per load and server, taken from the round with the median throughput.
 
     Raises BenchFailed.
     """
@@ -205,7 +207,7 @@ async def _read(session: Session) -> None:
 
 
 async def _watch(session: Session) -> None:
-    """As many events as the writers can make."""
+    """Measure watch throughput while the writers run at full speed."""
     for writers in session.options.writers:
         name = f"{writers} writers" if writers > 1 else "1 writer"
         await _deliver(session, name, "write", writers=writers)

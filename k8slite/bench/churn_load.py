@@ -1,4 +1,4 @@
-"""The load of `bench churn`: what one test of an operator does to a cluster, and cleans up.
+"""The workload of `bench churn`, which imitates one operator test and its cleanup.
 
 Each test has a namespace and a definition of its own, with names and rules that no other test has,
 so that nothing which the cluster remembers about one test helps with the next.
@@ -30,7 +30,7 @@ ATTEMPTS: Final = 30
 
 
 class _Session:
-    """One connection, so that each test meets one API server, and the tests meet all."""
+    """A connection for one test, so each test uses one API server and tests spread over all."""
 
     def __init__(self, api: Api) -> None:
         self._connection = api.connect()

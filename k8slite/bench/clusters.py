@@ -127,7 +127,7 @@ class Api:
         return data
 
     def one(self, method: str, path: str, body: bytes | None = None, kind: str = JSON) -> Any:
-        """`fetch`, decoded."""
+        """Send one request and decode its JSON response."""
         return json.loads(self.fetch(method, path, body, kind))
 
     def many(self, path: str, bodies: list[bytes], connections: int) -> None:

@@ -1,4 +1,4 @@
-"""Makes up correct histories of concurrent clients, in Jepsen's format. Pure."""
+"""Generates valid histories of concurrent clients, in Jepsen's format (pure)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Kills the store's leader again and again under writes to the API, and counts what went wrong.
+"""Repeatedly kills the store's leader under API write load, and counts the failures.
 
 No write is repeated, and each has a value of its own. So a value that the watch shows at two
 revisions was applied twice.
@@ -33,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Returns 1 if any write failed, was lost or was doubled."""
+    """Run the benchmark, and return 1 if any write failed, was lost or was applied twice."""
 
     # An experiment runs its own event loop, so it cannot run in that of `conclude`.
     result = capture(measure, arguments.kills, arguments.rate)
@@ -54,7 +54,10 @@ def _show(found: dict[str, Any]) -> str:
 
 
 def measure(kills: int, rate: float, *, simulate: bool = False) -> dict[str, Any]:
-    """Raises BenchFailed."""
+    """Kill the Raft leader repeatedly under write load, and count the outcomes.
+
+    Raises BenchFailed if the experiment cannot run.
+    """
     kill = {"kill": {"target": "raft-leader", "for": "1s"}}
     steps = [{"wait": {"until": "healthy"}}, kill, {"wait": "1s"}]
     scenario = {

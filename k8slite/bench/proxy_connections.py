@@ -39,7 +39,7 @@ RESET: Final = struct.pack("ii", 1, 0)
 
 
 def _serve(endpoints: int) -> None:
-    """In its own namespace: wait for the network link, then answer all connections."""
+    """Wait for this network namespace's link to be created, then answer all connections."""
     from pyroute2 import IPRoute
 
     print("here", flush=True)

@@ -15,7 +15,7 @@ Row = dict[str, Any]
 def medians(
     rows: Iterable[Row], *fields: str, ours: str = K8SLITE, theirs: str = KUBERNETES
 ) -> list[Row]:
-    """Of rows that agree in `fields` and `server`, the one with the median rate (`per_second`).
+    """Group rows by `fields` and `server`, and keep each group's median by `per_second`.
 
     It gets the `rates` of all of them, and the row of `ours` its `ratio` to that of `theirs`.
     """

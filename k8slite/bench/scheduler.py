@@ -1,4 +1,4 @@
-"""Pods bound per second on fake nodes through the API, and the time of scheduling decisions alone.
+"""Measures scheduler throughput on fake nodes, both through the API and for decisions alone.
 
 Each run starts a fresh cluster of one control plane, adds Node objects without kubelets, creates
 pods over several connections, and watches until every pod is bound. The rate is measured from the
@@ -95,7 +95,10 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 async def run_scheduler(options: argparse.Namespace) -> dict[str, Any]:
-    """`results`: a row for each number of nodes, shape of pods and server. Raises BenchFailed."""
+    """Benchmark the scheduler.
+
+    `results` has one row per node count, pod shape and server. Raises BenchFailed.
+    """
     servers = [K8SLITE]
     if options.compare and not options.decisions_only:
         find_program("kube-scheduler")

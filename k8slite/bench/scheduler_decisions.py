@@ -50,8 +50,7 @@ def a_pod(number: int, shape: str) -> Obj:
 
 
 def measure(nodes: int, pods: int, shape: str) -> dict[str, float]:
-    """Microseconds of CPU time a decision, when the pods come one after another to empty
-    nodes."""
+    """Measure the CPU microseconds per decision when scheduling pods in turn onto empty nodes."""
     snapshot = Snapshot()
     profile = default_profile(Handle(snapshot))
     for number in range(nodes):

@@ -112,7 +112,7 @@ async def open_kubernetes(
 
 @contextlib.asynccontextmanager
 async def _open_server(name: str, command: list[str], port: int, home: Path) -> AsyncIterator[int]:
-    """Yields the id of the process once it listens."""
+    """Start a server process, and yield its PID once it is listening."""
     await trio.Path(home / name).mkdir()
     async with open_processes(name, [f"{HOST}:{port}"], [command], home / name) as running:
         yield running.processes[0].pid

@@ -1,4 +1,4 @@
-"""Time until a cluster is ready, and its memory, CPU time and wake-ups when idle.
+"""Measures a cluster's startup time, and its memory, CPU time and wake-ups when idle.
 
 Each run starts a fresh cluster with `k8slite up --detach` and deletes it. `up` waits until every
 node is Ready and the service account `default` exists. Memory is the sum of the proportional set
@@ -159,7 +159,7 @@ def idle_cost(pids: Collection[int], seconds: float) -> dict[str, float]:
 
 
 def _threads(pids: Collection[int]) -> dict[str, tuple[float, int]]:
-    """For each thread, the seconds that it has run, and how often it has gone to sleep."""
+    """Read each thread's CPU seconds and its number of voluntary context switches."""
     found = {}
     for pid in pids:
         for thread in Path(f"/proc/{pid}/task").glob("*"):

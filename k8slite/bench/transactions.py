@@ -1,4 +1,4 @@
-"""Makes up histories of transactions, with a model of a database at each isolation level. Pure."""
+"""Generates transaction histories from a database model at each isolation level (pure)."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""The command `k8slite`. Each module has one command or a group of them; `command.py` combines
-them.
+"""The `k8slite` command line.
+
+Each module implements a command or a command group, and `command.py` assembles them.
 
 Modules are imported when a command needs them, so that commands start quickly.
 """

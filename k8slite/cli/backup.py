@@ -1,4 +1,4 @@
-"""`k8slite backup | restore`: a whole cluster in one file."""
+"""`k8slite backup | restore`: save a whole cluster to one file, or restore it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`k8slite chaos ACTION`: the list of its actions, each of which is in a module of its own."""
+"""`k8slite chaos ACTION`: registers the subcommands, which other modules implement."""
 
 from __future__ import annotations
 

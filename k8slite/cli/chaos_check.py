@@ -1,4 +1,4 @@
-"""`k8slite chaos check`: judge a history that any tool has recorded."""
+"""`k8slite chaos check`: check a history recorded by any tool."""
 
 from __future__ import annotations
 

@@ -184,7 +184,7 @@ def _inject(arguments: argparse.Namespace) -> int:
 
 
 def _follow(arguments: argparse.Namespace, injection: Injection) -> dict[str, Any]:
-    """Wait for what the fault leads to, print it, and return what it adds to the answer."""
+    """Wait for a fault's effects, print them, and return them as additional output fields."""
     fault, is_text, later = injection.fault, arguments.output == "text", dict[str, Any]()
     waits = not (getattr(arguments, "no_wait", False) or injection.is_armed)
     is_momentary = waits and injection.seconds == 0 and fault.effect != Killed()

@@ -1,4 +1,4 @@
-"""`k8slite chaos operator`: finds the bugs of an operator by itself."""
+"""`k8slite chaos operator`: search an operator for bugs automatically."""
 
 from __future__ import annotations
 

@@ -104,7 +104,7 @@ def _run(arguments: argparse.Namespace) -> int:
 
 
 def _has_search(path: Path) -> bool:
-    """Whether a directory is that of a search or of its shards, and not that of one run."""
+    """Whether a directory holds a search or its shards, rather than a single run."""
     is_run = (path / "journal.jsonl").exists()
     return (path / "search.json").exists() or (not is_run and any(path.glob("*/search.json")))
 

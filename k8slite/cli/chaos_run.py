@@ -1,4 +1,4 @@
-"""`k8slite chaos run | scenarios | schema`: experiments with a verdict."""
+"""`k8slite chaos run | scenarios | schema`: run or list scenarios, or print their schema."""
 
 from __future__ import annotations
 

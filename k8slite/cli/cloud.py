@@ -1,4 +1,4 @@
-"""`k8slite cloud list | delete | restore`: the machines on which nodes run."""
+"""`k8slite cloud list | delete | restore`: manage the local cloud's machines."""
 
 from __future__ import annotations
 

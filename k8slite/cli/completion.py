@@ -1,4 +1,4 @@
-"""The values that TAB offers for arguments of `k8slite`: clusters, targets, scenarios and more."""
+"""Shell completion for `k8slite` arguments, such as clusters, targets and scenarios."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def values(
 
 
 def _of_laboratory(command: str, argument: str, word: str) -> Iterable[str] | None:
-    """The words of the laboratory's tables, each of which is imported only for its own TAB."""
+    """List completions from the chaos lab's tables, importing only the table that is needed."""
     match command, argument:
         case "chaos client", "NAME":
             from k8slite.lab.clients import READY_MADE
@@ -83,7 +83,7 @@ def _shipped() -> list[str]:
 
 
 def _last_of_list(word: str, items: Iterable[str]) -> list[str]:
-    """The comma-separated list `word`, with each of the items in place of its last one."""
+    """Complete the last element of the comma-separated list `word` with each of `items`."""
     return [word[: word.rfind(",") + 1] + item for item in items]
 
 

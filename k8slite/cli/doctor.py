@@ -1,4 +1,4 @@
-"""`k8slite doctor`: what this machine allows, what is missing, and how to get it."""
+"""Implements `k8slite doctor`, which checks the host's capabilities and suggests fixes."""
 
 from __future__ import annotations
 

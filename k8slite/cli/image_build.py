@@ -1,4 +1,4 @@
-"""`k8slite image build-rootfs | build-python`: images from files of this machine."""
+"""`k8slite image build-rootfs | build-python`: build images from local files."""
 
 from __future__ import annotations
 

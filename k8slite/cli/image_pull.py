@@ -1,4 +1,4 @@
-"""`k8slite image pull | prune`: images from registries, and the cache of downloads and builds."""
+"""`k8slite image pull | prune`: pull images, and prune the download and build cache."""
 
 from __future__ import annotations
 

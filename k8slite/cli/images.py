@@ -1,4 +1,4 @@
-"""`k8slite image`, and its actions `load`, `list` and `rm`: the images of a cluster."""
+"""`k8slite image load | list | rm`: manage a cluster's images."""
 
 from __future__ import annotations
 

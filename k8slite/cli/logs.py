@@ -1,4 +1,4 @@
-"""`k8slite logs`: the logs of components, and their export for a bug report."""
+"""`k8slite logs`: show component logs, or export them for a bug report."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ def credentials_for(repository: str, username: str, password: str) -> list[Crede
 
 
 def credentials_for_others(repository: str) -> list[Credential]:
-    """Those in docker's configuration for hosts that a mirror or a redirect may lead to."""
+    """Read Docker's credentials for other hosts, which a mirror or redirect may lead to."""
     try:
         return _docker_config()[1].others(repository)
     except CommandFailed:  # with --username, the file need not be usable
@@ -49,7 +49,7 @@ def _docker_config() -> tuple[bytes, Keyring]:
 
 
 class Bars:
-    """One progress bar per layer. If the output is no terminal, one line per finished layer."""
+    """Shows a progress bar per layer, or a line per finished layer if output is not a terminal."""
 
     def __init__(self, out: TextIO) -> None:
         self._out = out

@@ -1,4 +1,4 @@
-"""`k8slite up --config` and `--publish` for a cluster that exists: what to change, and how."""
+"""Applies `k8slite up --config` and `--publish` to an existing cluster."""
 
 from __future__ import annotations
 

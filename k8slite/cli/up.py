@@ -344,7 +344,7 @@ class _Interrupts:
 
     @contextlib.contextmanager
     def raised(self) -> Iterator[None]:
-        """Inside, an interrupt raises KeyboardInterrupt, even one that came before."""
+        """Allow KeyboardInterrupt within the block, raising it at once if one is pending."""
         if self._came:
             raise KeyboardInterrupt
         self._may_raise = True

@@ -35,7 +35,7 @@ class Backend(Protocol):
 
 
 class Report(NamedTuple):
-    """What a server says about its checks of the store."""
+    """An API server's report on its store health checks."""
 
     answers: int
     silent_seconds: float

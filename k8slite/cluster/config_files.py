@@ -1,4 +1,4 @@
-"""The files that flags of `up` name, and the version of them that each component runs with.
+"""Tracks the config files given to `up`, and which version each component is running with.
 
 A component reads its files once, when it starts. They may be changed or deleted afterwards, so it
 records them in the cluster's directory, where a backup finds them.
@@ -147,7 +147,10 @@ def _readable(spec: ClusterSpec, options: list[str]) -> dict[str, ConfigFile]:
 
 
 def in_use(layout: Layout, spec: ClusterSpec) -> dict[str, dict[str, ConfigFile]]:
-    """For each option, the file of each component that recorded one; the last to start is first."""
+    """Read the config files that components have recorded, by option and then by component.
+
+    The most recently started component comes first.
+    """
     records = []
     for component in components(spec):
         path = layout.config_in_use(component.name)

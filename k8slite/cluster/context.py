@@ -62,7 +62,7 @@ class Hooks:
     """Further requests of the supervisor. They are answered at once, and in their order."""
 
     def api_interceptor(self) -> Intercept | None:
-        """What stands between an API server's connections and its pipeline."""
+        """Return the interceptor, if any, between an API server's connections and its pipeline."""
         return None
 
     def after_measuring(self, state: MachineState) -> MachineState:

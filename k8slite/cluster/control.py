@@ -39,7 +39,7 @@ Routes = Mapping[type[Request[Any]], Callable[[Any], Awaitable[object]]]
 
 
 class NotRunning(Exception):
-    """No supervisor answers on the socket."""
+    """Raised when no supervisor answers on the control socket."""
 
 
 class Refused(Exception):
@@ -201,8 +201,10 @@ def _exchange(sock: socket.socket, path: Path, request: Request[T] | Json, secon
 
 
 class Line(Generic[T]):
-    """A request whose connection stays open after its `answer`, until `close` or the end of this
-    process. Child processes do not keep it open. Raises what `ask` raises.
+    """A request whose connection stays open after its `answer` arrives.
+
+    The connection lasts until `close` is called or this process exits; child processes do not keep
+    it open. Raises the same errors as `ask`.
     """
 
     def __init__(self, path: Path, request: Request[T] | Json) -> None:

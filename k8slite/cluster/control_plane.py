@@ -133,7 +133,7 @@ def apiserver_config(context: Context) -> ApiserverConfig:
 
 
 def _with_policy_limits(config: ApiserverConfig, spec: ClusterSpec) -> ApiserverConfig:
-    """Have the API say so if the nodes cannot enforce NetworkPolicies."""
+    """Configure an API warning if the nodes cannot enforce NetworkPolicies."""
     if spec.runtime == "process" and spec.nodes:
         words = "NetworkPolicies are not enforced where pods are processes: see `k8slite doctor`"
         return attrs.evolve(config, network_policy_warning=words)

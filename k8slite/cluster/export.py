@@ -1,4 +1,4 @@
-"""Gathers what a bug report needs into a directory: `k8slite logs --export`.
+"""Implements `k8slite logs --export`, which collects diagnostics for a bug report.
 
 Each part is optional, since the cluster may be stopped, unavailable or damaged. Only listed files
 and kinds are read, and all of it passes `redaction.py`. Audit logs and the logs of pods are left

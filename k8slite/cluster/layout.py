@@ -1,4 +1,4 @@
-"""Where a cluster's files are, and which clusters exist.
+"""Defines a cluster's directory layout, and finds existing clusters.
 
 Every cluster has one directory, and creates files only there. By default that is HOME/NAME, where
 HOME is `$K8SLITE_HOME` or `~/.local/share/k8slite`. With `up --dir DIR`, HOME/NAME is a link to

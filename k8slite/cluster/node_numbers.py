@@ -1,4 +1,4 @@
-"""Gives each node of a description its number. Pure.
+"""Assigns a number to each node in a cluster's config file (pure).
 
 A node's number decides its addresses and the names of its components, so it keeps that number for
 as long as it exists, wherever the description lists it. Its name is what identifies it.
@@ -79,7 +79,7 @@ def _check_claims(listed: Sequence[NodeSettings], numbers: Mapping[int, int]) ->
 def without_twins(
     settings: Sequence[NodeSettings], numbers: Collection[int]
 ) -> tuple[tuple[NodeSettings, ...], list[int]]:
-    """Repair settings in which two nodes have one name. Returns them, and the numbers that remain.
+    """Repair settings with duplicate node names; return them and the remaining node numbers.
 
     Up to format 2, inserting a node into a description could store that. The first of the two has
     the Node and stays. It gets the settings of the second, which the description meant for it.

@@ -1,4 +1,4 @@
-"""The settings of a single node in a cluster's description, such as its name and labels. Pure."""
+"""Per-node settings from a cluster's config file, such as the name and labels (pure)."""
 
 from __future__ import annotations
 
@@ -142,7 +142,7 @@ class NodeSettings:
 
     @property
     def all_labels(self) -> dict[str, str]:
-        """Its labels, with that of its zone."""
+        """The node's labels, including its zone label."""
         return {**dict(self.labels), **({ZONE: self.zone} if self.zone else {})}
 
     @property

@@ -1,4 +1,4 @@
-"""The types of values in a cluster's description. Lists are read into the text of flags. Pure."""
+"""The value types of a cluster's config file. Lists are converted to flag syntax (pure)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ports of the machine that lead into a cluster: their notation. Pure.
+"""Parses and formats the mappings that publish cluster ports on the host (pure).
 
 8080:30080                    a node port, a host port, or the port of a load balancer
 0.0.0.0:5353:30053/udp        another address than 127.0.0.1, and UDP
@@ -36,7 +36,7 @@ _NOTATION: Final = (
 
 
 class Port(NamedTuple):
-    """`size` ports of the machine from `host` on, which lead to those from `target` on.
+    """A mapping of `size` consecutive host ports, from `host`, to ports starting at `target`.
 
     `host` 0: a free one is yet to be chosen. `service`: NAMESPACE/NAME, APISERVER, or "" for
     whatever has the port. `node`: the number of the only node to which it leads; 0 for any.
@@ -110,7 +110,7 @@ def parse_ports(text: str) -> list[Port]:
 
 
 def check_distinct(ports: Iterable[Port]) -> None:
-    """Raises ValueError if two of them need the same port of the machine."""
+    """Check that no two mappings need the same host port, or raise ValueError."""
     seen: dict[tuple[int, str, bool], list[Port]] = {}
     for port in (each for ranged in ports if ranged.host for each in ranged.each()):
         alike = seen.setdefault((port.host, port.protocol, ":" in port.address), [])
@@ -121,7 +121,7 @@ def check_distinct(ports: Iterable[Port]) -> None:
 
 
 def with_ports(old: str, new: str) -> str:
-    """Two lists as one. A new port replaces an old one with its number. Raises ValueError."""
+    """Merge two port lists, letting `new` win for the same host port. Raises ValueError."""
     added = parse_ports(new)
     taken = {(port.host, port.protocol) for port in added if port.host}
     kept = [port for port in parse_ports(old) if (port.host, port.protocol) not in taken]

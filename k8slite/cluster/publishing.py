@@ -1,4 +1,4 @@
-"""Takes the ports of the machine that a cluster publishes."""
+"""Binds the host ports that a cluster publishes."""
 
 from __future__ import annotations
 

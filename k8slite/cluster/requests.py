@@ -29,7 +29,7 @@ class Stop(Request[None]):
 
 @attrs.frozen
 class Observation:
-    """What the plan of a change needs. `spec` and `components` are those of `Status`."""
+    """The cluster state needed to plan a change. `spec` and `components` are as in `Status`."""
 
     spec: Json
     components: dict[str, Json]

@@ -358,7 +358,7 @@ class Place:
         return Address("127.0.0.1", self.first_port + 2 * number - 2)
 
     def raft_clients(self) -> list[Address]:
-        """Where members serve or may come to serve clients. Unused addresses refuse at once."""
+        """The client addresses of all possible store members. Unused ones refuse connections."""
         return [self.raft_client(number) for number in range(1, CONTROL_PLANES_MAX + 1)]
 
     def raft_peer(self, number: int) -> Address:
@@ -394,7 +394,7 @@ class Place:
         return f"127.{16 + slot}.0.0/17"
 
     def moved(self, slot: int, first_port: int) -> Place:
-        """This place with another slot and port block. Services keep their addresses."""
+        """Return a copy with another slot and port block. Services keep their addresses."""
         service_slot = self.slot if self.service_slot is None else self.service_slot
         return attrs.evolve(self, slot=slot, first_port=first_port, service_slot=service_slot)
 

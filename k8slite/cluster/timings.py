@@ -78,12 +78,15 @@ class Timings:
 
     @property
     def store_quiet(self) -> float:
-        """After twice this silence of a member, an API server looks for a better connection."""
+        """Half the time a member may be silent before an API server seeks another connection."""
         return self.raft_election / 2
 
     @property
     def store_idle(self) -> float:
-        """After this silence, an idle API server pings the store. Its own check comes sooner."""
+        """The idle time after which an API server pings the store.
+
+        The server's own health check normally runs sooner.
+        """
         return 2.25 * self.store_check
 
     @property

@@ -1,4 +1,4 @@
-"""Puts the table of timings into the configuration of each component. Pure.
+"""Applies the cluster's timings to each component's configuration (pure).
 
 Real and simulated clusters both use these functions, so that what holds in the simulation is what
 `k8slite up` runs.

@@ -1,1 +1,1 @@
-"""Generators that developers run: of the schema of all kinds, and of parts of the manual."""
+"""Development tools that generate the API schema and parts of the manual."""

@@ -1,4 +1,4 @@
-"""Writes the reference of both commands from their parsers, as Markdown. Pure."""
+"""Generates the Markdown reference for `k8slite` and `raftkv` from their parsers (pure)."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def _index(names: Iterable[str]) -> str:
 
 
 def _shared_rows(parsers: Iterable[argparse.ArgumentParser]) -> list[str]:
-    """The rows that many commands have. Of those with one spelling, only the commonest is taken."""
+    """Find the option rows that many commands share, keeping the commonest row for each flag."""
     options = [each for parser in parsers for each in _arguments(parser) if each.option_strings]
     shared: dict[str, str] = {}
     for (spelling, row), count in Counter((_spelling(o), _row(o)) for o in options).most_common():

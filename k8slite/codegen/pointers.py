@@ -1,5 +1,7 @@
-"""Lists which scalars are pointers in Go, so that `0`, `false` and `""` are kept, and which fields
-Go writes even if they were not sent.
+"""Lists the fields whose Go types affect serialization.
+
+Scalars that are pointers keep `0`, `false` and `""`. Some other fields are written even if the
+client did not send them.
 
 Other optional scalars are `omitempty`: kube-apiserver drops explicit zeros. Neither the OpenAPI
 document nor the protobuf files contain this information, so this table does, from the Go types of

@@ -96,7 +96,10 @@ def message_name(name: str) -> str:
 
 
 def _bare(name: str) -> str:
-    """`x-kubernetes-map-type` is xKubernetesMapType there, and `$ref` ref."""
+    """Normalize a field name, so that `x-kubernetes-map-type` matches `xKubernetesMapType`.
+
+    Likewise, `$ref` matches `ref`.
+    """
     return name.replace("-", "").lstrip("$").lower()
 
 

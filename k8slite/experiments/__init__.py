@@ -1,4 +1,4 @@
-"""Runs chaos experiments on real and simulated clusters, and shows what happened."""
+"""Run chaos experiments on real or simulated clusters, and report their results."""
 
 from __future__ import annotations
 

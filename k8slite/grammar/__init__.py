@@ -1,1 +1,1 @@
-"""The grammar of files that users write: typed fields, their JSON Schema, and errors by line."""
+"""Parses user-written files, with typed fields, JSON Schemas and errors with line numbers."""

@@ -1,4 +1,4 @@
-"""Reads the YAML documents of a file, and finds the line of a mistake in them."""
+"""Reads a file's YAML documents, and maps validation errors to line numbers."""
 
 from __future__ import annotations
 

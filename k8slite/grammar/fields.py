@@ -61,7 +61,7 @@ def at(*path: Key) -> Iterator[None]:
 
 
 def unknown(what: str, word: object, valid: Collection[str]) -> str:
-    """The message for a word that is not one of `valid`. It names the nearest one."""
+    """Build the error message for a value that is not in `valid`, suggesting the closest match."""
     lowered = {each.lower(): each for each in valid}
     near = difflib.get_close_matches(str(word).lower(), lowered, n=1, cutoff=0.55)
     hint = f": did you mean {lowered[near[0]]!r}?" if near else "."
@@ -190,7 +190,7 @@ def number(low: float, high: float) -> Type:
 
 
 def choice(*words: str) -> Type:
-    """The type of an option that is one of these words."""
+    """Create an option type that accepts only the given strings."""
 
     def read(value: Any) -> str:
         if not isinstance(value, str) or value not in words:

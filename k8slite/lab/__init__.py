@@ -1,4 +1,4 @@
-"""The laboratory: injects faults into clusters under load, records what happens, and judges it.
+"""The chaos lab: injects faults into clusters under load, then records and checks the results.
 
 Users reach it through `k8slite chaos`, `k8slite.experiments` and `k8slite.testing`.
 """

@@ -118,5 +118,8 @@ class RunsClients(Protocol):
     """A world in which the clients of an application can run."""
 
     async def launcher(self, command: Sequence[str], image: str, directory: str) -> Launcher:
-        """For a program in an image, or else in a directory of this machine. Raises WorldError."""
+        """Create a launcher that runs a program in an image, or else in a host directory.
+
+        Raises WorldError.
+        """
         ...

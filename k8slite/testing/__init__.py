@@ -1,4 +1,4 @@
-"""Clusters for tests: light ones, those of real processes, and simulated ones.
+"""Start Kubernetes clusters from tests: lightweight, multi-process or simulated.
 
 Names are imported when they are first used, since every run of pytest loads the plugin in this
 package.

@@ -1,4 +1,4 @@
-"""pytest fixtures: a cluster for each test that asks for one (with pytest-trio).
+"""Fixtures for pytest-trio that give each test its own simulated cluster.
 
     from k8slite.testing.fixtures import *  # in conftest.py; or pytest_plugins
 
@@ -38,7 +38,7 @@ def cluster_config() -> ClusterConfig:
 
 @pytest.fixture
 def seeded_trio(cluster_seed: int) -> Iterator[None]:
-    """Makes trio run tasks in an order that the seed decides."""
+    """Make trio's task scheduling deterministic for the given seed."""
     with seeded_scheduler(chosen_seed(cluster_seed)):
         yield
 

@@ -1,4 +1,4 @@
-"""The pytest plugin, which is active wherever k8slite is installed: real clusters for tests.
+"""The pytest plugin that provides real clusters. Installing k8slite activates it.
 
     def test_my_operator(k8slite):
         k8slite.apply("crd.yaml")
@@ -72,7 +72,7 @@ def k8slite_options(pytestconfig: pytest.Config) -> dict[str, Any]:
 def k8slite(
     request: pytest.FixtureRequest, k8slite_options: dict[str, Any]
 ) -> Iterator[ServedCluster]:
-    """A new cluster for this test, which KUBECONFIG names meanwhile.
+    """Start a new cluster for this test, and point KUBECONFIG at it until the test ends.
 
     It is a LightCluster, unless the options ask for several control planes, real pods or a store.
     """
@@ -132,7 +132,7 @@ def k8slite_cluster(k8slite_config: dict[str, Any]) -> Iterator[ProcessCluster]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_call(item: pytest.Item) -> None:
-    """Arrange that a test leaves nothing running in the shared cluster."""
+    """Register a cleanup so that the test leaves nothing running in the shared cluster."""
     for cluster in _clusters_of(item):
         if cluster is getattr(item, "funcargs", {}).get("k8slite_cluster"):
             tidy = partial(_tidy, cluster, len(cluster.operators), _has_faults(cluster))
@@ -151,7 +151,10 @@ def _has_faults(cluster: ServedCluster) -> bool:
 
 
 def _tidy(cluster: ServedCluster, operators: int, had_faults: bool) -> None:
-    """Operators and faults from before the test belong to a fixture, and stay."""
+    """Stop the operators and heal the faults that a test has left behind.
+
+    Any that predate the test belong to a fixture, and are kept.
+    """
     while len(cluster.operators) > operators:
         cluster.operators.pop().close()
     if not had_faults and cluster.layout.is_running() and not cluster.is_kept:
@@ -162,7 +165,7 @@ def _tidy(cluster: ServedCluster, operators: int, had_faults: bool) -> None:
 def pytest_runtest_makereport(
     item: pytest.Item,
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Add the state of its clusters to the report of a failed test."""
+    """Attach cluster diagnostics to the report of a failed test."""
     report = yield
     if not report.failed or report.when == "teardown":
         return report
@@ -187,7 +190,7 @@ def pytest_runtest_makereport(
 
 
 def _clusters_of(item: pytest.Item) -> list[ServedCluster]:
-    """The clusters among the values of a test's fixtures, also of the user's own."""
+    """Find the clusters among a test's fixture values, including user-defined fixtures."""
     module = sys.modules.get("k8slite.lab.clusters.processes")
     if module is None:
         return []
@@ -196,7 +199,7 @@ def _clusters_of(item: pytest.Item) -> list[ServedCluster]:
 
 
 def _given_options(config: pytest.Config) -> dict[str, Any]:
-    """The flags of `k8slite up` in the configuration file and on the command line."""
+    """Read the `k8slite up` flags from pytest's config file and command line."""
     flags = f"{config.getini('k8slite_up')} {config.getoption('--k8slite-up')}".strip()
     if not flags:
         return {}

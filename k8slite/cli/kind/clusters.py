@@ -58,7 +58,7 @@ def _names() -> list[str]:
 
 
 def nodes_of(name: str) -> list[str]:
-    """Empty if there is no such cluster."""
+    """List a cluster's node names, or nothing if the cluster does not exist."""
     layout = find(own_name(name))
     return node_names(layout.read()[0]) if layout.exists() else []
 

@@ -1,1 +1,1 @@
-"""Backups of whole clusters: `saving` writes one file, and `restoring` makes a cluster of it."""
+"""Whole-cluster backups: `saving` writes an archive, and `restoring` creates a cluster from it."""

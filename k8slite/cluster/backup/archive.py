@@ -1,4 +1,4 @@
-"""Writes and reads the file of a backup: a tar archive, compressed with gzip.
+"""Reads and writes the backup file format, a gzipped tar archive.
 
     backup.json        the format's version and the cluster's options (`manifest.py`); the first
     objects            all keys of the store at one revision (`objects.py`)
@@ -76,7 +76,7 @@ class Readable(Protocol):
 
 
 class Content:
-    """The data of one entry. What is read becomes part of the archive's digest."""
+    """A reader for one archive entry, which feeds all bytes read into the archive's digest."""
 
     def __init__(self, source: Readable, digest: hashlib._Hash) -> None:
         self._source = source

@@ -1,4 +1,4 @@
-"""Reads a backup to its end and checks everything in it, without writing anything."""
+"""Validates an entire backup without writing anything."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class Contents:
         return sorted(items.values())
 
     def _decoded(self) -> dict[Key, Obj]:
-        """The objects that depend on the site. Those that nobody can decrypt are left alone."""
+        """Decode the site-specific objects, skipping any that cannot be decrypted."""
         found = {}
         for key, value, _ in self.items:
             group, plural, path = parse_key(key)

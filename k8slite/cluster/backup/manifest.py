@@ -1,4 +1,4 @@
-"""The first entry of a backup, which says what cluster it is of. Pure."""
+"""The backup manifest: the archive's first entry, which describes the source cluster (pure)."""
 
 from __future__ import annotations
 

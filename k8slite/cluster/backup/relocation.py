@@ -84,7 +84,7 @@ def volume_names(objects: dict[Key, Obj], directory: str) -> list[str]:
 
 
 class _Move:
-    """Each method adapts one object, and returns False if it is to be deleted."""
+    """Adapts objects to a new site. Each method returns False if its object should be deleted."""
 
     def __init__(self, old: Site, new: Site, objects: dict[Key, Obj]) -> None:
         self._old, self._new = old, new

@@ -1,4 +1,4 @@
-"""Makes the directory of a cluster from a backup.
+"""Restores a cluster's directory from a backup.
 
 The file `Layout.restoring` exists from before the first write until the new cluster has been ready.
 While it does, the cluster cannot be started by others and holds nothing of value. So a restore that
@@ -51,7 +51,7 @@ def on_raftkv(spec: ClusterSpec) -> ClusterSpec:
 
 
 def check_vacant(name: str, layout: Layout) -> None:
-    """Raises CannotRestore if a restore would replace a cluster."""
+    """Check that a restore would not overwrite an existing cluster, or raise CannotRestore."""
     if layout.exists() and not layout.is_ours():
         raise CannotRestore(f"{layout.root} is not empty: choose a new directory for --dir")
     if (layout.exists() or layout.is_running()) and not layout.restoring.exists():

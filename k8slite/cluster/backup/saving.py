@@ -61,7 +61,7 @@ def save(
     images: bool = False,
     step: Callable[[str], None] = lambda words: None,
 ) -> Saved:
-    """Write a backup. `step` is told what is being copied. Raises CannotSave, OSError."""
+    """Write a backup, reporting each stage to `step`. Raises CannotSave or OSError."""
     with _operation_lock(layout), _replacing(path) as file:
         spec, place = layout.read()
         step("objects")

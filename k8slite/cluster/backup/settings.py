@@ -1,4 +1,4 @@
-"""Carries the files that flags of `up` name, and the files that those name in turn.
+"""Backs up and restores the files given to `up` as flags, and any files that they refer to.
 
 In a backup they are in one directory, and refer to each other by their names there. A restored
 cluster reads only its own copies: a backup cannot make it read another file of the machine.

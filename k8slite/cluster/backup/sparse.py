@@ -1,4 +1,4 @@
-"""Stores a file with holes as its extents, so that a backup takes time only for its data.
+"""Stores sparse files as extents, so that their holes add no time to a backup.
 
 The entry of such a file holds each extent as its offset, its length and its bytes. The header
 `K8SLITE.size` has the size of the file.

@@ -1,4 +1,4 @@
-"""Compares a cluster with a changed description: what can change, and what cannot. Pure."""
+"""Compares a cluster with an edited config file, and decides which changes are allowed (pure)."""
 
 from __future__ import annotations
 

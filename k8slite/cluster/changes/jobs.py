@@ -1,4 +1,4 @@
-"""The jobs that change a cluster: `processes/protocol.py` says what each does."""
+"""Implements the jobs that change a cluster. See `processes/protocol.py` for their meaning."""
 
 from __future__ import annotations
 

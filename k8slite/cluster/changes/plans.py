@@ -93,8 +93,10 @@ def plan_control_planes(view: View, wanted: int) -> Step | None:
 
 
 def plan_restart(view: View, targets: Collection[str], restarted: Collection[str]) -> Step | None:
-    """Restart one component at a time. Within a role, those that are down come first, which makes
-    the others dispensable, and the leader comes last, so that leadership moves only once.
+    """Plan the next step of a rolling restart.
+
+    Within a role, components that are down go first, so that the others can be spared. The leader
+    goes last, so that leadership moves only once.
     """
     chosen = [p for p in view.processes if p.name in targets]
     left = [p for p in chosen if p.name not in restarted]

@@ -25,7 +25,7 @@ class NotChanged(Exception):
 
 
 class NotYet(Exception):
-    """An observation or a step has failed in a way that may pass; the message says why."""
+    """Raised when an observation or a step fails for a reason that may be temporary."""
 
 
 class _DrainTooSlow(NotChanged):
@@ -77,7 +77,7 @@ class Runner:
         wanted: ClusterSpec,
         configure: Callable[[ClusterSpec, ClusterSpec], Awaitable[None]],
     ) -> None:
-        """Take the cluster from its spec to that of a changed description.
+        """Change the cluster from `spec` to `wanted`, the spec of an edited config file.
 
         Nodes leave first, so their numbers and ports become free, and a drain that fails has
         changed nothing else. They leave with their old settings, and come with their new ones.

@@ -1,4 +1,7 @@
-"""The steps that a plan can ask for. Pure. `words` is the line of progress for the user."""
+"""The steps of a plan for changing a cluster (pure).
+
+Each step's `words` is the progress message shown to the user.
+"""
 
 from __future__ import annotations
 

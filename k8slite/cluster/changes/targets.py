@@ -1,4 +1,4 @@
-"""Finds the components that `k8slite restart` means by a name. Pure."""
+"""Resolves a target name of `k8slite restart` to components (pure)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ __all__ = ["NoTarget", "components_of"]
 
 
 class NoTarget(Exception):
-    """There is no such target; the message is for the user."""
+    """Raised when a target does not exist. The message is shown to the user."""
 
 
 def components_of(view: View, target: str) -> list[str]:

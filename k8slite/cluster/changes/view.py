@@ -21,7 +21,7 @@ LAG_ENTRIES_MAX: Final = 500
 
 @attrs.frozen(kw_only=True)
 class Process:
-    """One component. `state` and `status` are those of `k8slite status -o json`."""
+    """A component, with `state` and `status` as reported by `k8slite status -o json`."""
 
     role: str
     number: int
@@ -90,7 +90,7 @@ class View:
     """The numbers that no node has."""
 
     def node_numbers(self, count: int | None = None) -> list[int]:
-        """The numbers of the nodes: those of now, or those after scaling to `count`."""
+        """List the current node numbers, or the numbers after scaling to `count` nodes."""
         return numbers_of(self.node_count if count is None else count, self.vacant)
 
     def node_name(self, number: int) -> str:

@@ -1,1 +1,1 @@
-"""What runs in the processes that are forked from the zygote: components and jobs."""
+"""The entry points of the components and jobs that are forked from the zygote."""

@@ -160,7 +160,7 @@ class _Life:
         self.over.set()
 
     def handle(self, message: Json) -> tuple[Request[Any] | None, object]:
-        """The request in a message, and its answer. That of a probe comes later."""
+        """Parse a message, and return the request and its answer. Probes are answered later."""
         component, routes = self.component, self.hooks.routes
         kinds: list[type[Request[Any]]] = [GetStatus, Probe, SetRotation, *routes]
         match request := parse(message, kinds):

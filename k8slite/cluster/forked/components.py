@@ -89,7 +89,7 @@ def load(role: str) -> None:
 
 @functools.cache
 def _warm_up() -> None:
-    """Do once what every component does first, so that they share the memory that it takes."""
+    """Run common initialization before forking, so that all components share its memory."""
     importlib.import_module("encodings.idna")
     logging.getLogger().setLevel(logging.INFO)
     for protocol in (ssl.PROTOCOL_TLS_CLIENT, ssl.PROTOCOL_TLS_SERVER):

@@ -1,1 +1,1 @@
-"""Whether a cluster is healthy: probes of components, and the verdict on what they found."""
+"""Probes a cluster's components and derives its overall health."""

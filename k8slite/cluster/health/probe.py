@@ -1,4 +1,4 @@
-"""The probe of an API server: whether it can read the store, and what is wrong with the nodes.
+"""Probes an API server for store access and for node problems.
 
 It runs in the API server's process and reads its watch cache, so thousands of nodes need not be
 sent to the supervisor.

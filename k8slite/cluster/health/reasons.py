@@ -1,4 +1,4 @@
-"""The words for faults and for the states of components. Pure.
+"""Human-readable descriptions of faults and component states (pure).
 
 A row is the entry of one component in the cluster's status: see `observing.py`.
 """
@@ -25,7 +25,7 @@ def listed(names: Sequence[str]) -> str:
 
 
 def sentences(problems: Iterable[tuple[str, str]]) -> list[str]:
-    """One sentence for each problem, from pairs of a name and what it is. "" is no problem."""
+    """Turn (name, problem) pairs into one sentence per distinct problem, skipping empty ones."""
     names: dict[str, list[str]] = {}
     for name, problem in problems:
         if problem:

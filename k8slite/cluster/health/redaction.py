@@ -1,4 +1,4 @@
-"""Removes credentials from what goes into a bug report. Pure.
+"""Redacts credentials from bug reports (pure).
 
 Objects lose the fields in which users put free text. All text then loses what looks like a
 credential, and every value that is known to be one.

@@ -1,4 +1,4 @@
-"""Judges the members of a raftkv store: which of them work, and how many more may fail. Pure."""
+"""Assesses a raftkv store: which members are healthy, and how many more may fail (pure)."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def needs_repair(last_words: str) -> bool:
 
 
 def _loss(row: Row) -> str:
-    """What happened to a member's data; "" if it has them."""
+    """Describe a member's data loss, or return "" if its data is intact."""
     if row.get("has_data") is False:
         return "has lost its directory"
     if row["status"].get("data_lost"):

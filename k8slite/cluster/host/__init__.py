@@ -1,1 +1,1 @@
-"""The machine on which a cluster runs: what it allows, and what it lacks."""
+"""Detects the capabilities and missing requirements of the host machine."""

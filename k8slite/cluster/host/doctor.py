@@ -1,4 +1,4 @@
-"""Examines what this machine allows this user, for `k8slite doctor`."""
+"""Checks which host features are available to the current user, for `k8slite doctor`."""
 
 from __future__ import annotations
 

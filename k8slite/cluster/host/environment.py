@@ -1,4 +1,4 @@
-"""Makes a cluster independent of the shell that starts it: of its PATH, umask and locale."""
+"""Isolates a cluster from the PATH, umask and locale of the shell that starts it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a bug report should say about this machine. It has no names of hosts or users."""
+"""Collects facts about this machine for a bug report, excluding host and user names."""
 
 from __future__ import annotations
 

@@ -65,7 +65,7 @@ def why_unusable(directory: Path) -> str:
 
 
 class _Lacking(Exception):
-    """The file system lacks a feature; the text says what failed."""
+    """Raised when the file system lacks a required feature."""
 
 
 @contextlib.contextmanager

@@ -1,5 +1,6 @@
-"""Checks what a cluster needs from this machine, and names the command that provides what is
-missing. `up` acts on the first problem; `doctor.py` lists them all.
+"""Checks the host's requirements for a cluster, and suggests a command to fix each problem.
+
+`up` acts on the first problem; `doctor.py` lists them all.
 
 Features are tried rather than inferred from versions. Settings are read only to explain a failure.
 """

@@ -66,7 +66,7 @@ def why_no_scope() -> Problem | None:
 
 
 def logout_warning() -> str:
-    """What to tell the user if a cluster that is detached now will end at logout; else ""."""
+    """Return a warning if systemd would kill a detached cluster at logout, or else ""."""
     found = re.match(r"user\.slice/user-(\d+)\.slice/(user@|session-)", own_group())
     if found is None:
         return ""

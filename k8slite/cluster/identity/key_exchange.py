@@ -1,4 +1,4 @@
-"""Chooses the curve on which a cluster's components exchange keys with each other.
+"""Chooses the elliptic curve for TLS key exchange between a cluster's components.
 
 Their certificates use P-256. OpenSSL's settings on some machines prefer a larger curve, which makes
 each of the 150 handshakes of a start four times as slow. Settings that forbid P-256 or offer a

@@ -1,4 +1,4 @@
-"""Adds a context to a user's kubeconfig, and removes it again, as kubectl would find the file.
+"""Adds and removes a context in the user's kubeconfig, locating the file as kubectl does.
 
 Only the lines of the context's entries change, so comments and layout stay.
 """
@@ -135,7 +135,7 @@ def paths_of(explicit: str, environment: Mapping[str, str] = os.environ) -> list
 
 
 def check(path: Path) -> None:
-    """Raises BadKubeconfig if a context could not be added."""
+    """Check that a context can be added to this kubeconfig, or raise BadKubeconfig."""
     with _explained(path):
         _load(_read(path))
         there = next(each for each in path.absolute().parents if each.exists())

@@ -1,4 +1,4 @@
-"""Removes everything that a cluster has created outside its directory, whatever has crashed.
+"""Removes everything that a cluster created outside its directory, even after a crash.
 
 Resources are found by name: processes have the cluster's directory in their environment, namespaces
 and interfaces have the cluster's name, mounts and cgroups are below its directory. Synchronous and

@@ -1,5 +1,6 @@
-"""Opens a node's network process: proxy, DNS, network policies and load balancer addresses, with
-shared informers.
+"""Opens a node's network process.
+
+It runs the Service proxy, DNS, network policies and load balancer addresses, which share informers.
 
 The proxy also works without DNS. If DNS cannot start because its port is taken, that is reported
 and retried.

@@ -1,4 +1,4 @@
-"""Relays the published ports of the machine to nodes, from where it reaches their addresses.
+"""Forwards published host ports to nodes, from a process that can reach node addresses.
 
 A connection enters a node as one from another machine would. So whatever serves that port there
 gets it: a node port, a host port, or a pod in the node's network. With dual stack it enters at the

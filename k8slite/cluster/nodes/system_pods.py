@@ -1,4 +1,4 @@
-"""Shows a cluster's own processes as the system pods by which tools judge a cluster of kind.
+"""Exposes a cluster's own processes as the system pods that tools expect in a kind cluster.
 
 Only clusters whose nodes have the role control-plane have these pods. The first such node shows the
 processes of control plane 1, and so on. Every node also shows its network process as kindnet.
@@ -26,7 +26,7 @@ POD_NAMES: Final = {
 
 
 def pods_of(spec: ClusterSpec) -> dict[str, tuple[str, str]]:
-    """By the name of a component, the node that shows it, and the pod's name there. Pure."""
+    """Map each component that appears as a system pod to its node name and pod name."""
     if not spec.node_settings or spec.has_fleet:
         return {}
     everything = components(spec)
@@ -45,7 +45,7 @@ def pods_of(spec: ClusterSpec) -> dict[str, tuple[str, str]]:
 
 
 def announce_pod(layout: Layout, spec: ClusterSpec, component: Component) -> None:
-    """Have this process shown as the pod of the component, if it has one. Raises OSError."""
+    """Register this process as the component's system pod, if it has one. Raises OSError."""
     if shown := pods_of(spec).get(component.name):
         node, name = shown
         announce(layout.node(node), name, layout.log(component.name))

@@ -1,4 +1,4 @@
-"""The description of a cluster, for `up --config`, scenarios and fixtures. Pure.
+"""The cluster config format, used by `up --config`, scenarios and fixtures (pure).
 
 Its fields are the options of `cluster/up_options.py`, and take the same values as their flags. Only
 `nodes` says more than its flag: it may be a list, with the settings of each node.

@@ -1,4 +1,4 @@
-"""Reads the file of `--config`: a cluster's description, or a configuration of kind."""
+"""Reads the `--config` file, in either k8slite's format or kind's."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds all mistakes of a file in one go, so that its author need not try once for each. Pure."""
+"""Collects all validation errors in a file, so that its author can fix them at once (pure)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ ATTEMPTS_MAX: Final = 30
 
 
 class Mistakes(Invalid):
-    """One or more mistakes. As an `Invalid`, it is the first of them."""
+    """A collection of validation errors, which acts as the first when caught as `Invalid`."""
 
     def __init__(self, found: Sequence[Invalid]) -> None:
         super().__init__(found[0].message, *found[0].path)

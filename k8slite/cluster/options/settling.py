@@ -1,4 +1,4 @@
-"""Checks what a cluster shares with the machine, ports and mounts, and chooses ports left open."""
+"""Validates a cluster's host ports and mounts, and allocates ports that were not specified."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _RESERVED: Final = rf"switch|machine|({'|'.join(ROLES)}|node|control-plane)(-[0-
 
 
 def with_numbered_nodes(spec: ClusterSpec, before: ClusterSpec | None = None) -> ClusterSpec:
-    """Give each node of a description's list a number, and order the spec's settings by those.
+    """Number the nodes listed in a config file, and sort their settings by number.
 
     `before` is the cluster that the spec changes, whose nodes keep their numbers. Without a list,
     they also keep their names, as with `scale`. Raises InvalidSpec.
@@ -123,7 +123,7 @@ def _listed_ports(spec: ClusterSpec) -> list[Port]:
 
 
 def _with_chosen_ports(spec: ClusterSpec, former: list[Port]) -> ClusterSpec:
-    """Give each port 0 the number of a former port with its target, or else an unused one."""
+    """Replace each host port 0 with the port previously used for its target, or a free port."""
     taken = {each.host for port in _listed_ports(spec) for each in port.each()} | {spec.port}
     # If a fixed port with the same target has left the file, the chosen one is the one to keep.
     former = sorted(former, key=lambda old: old.host < FREE_PORTS_FROM)

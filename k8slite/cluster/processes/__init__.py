@@ -1,1 +1,1 @@
-"""How the processes of a cluster are forked and how they are supervised."""
+"""Forks and supervises a cluster's processes."""

@@ -54,7 +54,7 @@ class Spawned:
         self.ended.set()
 
     async def next_line(self) -> dict[str, Any] | None:
-        """Its next message; None if the channel is closed."""
+        """Receive the component's next message, or None if the channel is closed."""
         while b"\n" not in self._buffer:
             try:
                 chunk = await self._channel.receive_some(65536)
@@ -92,7 +92,10 @@ class Spawned:
             await self._channel.send_all(as_line(message))
 
     async def ask(self, request: Request[T]) -> T | None:
-        """Its answer to a request; None if it ends. Callers limit the time, as it may be paused."""
+        """Send a request to the component and return its answer, or None if it exits.
+
+        Callers must set a timeout, because the component may be paused.
+        """
         self._questions += 1
         number = self._questions
         self._answers[number] = None

@@ -19,7 +19,7 @@ _by_time: Final = attrgetter("time")
 
 
 class Line(NamedTuple):
-    """A line of a log. One without a time, as in a stack trace, has that of the line before."""
+    """A log line. A line with no timestamp, as in a stack trace, inherits the previous one."""
 
     time: bytes
     log: str

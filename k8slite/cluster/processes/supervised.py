@@ -143,7 +143,7 @@ class SupervisedProcess:
                 os.kill(self.process.pid, number)
 
     def start_afresh(self) -> None:
-        """After `end`: start it without delay, and forget why it has ended."""
+        """Schedule an immediate restart after `end`, clearing the backoff and last exit status."""
         self.pause, self.last_code, self.last_words = 0.0, None, ""
         self.set_dead_until(None)
 

@@ -158,7 +158,7 @@ class Zygote:
 
 
 def _fill_heap_holes() -> None:
-    """Take what is free between the blocks of glibc's heap, until the heap has to grow.
+    """Allocate the free gaps in glibc's heap until the heap has to grow.
 
     A child would put its blocks there, and each would make it copy a page that is otherwise shared.
     """

@@ -1,4 +1,4 @@
-"""What users are told when the store has lost its majority. Pure."""
+"""Recovery advice for a store that has lost quorum (pure)."""
 
 from __future__ import annotations
 
@@ -20,5 +20,5 @@ FORCE_INTERRUPTED: Final = (
 
 
 def cause_of(error: str) -> str:
-    """A member's error without its advice, which is for those who run raftkv by itself."""
+    """Strip the advice from a member's error, since it applies only to standalone raftkv."""
     return error.partition("; ")[0]

@@ -25,7 +25,9 @@ RETRY_SECONDS: Final = 0.2
 
 
 async def join(server: Server, others: list[Address], host: Host, tls: Tls | None) -> None:
-    """Ask the leader to add this member, until it is one. `others`: their client addresses.
+    """Ask the leader to add this member, retrying until it has joined.
+
+    `others` holds the client addresses of the other members.
 
     It begins as a learner, and the leader promotes it when it has caught up.
     """

@@ -49,7 +49,7 @@ LOOK_AGAIN_SECONDS: Final = 0.05
 
 
 async def remove_surplus(supervisor: Supervisor) -> None:
-    """Remove what is left of members and nodes that were scaled away. Raises StartFailed."""
+    """Clean up after members and nodes removed by a scale-down. Raises StartFailed."""
     if surplus(supervisor.layout, supervisor.spec):
         await supervisor.job(RemoveSurplus())
 
@@ -65,7 +65,7 @@ class Requests:
         return dict.fromkeys(get_args(Change), self._handle)
 
     async def _handle(self, request: Change) -> object:
-        """Carry out one request, after those before it. Raises control.Refused."""
+        """Handle a request once all earlier requests have finished. Raises control.Refused."""
         # Observing waits its turn too, so that no plan is made from half of a step.
         async with self._turn:
             if self._supervisor.stopping.is_set():

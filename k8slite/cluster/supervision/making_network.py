@@ -1,4 +1,4 @@
-"""Creates the network of nodes that are namespaces, and tells components where they are in it.
+"""Creates the nodes' network namespaces, and assigns components to them.
 
 For root, the switch is linked to the machine's network. A user namespace has no access to that, so
 a separate namespace takes its place: the API servers' socket in it is passed on as a descriptor,
@@ -57,7 +57,7 @@ async def make_network(supervisor: _Supervisor) -> None:
 def place_in_network(
     supervisor: _Supervisor, components: Iterable[SupervisedProcess], netns: Mapping[str, str]
 ) -> None:
-    """Tell components which namespaces they use. `netns`: those of their nodes."""
+    """Assign components their namespaces. `netns` maps each node to its network namespace."""
     for child in components:
         child.netns = netns.get(child.component.node, "")
         if supervisor.spec.user_namespace and child.component.node:

@@ -1,4 +1,4 @@
-"""Reports the progress of a start from the supervisor to the waiting `up`, if there is one.
+"""Reports startup progress from the supervisor to the waiting `up` command, if any.
 
 Each message is a `Progress`. The other end sends "detach" to leave the cluster running. If it
 closes the socket without that (Ctrl-C, or `up` was killed), the cluster is stopped.

@@ -1,4 +1,4 @@
-"""Ends the start of a cluster whose store has lost its majority, and says why."""
+"""Aborts cluster startup with an explanation if the store has lost quorum."""
 
 from __future__ import annotations
 

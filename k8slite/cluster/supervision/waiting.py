@@ -1,4 +1,4 @@
-"""Says what a slow start is waiting for: the components that are not ready, and their errors."""
+"""Explains a slow start by listing the components that are not ready, with their errors."""
 
 from __future__ import annotations
 

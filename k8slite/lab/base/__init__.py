@@ -1,1 +1,1 @@
-"""What all parts of the laboratory share: tables of classes, and running commands."""
+"""Shared utilities of the chaos lab, such as class registries and command execution."""

@@ -1,4 +1,4 @@
-"""A user's command in a scenario. Pure."""
+"""The scenario field type for user commands (pure)."""
 
 from __future__ import annotations
 

@@ -64,7 +64,7 @@ def masked(path: str) -> str:
 def patterns_of(
     paths: frozenset[str], temporary: frozenset[str] = frozenset()
 ) -> Mapping[str, str]:
-    """For each path or pattern, the pattern without its numbers and its random letters.
+    """Map each path or pattern to a pattern that masks its numbers and random characters.
 
     `temporary` has the paths that were created as mkstemp does it, and only once. Programs also
     create fixed names in that way, so the letters must look random too.

@@ -1,4 +1,4 @@
-"""The tables of faults, workloads and checkers, to which users can add their own."""
+"""The registries of faults, workloads and checkers, which plugins can extend."""
 
 from __future__ import annotations
 
@@ -140,5 +140,5 @@ def _words(cls: type[Any]) -> set[str]:
 
 
 def _is_same(cls: type, other: type) -> bool:
-    """Whether both come from one definition, such as a file that is installed and also a plugin."""
+    """Whether two classes share a definition, as when an installed file is also a plugin."""
     return cls is other or (":" in place_of(cls) and place_of(cls) == place_of(other))

@@ -1,4 +1,4 @@
-"""Judges a journal. Each checker is a class in a file of its own, and a line in `table`. Pure."""
+"""The checkers that evaluate a journal. Each has its own file and is listed in `table` (pure)."""
 
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.table import CHECKERS, check_references

@@ -1,4 +1,4 @@
-"""Gathers what is known about the changes of a load's keys. Pure.
+"""Collects the observed changes to a load's keys (pure).
 
 Answers to writes, reads, listings and watch events each tell that a key had a value at a revision.
 Together they give the order of the changes, so that no check has to search for one.

@@ -1,4 +1,4 @@
-"""Finds the pods whose programs crash and do not come back, each with its own error. Pure."""
+"""Finds pods that crash and do not recover, and extracts each pod's error (pure)."""
 
 from __future__ import annotations
 

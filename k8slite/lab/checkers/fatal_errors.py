@@ -1,4 +1,4 @@
-"""Finds the lines of a log in which a program says why it ends. Pure."""
+"""Finds the log lines that explain why a program exited (pure)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds the operations of a load that no order in real time explains. Pure.
+"""Finds linearizability violations among a load's operations (pure).
 
 Revisions give the order of all changes, so one pass decides what would otherwise need a search:
 no operation may see or make a state that is older than one seen before the operation was sent.
@@ -54,7 +54,7 @@ def _lacks_revision(op: Op) -> bool:
 
 
 def _origins(changes: Changes, took_effect: dict[str, int], complete: bool) -> Iterator[Violation]:
-    """Violations of the rule that each value comes from one unrefused write, applied once."""
+    """Find values that do not come from exactly one application of an unrejected write."""
     initial = {item[1] for each in changes.listings if each.initial for item in each.items}
     for revision in sorted(changes.at):
         seen = changes.at[revision]

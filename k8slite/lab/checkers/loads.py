@@ -41,7 +41,7 @@ def _as_planned(journal: Journal) -> dict[str, list[Op]]:
 
 
 class Scope(NamedTuple):
-    """The requests that a limit is measured on: those of one load, in the parts of a window."""
+    """The requests that a limit applies to: one load's requests within a window's intervals."""
 
     journal: Journal
     load: str

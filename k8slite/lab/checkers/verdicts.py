@@ -1,4 +1,4 @@
-"""Puts the checks of a journal together into its verdict. Pure."""
+"""Combines a journal's checks into a verdict (pure)."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def _judge(journal: Journal) -> Verdict:
 
 
 def _with_crash(verdict: Verdict, journal: Journal) -> Verdict:
-    """Let the headline tell of a pod that cannot start, also if another check failed first."""
+    """Mention a pod that cannot start in the headline, even if another check failed first."""
     check = verdict.decisive
     if check is None or check.result is not Result.FAIL or check.cause is Cause.BROKEN:
         return verdict

@@ -1,4 +1,4 @@
-"""The ready-made clients of users' applications.
+"""Built-in clients for the databases that users test.
 
 Each is a program that imports nothing of k8slite, so that a copy of it runs anywhere. That is why
 they repeat the loop that reads operations.

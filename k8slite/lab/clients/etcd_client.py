@@ -1,4 +1,4 @@
-"""A client of etcd for `k8slite chaos run`. It needs `pip install etcd3gw`.
+"""An etcd client for `k8slite chaos run`. Requires `pip install etcd3gw`.
 
 It uses only the member in its own pod, through the JSON gateway, and never repeats a request.
 """

@@ -1,4 +1,4 @@
-"""A client of MySQL and MariaDB for `k8slite chaos run`. It needs `pip install PyMySQL`.
+"""A MySQL and MariaDB client for `k8slite chaos run`. Requires `pip install PyMySQL`.
 
 It uses the first server that is not read-only, beginning with its own pod. Each operation is one
 transaction on a table that is named after the load, so only an error of COMMIT leaves a doubt.

@@ -1,4 +1,4 @@
-"""A client of PostgreSQL for `k8slite chaos run`. It needs `pip install psycopg2-binary`.
+"""A PostgreSQL client for `k8slite chaos run`. Requires `pip install psycopg2-binary`.
 
 It uses the first server that accepts writes, beginning with its own pod. Each operation but a
 transaction is one statement on a table that is named after the load. No statement is ever

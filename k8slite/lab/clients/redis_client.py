@@ -1,4 +1,4 @@
-"""A client of Redis for `k8slite chaos run`. It needs `pip install redis`.
+"""A Redis client for `k8slite chaos run`. Requires `pip install redis`.
 
 It uses the first primary that it finds, beginning with its own pod. With the argument --sentinel,
 it asks the Sentinels in that order. It uses a bare connection, since `redis.Redis` repeats a

@@ -1,1 +1,1 @@
-"""Clusters that Python starts and controls: light ones, real processes, and simulated ones."""
+"""Clusters controlled from Python: lightweight, multi-process and simulated."""

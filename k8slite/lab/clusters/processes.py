@@ -62,7 +62,7 @@ class ServedCluster(Cluster, BasicFaultMethods):
             self._faults.heal(target)
 
     def resume(self, target: TargetLike) -> list[str]:
-        """Continue what is paused, and start what is kept dead."""
+        """Resume the target's paused processes, and restart any that a fault is keeping down."""
         with self._refusing():
             return self._faults.resume(target)
 

@@ -1,4 +1,4 @@
-"""`k8slite dashboard`: the viewer of reports on a running cluster, with buttons for faults.
+"""`k8slite dashboard`: a live report of a running cluster, with controls to inject faults.
 
 observers, load, `injector`  ->  records  ->  `feed`  ->  `routes`  ->  the page
 """

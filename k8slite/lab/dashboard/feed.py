@@ -1,4 +1,4 @@
-"""Keeps the recent records of a running cluster, and gives each page those that it lacks. Pure."""
+"""Buffers a running cluster's recent records, and sends pages incremental updates (pure)."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ class Feed:
         self._generation += 1
 
     def update(self, position: str, now: float) -> dict[str, Any]:
-        """Return what came after the `position` of an earlier update, or else everything."""
+        """Return the changes since an earlier update's `position`, or else the full state."""
         present = [self._generation, len(self._records), *map(len, self._loads.values())]
         known = [int(word) for word in position.split(".") if word.isdecimal() and len(word) < 12]
         is_fresh = len(known) < 2 or known[0] != self._generation

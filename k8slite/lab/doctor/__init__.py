@@ -1,1 +1,1 @@
-"""The part of `k8slite doctor` that needs the laboratory: faults, and trials on real clusters."""
+"""The `k8slite doctor` checks that need the chaos lab: fault support and cluster trials."""

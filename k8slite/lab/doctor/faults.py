@@ -1,4 +1,4 @@
-"""Tries the mechanisms of faults that depend on the machine, without a cluster."""
+"""Tests host-dependent fault mechanisms without starting a cluster."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ IN_VOLUME: Final = 'cd "${K8SLITE_ROOT:-}/data" || exit; '
 
 
 class NoEffect(Exception):
-    """A trial did not have its effect. The text says what was seen instead."""
+    """Raised when a trial does not have its expected effect. The message says what happened."""
 
 
 @attrs.frozen

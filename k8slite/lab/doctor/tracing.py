@@ -1,4 +1,4 @@
-"""Tries the tracer of pods on a plain process. Both functions raise OSError if it has no effect."""
+"""Tests the pod tracer on a plain process. Both functions raise OSError if it has no effect."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Whole experiments: one run, a batch of files, a range of seeds, or a comparison."""
+"""Runs experiments: a single run, a batch of files, a range of seeds, or a comparison."""

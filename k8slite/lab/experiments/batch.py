@@ -1,4 +1,4 @@
-"""What `k8slite chaos run` does: checks all its files, runs each, and prints the verdicts."""
+"""Implements `k8slite chaos run`: validates the files, runs each, and prints the verdicts."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ RUNS_MAX: Final = 10_000
 
 
 class UsageProblem(Exception):
-    """A file or a flag is wrong. The message is for the user."""
+    """Raised for an invalid file or flag. The message is shown to the user."""
 
 
 @attrs.frozen
@@ -140,7 +140,7 @@ class Batch:
         ]
 
     def _variants(self, file: str, varied: Mapping[str, str]) -> list[Variant]:
-        """Each scenario of a file, with these values."""
+        """Build a variant of each scenario in a file, using the parameter values in `varied`."""
         flags: dict[str, Any] = {"name": self.name, "seed": self.seed, "keep": self.keep}
         variants = []
         settings = {**self.settings, **varied}
@@ -154,7 +154,7 @@ class Batch:
         return variants
 
     def _labels(self, varied: Mapping[str, str], scenario: Scenario) -> dict[str, str]:
-        """The varied values as they are shown. Those with a password are told apart by number."""
+        """Format the varied values for display, replacing passwords with numbered placeholders."""
         shown = dict(shown_parameters(scenario)) if varied else {}
         return {
             name: shown[name].replace(HIDDEN, f"[hidden {self.vary[name].index(value) + 1}]")
@@ -166,7 +166,7 @@ class Batch:
         return bool(self.vary or self.repeat)
 
     def _run_guarded(self, job: _Job) -> Result:
-        """Run one scenario. An error of the tool is a result, so that the others still run."""
+        """Run one scenario, turning an internal error into a result so that the rest still run."""
         passwords = passwords_of(*(each.experiment.scenario for each in job.variants))
         try:
             with _as_usage_problem(passwords), job.document.located():

@@ -1,4 +1,4 @@
-"""A whole experiment: makes its world, runs the scenario, judges the journal, writes the report."""
+"""Runs one experiment: sets up the cluster, runs the scenario, checks it and writes the report."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ for _package in ("k8slite", "raftkv"):
 
 @attrs.frozen
 class Outcome:
-    """The result of an experiment. It is true if the experiment has passed."""
+    """The result of an experiment. It is truthy if the experiment passed."""
 
     verdict: Verdict
     journal: Journal = attrs.field(repr=False)
@@ -96,7 +96,7 @@ class Outcome:
 
 @attrs.frozen(kw_only=True)
 class Experiment:
-    """A scenario that was checked against its world, and is ready to run. Made by `plan`."""
+    """A validated scenario that is ready to run. Use `plan` to create one."""
 
     scenario: Scenario
     seed: int
@@ -108,7 +108,7 @@ class Experiment:
     keep: bool
 
     def with_seed(self, seed: int) -> Experiment:
-        """Another run of the same scenario. If it makes a cluster, that has a name of its own."""
+        """Return a copy with another seed, and a new cluster name if it creates a cluster."""
         command = re.sub(r"--seed \d+$", f"--seed {seed}", self.command)
         spec = self.spec
         if spec is not None and self.is_new:
@@ -121,7 +121,7 @@ class Experiment:
         listeners: Sequence[Listener] = (),
         series: Series | None = None,
     ) -> Outcome:
-        """Run and judge it. After Ctrl-C, the outcome has the part that ran.
+        """Run the experiment and its checks. After Ctrl-C, return the outcome so far.
 
         With a `series`, the cluster stays for its next run, until the series is closed. Raises
         Invalid for a mistake that only the cluster sees, WorldError if there is no cluster, and
@@ -188,7 +188,7 @@ def _open_journal(
 
 
 def ending_signals() -> list[signal.Signals]:
-    """The signals that end a run in good order. Only the main thread can catch any."""
+    """List the signals that stop a run gracefully. Only the main thread can catch signals."""
     if threading.current_thread() is not threading.main_thread():
         return []
     is_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
@@ -233,7 +233,7 @@ def plan(
     seed: int | None = None,
     keep: bool = False,
 ) -> Experiment:
-    """Check a scenario against its world, without starting anything.
+    """Validate a scenario against the cluster that it will run on, without starting anything.
 
     `file` is how the command that repeats the run names it. Raises Invalid, NoSuchCluster.
     """
@@ -284,7 +284,7 @@ def run_scenario(
     workloads: Iterable[type[Workload]] = (),
     checkers: Iterable[type[Checker]] = (),
 ) -> Outcome:
-    """Run an experiment as `k8slite chaos run` does, whose flags are the arguments.
+    """Run a scenario and return its outcome. The arguments mirror `k8slite chaos run`.
 
     `scenario` is a file, the name of a shipped one, or a mapping: a whole document, or just its
     `spec`. `parameters` is `--set`. `faults`, `workloads` and `checkers` are classes of your own
@@ -315,7 +315,7 @@ def run_scenario(
 
 
 def directory_names(names: Sequence[str]) -> list[str]:
-    """A name of a directory for each name, safe and different from the others."""
+    """Derive a safe, unique directory name from each name."""
     taken: list[str] = []
     for name in names:
         base = re.sub(r"[^\w.-]+", "-", name)[:60].strip(".-") or "scenario"
@@ -325,7 +325,7 @@ def directory_names(names: Sequence[str]) -> list[str]:
 
 
 def problem_of(error: Exception) -> str:
-    """What to tell the user of an error that has ended a run. A bug's traceback goes to a file."""
+    """Describe an error that ended a run. For an internal error, save the traceback to a file."""
     if isinstance(error, WorldError | OSError | BadFile | NoSuchCluster):
         return str(error)
     with tempfile.NamedTemporaryFile("w", prefix="k8slite-", suffix=".txt", delete=False) as file:

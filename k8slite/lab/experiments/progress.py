@@ -1,4 +1,4 @@
-"""Shows a run on the terminal: a line for each event, and below them a line with the totals."""
+"""Shows a run's progress on the terminal: one line per event, above a status line with totals."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ ACTIVITIES: Final = {"setup": "setting up", "steps": "running the steps", "recov
 
 
 class RunProgress:
-    """A listener of a journal. `planned` is how long the steps take at least."""
+    """A journal listener that prints progress. `planned` is the steps' minimum duration."""
 
     def __init__(
         self, stream: TextIO, planned: float, activity: str = "preparing the cluster"
@@ -76,7 +76,7 @@ class RunProgress:
 
     @contextlib.contextmanager
     def never_silent(self, is_wanted: bool = True) -> Iterator[None]:
-        """During the block, say what is going on whenever nothing else was shown for a while.
+        """Report the current activity whenever the block has printed nothing for a while.
 
         A thread does that, because starting a cluster and judging a run block their own.
         """
@@ -127,7 +127,7 @@ class RunProgress:
         self._write("", line)
 
     def _event(self, record: j.Record) -> tuple[str, str] | None:
-        """The text and the colour of a record that the user wants to see."""
+        """Choose the text and colour for a journal record, if it is worth showing."""
         match record:
             case j.Phase():
                 self._began = record.t if record.name == "steps" else self._began
@@ -179,7 +179,7 @@ def run_with_progress(
 
 
 def close_with_progress(series: Series) -> None:
-    """End a series after its results were printed. A failure to do so changes none of them."""
+    """Clean up a series after its results are printed. A cleanup failure is only a warning."""
     progress = RunProgress(sys.stderr, 0.0, "cleaning up")
     with contextlib.closing(progress), progress.never_silent():
         try:
@@ -206,13 +206,13 @@ def several(count: int, thing: str) -> str:
 
 
 def say(text: str) -> None:
-    """Print a line of progress above the last line of a terminal."""
+    """Print a progress message above the terminal's status line."""
     show("")
     print(printable(text), file=sys.stderr, flush=True)
 
 
 def show(status: str) -> None:
-    """Replace the last line of a terminal."""
+    """Replace the terminal's status line."""
     if sys.stderr.isatty():
         sys.stderr.write(status_line(status))
         sys.stderr.flush()

@@ -1,4 +1,4 @@
-"""What `k8slite chaos run --seeds` does: simulates many seeds, and shrinks the first that fails."""
+"""Implements `k8slite chaos run --seeds`: simulates many seeds and shrinks the first failure."""
 
 from __future__ import annotations
 
@@ -68,11 +68,11 @@ class Sweep:
     as_json: bool = False
 
     def run(self) -> Result:
-        """Run all seeds, print the results, and return the gravest. Raises Invalid, OSError."""
+        """Run all seeds, print the results, and return the worst. Raises Invalid or OSError."""
         return self.perform()[0]
 
     def perform(self) -> tuple[Result, list[Verdict], Shrunk | None]:
-        """Like `run`, but it also returns the verdict on each seed, and what was shrunk."""
+        """Like `run`, but also return each seed's verdict and the shrunk scenario."""
         name, seeds = self.experiment.scenario.name, self.seeds
         count = (seeds.stop - seeds.start - 1) // seeds.step + 1  # `len` overflows for large ranges
         say(f"{name}: simulating {several(count, 'seed')} on {several(cores(), 'core')}")
@@ -140,7 +140,7 @@ class Sweep:
         return Shrunk(*best, self._write_shrunk(*best), len(faults_of(steps)), runs)
 
     def _write_shrunk(self, scenario: Scenario, verdict: Verdict) -> Path:
-        """Write the scenario, under another name if the user has or has edited such a file."""
+        """Save the shrunk scenario, choosing a name that overwrites none of the user's files."""
         # Simulated pods run no programs, so the scenario fails without its passwords too.
         document = passwords_of(scenario).hide_document(mapping_of(scenario))
         text = f"# With --simulate, this fails: {printable(verdict.reason)}\n{dump(document)}"

@@ -1,4 +1,4 @@
-"""Finds the bugs of an operator, in any language, by disturbing what the API tells it.
+"""Finds bugs in an operator, written in any language, by injecting faults into its API traffic.
 
 Undisturbed runs (`learning`) give a `reference`, from which `plans` are derived. Each plan becomes
 a scenario (`scenarios`), which the runner runs on a light cluster. The oracles in

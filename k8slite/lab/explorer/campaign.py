@@ -1,4 +1,4 @@
-"""Runs the undisturbed runs, the plans and their control runs of one exploration side by side."""
+"""Runs an exploration's fault-free runs, plans and control runs concurrently."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ async def _for_each(count: int, at_once: int, work: Callable[[int], Awaitable[No
 
 @attrs.define
 class Campaign:
-    """Schedules the runs of one exploration, of which `jobs` work at a time."""
+    """Schedules the runs of one exploration, up to `jobs` at a time."""
 
     spec: OperatorSpec
     files: Manifests

@@ -1,4 +1,4 @@
-"""Decides when a run is compared with the reference: as soon as it is right, or finally wrong.
+"""Decides when to compare a run with the reference: once it matches, or has failed for good.
 
 Before a run counts as wrong, a control run without any fault must have waited about as long. What
 that shows too, such as a slow timer, is no effect of the fault, and is not compared any more.

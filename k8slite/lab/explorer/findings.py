@@ -1,4 +1,4 @@
-"""Turns the journals of plans into results, those into bugs, and bugs into findings. Pure."""
+"""Evaluates each plan's journal, groups the failures into bugs, and reports them (pure)."""
 
 from __future__ import annotations
 

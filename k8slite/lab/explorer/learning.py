@@ -1,4 +1,4 @@
-"""Runs the operator undisturbed, and waits after each step until nothing happens any more."""
+"""Runs the operator without faults, waiting for the cluster to settle after each step."""
 
 from __future__ import annotations
 

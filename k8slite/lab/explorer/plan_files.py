@@ -1,4 +1,4 @@
-"""The file that repeats a bug: the operator, its workload, and one plan."""
+"""The file format for reproducing a bug: the operator, its workload and one plan."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Derives plans from the undisturbed runs: one for each write and event that matters. Pure."""
+"""Derives a fault plan for each relevant write and event in the fault-free runs (pure)."""
 
 from __future__ import annotations
 

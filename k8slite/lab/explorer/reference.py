@@ -90,7 +90,7 @@ class Reference:
         return not any(r.name == "" or self.key_of(ref_of(r))[:3] in compared for r in writes)
 
     def describe_noise(self) -> list[str]:
-        """A note on what is not compared, if there is any such thing."""
+        """Describe the fields that are excluded from the comparison, if any."""
         words = {"": "the number", EFFECTS: "the creations and deletions"}
         names = sorted(f"{words.get(path, path)} of {key}" for key, path in self.noise)
         more = f", and {len(names) - NOISE_SHOWN} more" if names[NOISE_SHOWN:] else ""

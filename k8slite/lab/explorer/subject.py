@@ -1,4 +1,4 @@
-"""The operator under test with its workload, and the plans that disturb it, as values. Pure."""
+"""Data types for the operator under test, its workload and its fault plans (pure)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ KINDS_OF_PLANS: Final = (*PERTURBATIONS, "restart")
 
 
 class WorkloadStep(NamedTuple):
-    """One thing that every run does, such as applying a file. Then the operator must settle."""
+    """A step of every run, such as applying a file, after which the operator must settle."""
 
     action: Literal["start", "apply", "delete", "restart"]
     text: str

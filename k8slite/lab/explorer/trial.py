@@ -1,4 +1,4 @@
-"""One run of the operator on a cluster of its own: the steps of its workload, and its waits."""
+"""Runs an operator's workload once, on a dedicated cluster."""
 
 from __future__ import annotations
 

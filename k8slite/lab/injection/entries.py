@@ -24,7 +24,7 @@ __all__ = ["FaultEntry", "entries_of"]
 
 @attrs.frozen
 class FaultEntry:
-    """What a fault does to one host, as an entry of `faults` in the status.
+    """A fault's effect on one host, as listed under `faults` in the cluster status.
 
     `others` are the hosts at the other end; empty for all. `loss` is the share of lost packets,
     where 1 is a partition. `delay` is in seconds.

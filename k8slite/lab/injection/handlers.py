@@ -1,4 +1,4 @@
-"""Answers the requests about faults, for real and for light clusters."""
+"""Handles fault requests for real and light clusters."""
 
 from __future__ import annotations
 

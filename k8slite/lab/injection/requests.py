@@ -1,4 +1,4 @@
-"""The requests about faults on the control socket of a cluster, and their answers. Pure."""
+"""Fault requests and responses on a cluster's control socket (pure)."""
 
 from __future__ import annotations
 
@@ -151,7 +151,7 @@ class Healed(_Answer):
 
 @attrs.frozen
 class HealFaults(Request[Healed]):
-    """End one fault, those of some targets, or all."""
+    """A request to heal one fault, the faults on some targets, or all faults."""
 
     op = "heal"
 

@@ -1,4 +1,4 @@
-"""The injector of a cluster with a control socket, which is a real or a light one.
+"""The fault injector for clusters with a control socket: real and light clusters.
 
 Each fault is one task in the cluster's process, so it ends whatever happens to the program that
 asked for it. Methods raise control.Refused, NoTarget and StartFailed.
@@ -70,7 +70,7 @@ class ServedInjector(Injector[C]):
 
     @abc.abstractmethod
     async def resolve(self, target: Target) -> Hit:
-        """What a target stands for now."""
+        """Resolve a target against the cluster's current state."""
 
     def _hosts(self) -> Sequence[str]:
         """The hosts between which faults of the network can lie."""

@@ -1,4 +1,4 @@
-"""The journal of a run: all that happened, as versioned lines of JSON.
+"""The journal, which records every event of a run as versioned JSON Lines.
 
 It is the only thing between running and judging. Loads and observers write it; checkers and views
 read nothing else, so a run can be judged again.

@@ -1,4 +1,4 @@
-"""The transactions that prove an anomaly of isolation, as a report draws them. Pure."""
+"""The transactions that prove an isolation anomaly, in the form that reports draw (pure)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The records of what observers see of a cluster: its health, its pods and their logs. Pure.
+"""Journal records for a cluster's health, pods and pod logs (pure).
 
 `records.py` has the rules for all records.
 """

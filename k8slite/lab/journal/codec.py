@@ -129,7 +129,7 @@ def _plain(value: Any) -> Any:
 
 
 def _without_surrogates(value: Any) -> Any:
-    """Replace what Python makes of undecodable bytes, such as those of a file's name."""
+    """Replace the surrogates that Python uses for undecodable bytes, as in file names."""
     if isinstance(value, str):
         return value.encode(errors="replace").decode()
     if isinstance(value, Mapping):

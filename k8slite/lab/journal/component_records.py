@@ -1,4 +1,4 @@
-"""The records of what components report: elections, checksums and Leases. Pure.
+"""Journal records that components report: elections, checksums and Leases (pure).
 
 `records.py` has the rules for all records.
 """

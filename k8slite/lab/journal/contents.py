@@ -108,7 +108,7 @@ class Journal:
 
     @property
     def run(self) -> Run:
-        """The first record, which says what was run; an empty one if it is missing."""
+        """The journal's opening `Run` record, or an empty one if it is missing."""
         return next(iter(self.of(Run)), Run())
 
     @property

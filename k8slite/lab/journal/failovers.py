@@ -1,4 +1,4 @@
-"""Finds the changes of leaders in a journal, and splits each into its phases. Pure."""
+"""Finds the leader failovers in a journal, and splits each into phases (pure)."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def _of_store(journal: Journal) -> Iterator[Failover]:
 
 
 def _campaign_start(roles: Sequence[RoleChanged], won: RoleChanged) -> float:
-    """Since when the winner of an election had been a candidate."""
+    """Find the time at which the winner of an election became a candidate."""
     began = won.t
     for each in reversed([r for r in roles if r.member == won.member and r is not won]):
         if each.role not in CANDIDATES:
@@ -107,13 +107,13 @@ def _campaign_start(roles: Sequence[RoleChanged], won: RoleChanged) -> float:
 
 
 def _stalled(writes: Sequence[Op], last_success: float) -> float:
-    """When the first write was due that came after the last successful one was sent."""
+    """Find when the first write after the last successful one was scheduled."""
     position = bisect_left(writes, last_success + 1e-6, key=_DUE)
     return writes[position].t if position < len(writes) else math.inf
 
 
 def _cause(journal: Journal, loss: _Loss) -> FaultSpan | None:
-    """The fault that took a leader away. Without one on the leader, the last on anything else.
+    """Find the fault that deposed a leader: one that targeted it, or else the most recent.
 
     Of several on the leader, it is the last unless that one found the leader gone already.
     """

@@ -1,4 +1,4 @@
-"""Writes and reads the file of a journal."""
+"""Reads and writes journal files."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Hides passwords in records and other text, by their values. Pure.
+"""Redacts known password values from records and other text (pure).
 
 All that a run shows is made from its journal, so this happens once, when a record is written. Only
 prose and copies of the scenario are changed, never the names and numbers that checkers compare.

@@ -1,4 +1,4 @@
-"""Finds in a journal who led an application when, and its failovers. Pure."""
+"""Reconstructs an application's leadership history and failovers from a journal (pure)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finds the places where scenarios, commands and configuration files have passwords. Pure.
+"""Finds passwords in scenarios, commands and config files (pure).
 
 A password is any value of a Secret, the value of a field, variable or flag whose name says so, and
 the password of a URL. Tokens and keys count too.
@@ -128,7 +128,7 @@ def _replace_in_secret(values: Any, replace: Replace, *, is_encoded: bool) -> An
 
 
 def names_in(value: Any, is_name: bool = False) -> Iterator[str]:
-    """The texts by which a document names things. A journal cannot do without them."""
+    """Yield the strings that a document uses as names, which must stay readable in a journal."""
     if isinstance(value, Mapping):
         for key, each in value.items():
             if key not in ("data", "stringData", "env"):

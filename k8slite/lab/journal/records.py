@@ -57,7 +57,7 @@ INJECTOR_TROUBLE: Final = "the injector for pods "
 
 
 class Run(NamedTuple):
-    """The first record: what was run, and what is expected of it."""
+    """The first record of a journal, which describes the run and its expectations."""
 
     t: float = 0.0
     version: int = VERSION
@@ -192,7 +192,7 @@ class LoadStarted(NamedTuple):
 
 
 class LoadEnded(NamedTuple):
-    """No more operations of a load become due."""
+    """Records that a load has stopped scheduling operations."""
 
     t: float
     load: str

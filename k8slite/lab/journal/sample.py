@@ -1,4 +1,4 @@
-"""Makes up the journal of a run that passes, of any size, for benchmarks and tests of views. Pure.
+"""Generates a passing journal of any size, for benchmarks and report tests (pure).
 
 Every 20 seconds the store's leader is killed and the pods of a Service are delayed.
 """

@@ -153,7 +153,7 @@ class Measurement:
 
 @frozen
 class Violation:
-    """What went wrong first, and what else was going on at that time."""
+    """A check's first violation, with evidence and the faults that were active at the time."""
 
     t: float
     text: str

@@ -1,4 +1,4 @@
-"""Continues one simulation in several ways, so that a cluster is started only once.
+"""Branches one simulation into several runs, so that the cluster starts only once.
 
 Running tasks cannot be copied, but a process can. Each branch is a fork that sends back its result.
 The parent waits for it without yielding to trio, so its own simulated time stands still.

@@ -1,4 +1,4 @@
-"""Applies, reads and deletes the objects of a scenario, through an API that may be away."""
+"""Applies, reads and deletes a scenario's objects, tolerating API outages."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ class ObjectClient:
         return problem and f"{label_of(obj)}: {problem}"
 
     async def pod_problem(self, namespace: str | None) -> str:
-        """Why a pod of the namespace does not start, if one says so."""
+        """Return the reported reason why a pod in the namespace is not starting, if any."""
         with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(ATTEMPT_SECONDS):
             for pod in (await self._client.list(PODS, namespace)).items:
                 if problem := why_not_started(pod):

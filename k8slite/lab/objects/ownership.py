@@ -1,4 +1,4 @@
-"""Tells which objects of a cluster a run has brought about, and what else it has changed. Pure.
+"""Determines which cluster objects a run created, and which others it modified (pure).
 
 An object is the run's if it is new and belongs to nothing that is somebody else's. In a cluster
 that others use too, a new object without an owner also needs a tie to the scenario.
@@ -48,7 +48,7 @@ def ref_of(obj: Obj) -> Ref:
 
 @attrs.define
 class Footprint:
-    """Finds the objects of one run. It remembers them, since an owner may go before its objects."""
+    """Finds and remembers a run's objects, since an owner may be deleted before its dependents."""
 
     before: Collection[Ref]
     """What the cluster had when the run began."""
@@ -112,7 +112,7 @@ class Footprint:
 
 
 def _owners(now: Inventory, *, writers_only: bool = False) -> dict[Ref, list[Ref]]:
-    """What each object belongs to, by its references or by what Kubernetes does without them."""
+    """Map each object to its owners, by owner references or implicit Kubernetes relations."""
     by_uid = {meta.uid(obj): ref for ref, obj in now.items()}
     owners: dict[Ref, list[Ref]] = {ref: [] for ref in now}
     claims = [ref for ref in now if ref.kind == "PersistentVolumeClaim"]

@@ -130,7 +130,7 @@ class Remover:
 
 
 def _due(objects: Sequence[Obj], has_pods: bool, is_patient: bool) -> list[Obj]:
-    """The objects to delete now. Each goes while those that clean up after it are still there."""
+    """Select the objects to delete next, so that each is deleted before its controllers."""
     stages: dict[int, list[Obj]] = {}
     for obj in objects:
         is_custom = not by_gvk(obj["apiVersion"], obj["kind"])

@@ -32,13 +32,13 @@ class NotReplaceable(Exception):
 
 
 class Replacer:
-    """Replaces pods of one application. `gone` is told of each pod that no longer exists."""
+    """Replaces an application's pods, calling `gone` for each pod that has disappeared."""
 
     def __init__(self, app: App, client: Client, gone: Callable[[PodInfo], None]) -> None:
         self._app, self._client, self._gone = app, client, gone
 
     async def restart_all(self, pods: Sequence[PodInfo], stamp: str) -> None:
-        """Do what `kubectl rollout restart` does to the workloads of these pods."""
+        """Restart the workloads that own these pods, like `kubectl rollout restart`."""
         workloads = dict.fromkeys([await self._workload_of(pod) for pod in pods])
         patch = {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: stamp}}}}}
         for kind, name in workloads:
@@ -46,7 +46,7 @@ class Replacer:
         await self._until_replaced(pods, len(pods))
 
     async def evict(self, pod: PodInfo) -> None:
-        """Evict a pod. Its node is not cordoned, so the new pod may come to the same one."""
+        """Evict a pod. Its node is not cordoned, so the replacement may be scheduled there."""
         count = await self._count_with(pod)
         metadata = {"name": pod.name, "namespace": pod.namespace}
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
@@ -64,7 +64,7 @@ class Replacer:
         await self._until_replaced([pod], count)
 
     async def reschedule(self, pod: PodInfo) -> None:
-        """Delete a pod whatever its budget says, so that it comes back at a new address."""
+        """Delete a pod, ignoring disruption budgets, so that it is recreated with a new IP."""
         count = await self._count_with(pod)
         await self._client.delete(
             PODS, pod.name, pod.namespace, grace_period_seconds=1, uid=pod.uid

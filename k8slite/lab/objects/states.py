@@ -1,4 +1,4 @@
-"""Says why an object is not yet ready, or not yet as a test or scenario expects it. Pure."""
+"""Explains why an object is not yet ready, or not yet in its expected state (pure)."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def is_running_job(job: Obj) -> bool:
 
 
 def why_not_started(pod: Obj) -> str:
-    """What the scheduler or the kubelet says about a pod that does not start, if anything."""
+    """Return the scheduler's or kubelet's reason why a pod is not starting, if any."""
     scheduled = get_condition(pod, "PodScheduled") or {}
     if scheduled.get("status") == "False":
         return str(scheduled.get("message", ""))

@@ -1,4 +1,4 @@
-"""Draws a run: as one offline HTML file, and as a trace for Perfetto.
+"""Renders a run as a self-contained HTML report and as a Perfetto trace.
 
 Python renders the verdict, so it can be read without JavaScript. The viewer in `assets` draws the
 rest from the journal's records; the dashboard feeds the same viewer with a run that goes on.

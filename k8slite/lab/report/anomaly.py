@@ -1,4 +1,4 @@
-"""Draws an anomaly of transactions: their cycle, and when they ran beside the faults. Pure."""
+"""Draws a transaction anomaly as a dependency cycle and a timeline with the faults (pure)."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ def _transaction(transaction: Participant, box: Box) -> Iterator[Html]:
 
 
 def _arrow(number: int, edge: Dependency, boxes: Sequence[Box], bottom: int) -> Iterator[Html]:
-    """An arrow to the next box, or from the last one below all others back to the first."""
+    """Draw an arrow to the next box, or from the last box back to the first beneath the rest."""
     source, target = boxes[edge.source], boxes[edge.target]
     earlier, later = edge.operations or (None, None)
     x1, y1, x2, y2 = source.right, source.middle_of(earlier), target.left, target.middle_of(later)

@@ -34,7 +34,7 @@ class Lanes:
         """The calls that test a load's clients, before its application is known."""
 
     def add(self, record: Record) -> Requests | None:
-        """Take note of a record. Returns the lane that has grown, if one has."""
+        """Add a record, and return the lane that it extended, if any."""
         match record:
             case LoadStarted():
                 self._apps[record.load] = record.app

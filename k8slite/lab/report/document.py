@@ -1,4 +1,4 @@
-"""The page of a report: the verdict, the viewer, and how to repeat the run."""
+"""Renders the report page: the verdict, the viewer, and how to reproduce the run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The data that the viewer draws, as `assets/run.js` takes it."""
+"""Prepares the viewer's data in the format that `assets/run.js` expects."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Arms the faults that aim at an application's first start, and watches over that start."""
+"""Arms the faults that target an application's first start, and monitors that start."""
 
 from __future__ import annotations
 

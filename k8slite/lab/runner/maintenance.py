@@ -40,7 +40,7 @@ class _Failed(Exception):
 
 @attrs.define
 class Maintainer:
-    """Runs the tasks of one run, one at a time as a careful operator does."""
+    """Runs the maintenance tasks of a run, one at a time."""
 
     _world: World
     _journal: JournalWriter

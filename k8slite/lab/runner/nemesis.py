@@ -71,7 +71,7 @@ def evidence_record(t: float, id_: int, injection: Injection) -> FaultEvidence:
 
 @attrs.define(eq=False)
 class RunningFault:
-    """A fault that has begun. `id` is that of its records, and times are those of the journal."""
+    """An active fault. Its `id` and times match its records in the journal."""
 
     id: int
     name: str
@@ -150,7 +150,7 @@ class Nemesis:
         return next(self._spare_ids)
 
     async def select(self, target: Target, pods: Sequence[PodInfo]) -> list[PodInfo]:
-        """Those of the pods that a target stands for, in random order. Raises CannotInject."""
+        """Select the pods that match a target, in random order. Raises CannotInject."""
         parts = (await self._with_pods(Kill(target=target))).fault.targets()
         found = [pod for pod in pods if any(isinstance(p, Pods) and p.matches(pod) for p in parts)]
         return self._rng.sample(found, len(found))
@@ -223,7 +223,7 @@ class Nemesis:
 
     @contextlib.asynccontextmanager
     async def in_charge(self) -> AsyncIterator[None]:
-        """At the end of the block, heal all faults that have begun in it, whoever started them."""
+        """Heal, on exit, every fault that began during the block, whoever started it."""
         await self.update()
         self._is_in_charge = True
         try:

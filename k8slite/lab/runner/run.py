@@ -1,4 +1,4 @@
-"""Runs one scenario in one world, and writes its journal. It judges nothing.
+"""Runs one scenario in one world and writes its journal, which is checked separately.
 
 setup:     wait until the cluster is healthy, apply the manifests, wait until they are ready
 steps:     start the loads, then the steps

@@ -1,1 +1,1 @@
-"""Scenarios: their values, and the format of their files."""
+"""The scenario data model and file format."""

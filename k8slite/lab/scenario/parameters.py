@@ -105,7 +105,7 @@ def _choices_of(written: Any) -> dict[str, tuple[Any, Mapping[str, Any]]]:
 
 
 def _values_of(name: str, written: Any, setting: str | None) -> dict[str, Any]:
-    """What the references to one parameter stand for."""
+    """Compute the values that references to one parameter expand to."""
     if not re.fullmatch(NAME, name):
         raise Invalid("a parameter name may contain only letters, digits, dashes and underscores")
     if START in text_of(written):
@@ -131,7 +131,7 @@ def _values_of(name: str, written: Any, setting: str | None) -> dict[str, Any]:
 
 @attrs.define
 class Parameters:
-    """The values for one reading of a scenario. It notes which of them are used."""
+    """The parameter values for parsing a scenario. Tracks which of them are used."""
 
     _values: Mapping[str, Any]
     _settings: Mapping[str, str]

@@ -23,7 +23,10 @@ _TABLES: Final[tuple[Table[Any], ...]] = (FAULTS, WORKLOADS, CHECKERS)
 
 
 def admit(classes: Iterable[type], *tables: Table[Any]) -> list[type]:
-    """The classes, if each fits one of the tables and has a word of its own. Raises Invalid."""
+    """Check that each plugin class fits a table and has a unique name, and return the classes.
+
+    Raises Invalid.
+    """
     admitted: list[type] = []
     for cls in classes:
         fitting = (each for each in tables if isinstance(cls, type) and issubclass(cls, each.base))

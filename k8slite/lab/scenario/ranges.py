@@ -1,4 +1,4 @@
-"""Durations that are written as a range, such as `2s..5s`, and drawn by the seed. Pure."""
+"""Duration ranges such as `2s..5s`, from which the seed picks a value (pure)."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def drawn(value: T, rng: random.Random) -> T:
 
 
 def _is_range(value: Any) -> bool:
-    """Whether this is meant as a range. Refuses the other ways in which people write one."""
+    """Whether a value is written as a range. Rejects unsupported range notations."""
     is_pair = isinstance(value, list | tuple) and len(value) == 2
     is_bounds = isinstance(value, Mapping) and set(value) == {"min", "max"}
     if is_pair or is_bounds or re.fullmatch(r"\d[\w.]* ?(-|to) ?\d[\w.]*s", str(value)):

@@ -1,4 +1,4 @@
-"""The steps of a scenario, as values. Pure.
+"""Data types for the steps of a scenario (pure).
 
 `expand` replaces repetitions, random choices and ranges by what they stand for. That depends only
 on the seed, so the runner and the shrinker see the same faults.
@@ -48,7 +48,7 @@ HEALTHY: Final = "healthy"
 
 @attrs.frozen
 class Manifests:
-    """Objects of the API. `file` says where they came from, if they were not in the scenario."""
+    """Kubernetes objects. `file` is their source, unless they were inline in the scenario."""
 
     objects: tuple[Obj, ...]
     file: str = attrs.field(default="", eq=False)

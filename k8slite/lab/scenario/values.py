@@ -1,4 +1,4 @@
-"""A scenario as a whole, and the cluster that it asks for. Pure."""
+"""Data types for a scenario and the cluster that it requests (pure)."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ class Scenario:
 
     @property
     def checkers(self) -> tuple[Checker, ...]:
-        """The entries of `expect`, and after them those that the loads bring."""
+        """The checkers listed in `expect`, followed by any that the loads add."""
         brought = [each for load in self.loads for each in load.checkers() if not each.always]
         return (*self.expect, *(each for each in brought if each not in self.expect))
 

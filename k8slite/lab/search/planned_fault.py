@@ -163,7 +163,7 @@ class PlannedFault:
 
     @property
     def aim(self) -> str:
-        """Its role, or `same` if it hits the pods of an earlier fault."""
+        """The role that this fault targets, or `same` if it hits an earlier fault's pods."""
         return "same" if self.same_as else self.role
 
     @property

@@ -1,4 +1,4 @@
-"""Leases expire neither too early nor too late.
+"""Checks that leases expire neither too early nor too late.
 
 A grant or renewal takes effect between its call and its return. So a lease last renewed by a
 request called at `c` must exist until `c + ttl`, and one last renewed by a request that returned at

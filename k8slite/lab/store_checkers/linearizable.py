@@ -20,7 +20,7 @@ ABSENT: Register = (None, 0)
 
 
 class NotLinearizable(AssertionError):
-    """No order explains the responses for a key; the message lists the operations."""
+    """Raised when no order of operations explains a key's responses. The message lists them."""
 
     def __init__(self, message: str, stuck: Operation) -> None:
         super().__init__(message)
@@ -109,7 +109,7 @@ def _unexplained(
 
 
 def _next(ordered: list[Operation], done: int, state: Register) -> list[tuple[int, Register]]:
-    """The operations that may come next: no other pending one returned before their call.
+    """List the candidates to linearize next: those called before any pending one returned.
 
     Only those whose response fits the state are returned.
     """

@@ -39,7 +39,7 @@ def check_revisions(
 def _check_writes(
     operations: list[Operation], told: list[Operation], changes: list[Change]
 ) -> None:
-    """Acknowledged writes appear exactly once, refused ones never, and there are no others."""
+    """Check that acknowledged writes appear once, and rejected or unsent writes never appear."""
     at_revision = {(change.revision, change.key): change for change in changes}
     writers: dict[bytes, Operation] = {}
     for operation in operations:

@@ -47,11 +47,11 @@ class AffectedPods:
         return pod.uid in self.names
 
     def among(self, pods: Iterable[PodInfo]) -> list[PodInfo]:
-        """Those of the pods that the fault applies to."""
+        """Select the pods that the fault applies to."""
         return [pod for pod in pods if self.includes(pod)]
 
     def exclude(self, pod: PodInfo) -> None:
-        """Never add this pod."""
+        """Prevent this pod from ever being added to the affected pods."""
         self.possible[pod.uid] = []
 
     def forget(self, pod: PodInfo) -> None:

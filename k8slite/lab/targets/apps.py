@@ -106,7 +106,7 @@ class App:
 
     @property
     def selection(self) -> Pods:
-        """Its pods as a target."""
+        """A target that selects the application's pods."""
         return parse_pods(f"pods:{self.pods}")
 
     @property
@@ -114,7 +114,7 @@ class App:
         return self.selection.namespaces[0]
 
     def among(self, pods: Iterable[PodInfo]) -> list[PodInfo]:
-        """Those of the pods that are its own and have not ended, in the order of their names."""
+        """Select the application's pods that have not terminated, sorted by name."""
         selection = self.selection
         own = (pod for pod in pods if selection.matches(pod) and not pod.has_ended)
         return sorted(own, key=lambda pod: (len(pod.name), pod.name))
@@ -134,7 +134,7 @@ class AppPods(Pods):
     """Decides the order of RANKED."""
 
     def matches(self, pod: PodInfo) -> bool:
-        """Always False: a cluster knows no applications, so there this matches no pod."""
+        """Match no pod, because a cluster cannot resolve application names."""
         return False
 
     def written(self) -> str:

@@ -159,12 +159,12 @@ class PodInfo:
 
     @property
     def uid(self) -> str:
-        """What tells a pod from a replacement with the same name."""
+        """The ID that distinguishes this pod from a replacement with the same name."""
         return self.obj.get("metadata", {}).get("uid") or self.key
 
     @property
     def ip(self) -> str:
-        """Its address, or "" if it has none yet."""
+        """The pod's IP address, or "" if it has none yet."""
         ip: str = self.obj.get("status", {}).get("podIP", "")
         return ip
 

@@ -1,4 +1,4 @@
-"""Stands in for the programs of envtest, the test environment of Go's controller-runtime.
+"""Drop-in replacements for the binaries of envtest, controller-runtime's test environment.
 
 envtest runs `etcd`, then `kube-apiserver --help` to see whether there is an --insecure-port, then
 `kube-apiserver`. It passes flags as --name=value, waits for 200 from etcd's /health and from the

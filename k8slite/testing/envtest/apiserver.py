@@ -1,4 +1,7 @@
-"""envtest's `kube-apiserver`: our API server, and with $K8SLITE_ENVTEST_CONTROLLERS much more."""
+"""A `kube-apiserver` replacement for envtest.
+
+Set $K8SLITE_ENVTEST_CONTROLLERS to also run controllers, a scheduler and fake nodes.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +41,7 @@ LISTS: Final[dict[str, Callable[[str], object]]] = {
 
 
 class _Extend(argparse.Action):
-    """Adds the entries that k8slite knows to a comma-separated list."""
+    """An argparse action that appends the supported entries to a comma-separated list."""
 
     def __call__(
         self, parser: object, namespace: argparse.Namespace, values: Any, flag: str | None = None
@@ -75,7 +78,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _config_of(arguments: argparse.Namespace) -> ApiserverConfig:
-    """Raises OSError, ValueError."""
+    """Build the API server's configuration from its flags. Raises OSError or ValueError."""
     arguments.listen = str(Address(arguments.bind_address, arguments.secure_port))
     if not arguments.tls_cert_file:
         arguments.tls_cert_file = arguments.cert_dir / "apiserver.crt"
@@ -105,7 +108,10 @@ def _authorizes(values: Sequence[str]) -> bool:
 
 
 def _open(arguments: argparse.Namespace) -> AbstractAsyncContextManager[Apiserver]:
-    """Raises OSError, ValueError."""
+    """Open the API server, with controllers if the environment requests them.
+
+    Raises OSError or ValueError.
+    """
     config = _config_of(arguments)
     wanted = os.environ.get(CONTROLLERS, "").strip()
     if wanted.lower() in ("", "0", "false"):
@@ -125,7 +131,7 @@ async def _serve(arguments: argparse.Namespace) -> None:
 
 
 def main() -> int:
-    """The program; its exit code."""
+    """Run the `kube-apiserver` replacement and return its exit code."""
     return run_program(_parser(), _serve)
 
 

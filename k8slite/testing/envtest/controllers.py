@@ -33,14 +33,21 @@ ALL: Final = ("all", "1", "true")
 
 
 class Choice(NamedTuple):
-    """`controllers`: as in `k8slite up --controllers`. With nodes there is a scheduler."""
+    """The controllers and the number of fake nodes to run beside the API server.
+
+    `controllers` has the syntax of `k8slite up --controllers`. If there are nodes, a scheduler runs
+    too.
+    """
 
     controllers: tuple[str, ...]
     nodes: int
 
 
 def read_choice(controllers: str, nodes: str) -> Choice:
-    """Read the two variables. Only all controllers come with a node. Raises ValueError."""
+    """Parse the environment variables that select controllers and nodes.
+
+    By default, there is a node only if all controllers are enabled. Raises ValueError.
+    """
     is_all = controllers.lower() in ALL
     names = ("*",) if is_all else tuple(name.strip() for name in controllers.split(","))
     try:
@@ -56,7 +63,7 @@ def read_choice(controllers: str, nodes: str) -> Choice:
 async def open_with_controllers(
     config: ApiserverConfig, choice: Choice, root_ca: str, directory: Path
 ) -> AsyncIterator[Apiserver]:
-    """Open an API server and the chosen components. Their files are below `directory`."""
+    """Open an API server and the chosen components, keeping their files under `directory`."""
     spec = ClusterSpec(
         name="envtest", control_planes=1, nodes=choice.nodes, runtime="fake", proxy="none"
     )

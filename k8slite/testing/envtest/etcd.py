@@ -44,7 +44,7 @@ async def _serve(arguments: argparse.Namespace) -> None:
 
 
 def main() -> int:
-    """The program; its exit code."""
+    """Run the `etcd` replacement and return its exit code."""
     parser = argparse.ArgumentParser(prog="etcd", description=__doc__, allow_abbrev=False)
     parser.add_argument("--data-dir", required=True, help="where the log is kept")
     parser.add_argument("--listen-client-urls", required=True, help="http://HOST:PORT")

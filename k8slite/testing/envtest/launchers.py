@@ -27,7 +27,10 @@ exit 127
 
 
 def write_launchers(directory: Path, *, force: bool = False) -> bool:
-    """Write the launchers; return whether there is a kubectl. Raises NotOurs, OSError."""
+    """Write the launcher scripts, and return whether kubectl was found.
+
+    Raises NotOurs if that would overwrite another program, or OSError.
+    """
     kubectl = _find_kubectl(directory)
     scripts = {
         "etcd": HELP + exec_line(module_command("k8slite.testing.envtest.etcd")),
@@ -39,7 +42,7 @@ def write_launchers(directory: Path, *, force: bool = False) -> bool:
 
 
 def _find_kubectl(directory: Path) -> str:
-    """A real kubectl. The directory may be on PATH, and a launcher must not start itself."""
+    """Find a real kubectl, skipping `directory` so that the launcher never runs itself."""
     for place in (*os.get_exec_path(), str(Path(sys.executable).parent)):
         found = shutil.which("kubectl", path=place or ".")
         if found and Path(place).resolve() != directory.resolve() and not is_launcher(Path(found)):

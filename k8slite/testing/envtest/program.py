@@ -1,4 +1,4 @@
-"""What the two servers of envtest share: lenient flags, short errors, and a quick end."""
+"""Flag parsing, error reporting and signal handling shared by the two envtest servers."""
 
 from __future__ import annotations
 

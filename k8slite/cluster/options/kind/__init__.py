@@ -1,4 +1,4 @@
-"""Translates configurations of kind into the options of `k8slite up`. Pure.
+"""Translates kind config files into `k8slite up` options (pure).
 
 A setting is translated, or already holds here, or is refused by its name. A note says where the
 effect is another one than in kind.

@@ -1,4 +1,4 @@
-"""Translates a whole configuration of kind: its nodes, ports, mounts and networking."""
+"""Translates a kind config file's nodes, ports, mounts and networking."""
 
 from __future__ import annotations
 

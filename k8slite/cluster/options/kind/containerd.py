@@ -1,4 +1,4 @@
-"""Translates the patches of containerd's configuration, which mostly name mirrors."""
+"""Translates containerd config patches, which mostly set registry mirrors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Decides whether feature gates and APIs can be as a configuration wants them."""
+"""Checks whether the feature gates and APIs requested by a kind config are supported."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Translates the patches of kubeadm's configuration, setting by setting."""
+"""Translates kubeadm config patches, one setting at a time."""
 
 from __future__ import annotations
 

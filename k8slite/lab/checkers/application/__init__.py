@@ -1,1 +1,1 @@
-"""The checkers of the user's application that always apply."""
+"""Application checkers that run in every experiment."""

@@ -1,1 +1,1 @@
-"""The entries of `expect` that the runner probes while the experiment goes on."""
+"""The `expect` conditions that the runner probes during an experiment."""

@@ -1,4 +1,4 @@
-"""Judges the recorded probes of a condition."""
+"""Evaluates the recorded probes of a condition."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ class Condition(Expectation):
         return bool(starts) and not self.sometimes and probes[-1].t < starts[0]
 
     def _in_window(self, journal: Journal, probes: Sequence[Probe]) -> list[Probe]:
-        """The probes that say something about the window, in order.
+        """Select the probes that are relevant to the window, in order.
 
         A good one must lie wholly within it, since it may have seen what was before or after. One
         that was stalled until the window closed counts as failed.

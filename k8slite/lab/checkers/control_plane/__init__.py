@@ -1,4 +1,4 @@
-"""The checkers of k8slite's own components, which always apply."""
+"""Checkers for k8slite's own components, which run in every experiment."""
 
 from k8slite.lab.checkers.control_plane.linearizable import Linearizable
 from k8slite.lab.checkers.control_plane.watches import Watches

@@ -1,4 +1,4 @@
-"""Judges the histories of an application's clients: sets, registers, queues and locks. Pure."""
+"""Checks client histories of sets, registers, queues and locks (pure)."""
 
 from typing import Final
 

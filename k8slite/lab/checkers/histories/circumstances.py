@@ -64,7 +64,7 @@ def struck_at(span: FaultSpan) -> float:
 
 
 def faults_of(journal: Journal, load: LoadStarted) -> list[FaultSpan]:
-    """The faults that have hit the pods of a load's application, or do not say what they hit."""
+    """Select the faults that hit the pods of a load's application, or whose victims are unknown."""
     own = set(pods_by_process(journal, load).values())
     own.update(pod for each in journal.of(AppState) if each.app == load.app for pod in each.pods)
     own |= {each.place for each in journal.of(Readiness) if each.kind == "pod" and each.name in own}
@@ -145,7 +145,7 @@ def _tie_of_anomaly(
 def _tie_of_loss(
     faults: Sequence[FaultSpan], pods: Mapping[str, str], calls: Sequence[Call], gone: set[int]
 ) -> _Tie | None:
-    """The one fault that the times and pods of the lost writes point to, if there is one."""
+    """Attribute lost writes to a single fault by their times and pods, if possible."""
     lost = [call for call in calls if call.invoked in gone]
     if tie := next(_while_cut_off(faults, pods, lost), None):
         return tie

@@ -1,4 +1,4 @@
-"""What the checkers of histories share: finding their calls, and showing them. Pure."""
+"""Helpers that history checkers share for finding and formatting calls (pure)."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ class HistoryChecker(Checker):
                 yield attrs.evolve(check, name=load.load)
 
     def for_load(self, journal: Journal, load: LoadStarted) -> Self:
-        """This checker with the options that the journal has for one load."""
+        """Return this checker, configured with the options recorded for one load."""
         configured: Self = record(type(self)).read(load.options) if load.options else self
         return configured
 
@@ -182,7 +182,7 @@ def doubted(check: Check, reason: str, cause: Cause | None) -> Check:
 
 
 def with_caveat(check: Check, text: str) -> Check:
-    """A passed check that says, also in the headline, what it has not tested."""
+    """Add a caveat about untested behaviour to a passing check and its headline."""
     remark, caveat = (
         "; ".join(filter(None, [each, text])) for each in (check.remark, check.caveat)
     )
@@ -242,7 +242,7 @@ def by_key(calls: Iterable[Call]) -> Iterable[list[Call]]:
 
 
 def identity(value: Any) -> Hashable:
-    """A stand-in for a value of JSON that can be hashed, and tells `true` from 1."""
+    """Return a hashable key for a JSON value that distinguishes `true` from 1."""
     if value is None or type(value) in (int, str, float):
         plain: Hashable = value
         return plain
@@ -281,7 +281,7 @@ def _described(call: Call, cited: Sequence[Call]) -> str:
 
 
 def call_text(call: Call, cited: Sequence[Call] = ()) -> str:
-    """A call in words, such as "write 3 -> ok". A long read tells which `cited` adds it lacks."""
+    """Format a call, such as "write 3 -> ok". For a long read, list the `cited` adds it lacks."""
     value = "" if call.value is None else f" {shown(call.value)}"
     key = f" (key {call.key})" if call.key else ""
     news = call.outcome == "ok" and (call.result not in (None, call.value) or call.value is None)

@@ -1,4 +1,4 @@
-"""Searches for an order that explains a register whose values may repeat. Pure.
+"""Searches for a linearization of a register history in which values may repeat (pure).
 
 This is Lowe's just-in-time linearization: go through the history once, keep all configurations
 that are still possible, and let operations take effect only when a completion forces it. Time and
@@ -192,7 +192,7 @@ class _Pass:
     def _admit(
         self, groups: dict[Hashable, list[Configuration]], new: Configuration
     ) -> Configuration | None:
-        """Add a configuration unless a better one is there. Returns what was added."""
+        """Add a configuration unless an existing one dominates it, and return the additions."""
         value, owed, spent, used = new
         group = groups.setdefault((value, owed & self.swaps), [])
         self.steps -= STEPS_PER_CONFIGURATION + len(group)

@@ -43,7 +43,7 @@ class _Gap(NamedTuple):
 
 
 class _Key:
-    """The calls of one set, and what its reads show."""
+    """The calls on one set, and the contents that its reads observed."""
 
     def __init__(self, calls: Sequence[Call]) -> None:
         self.adds: dict[Hashable, list[Call]] = {}

@@ -1,1 +1,1 @@
-"""The entries of `expect` that limit a measured time or share."""
+"""The `expect` entries that set a limit on a measured duration or rate."""

@@ -1,4 +1,4 @@
-"""What the limits on a load have in common, and the expected outages that they leave out."""
+"""Shared code for limits on a load, including the exclusion of expected outages."""
 
 from __future__ import annotations
 

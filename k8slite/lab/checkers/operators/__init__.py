@@ -1,1 +1,1 @@
-"""Judges the journal of one run of an operator. `oracles` has the checker. Pure."""
+"""Checks the journal of one operator run. The checker is in `oracles` (pure)."""

@@ -1,4 +1,4 @@
-"""Compares the objects of a run with those of the undisturbed runs. Pure."""
+"""Compares a run's objects with those of the fault-free runs (pure)."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ EFFECTS: Final = "<effects>"
 
 
 class Expected(NamedTuple):
-    """What the undisturbed runs had of one object, or of all whose names follow one pattern."""
+    """The expected state of an object, or of similarly named objects, from the fault-free runs."""
 
     key: Ref
     variants: Sequence[Sequence[Fields]]
@@ -47,7 +47,7 @@ class Expected(NamedTuple):
 
 
 class Difference(NamedTuple):
-    """One way in which an object is not as in the undisturbed runs."""
+    """A difference between an object and its state in the fault-free runs."""
 
     key: Ref
     kind: Literal["missing", "surplus", "field", "unfinished", "creations", "deletions"]
@@ -82,7 +82,7 @@ def _short(value: str) -> str:
 
 
 def lines_of(found: Sequence[Difference]) -> list[str]:
-    """A diff: `-` marks what the undisturbed runs had, and `+` what this run has."""
+    """Format differences as a diff, with `-` for the fault-free runs and `+` for this run."""
     lines: list[str] = []
     for key in dict.fromkeys(each.key for each in found):
         lines.append(f"  {key}")

@@ -1,4 +1,4 @@
-"""The oracles: what must hold for an operator, with or without a fault. Pure.
+"""The oracles: invariants that an operator must satisfy, with or without faults (pure).
 
 Some hold at all times. The others are applied at each `Checkpoint` of the journal.
 """

@@ -1,4 +1,4 @@
-"""Makes the objects of different runs comparable. Pure.
+"""Normalizes objects so that different runs can be compared (pure).
 
 What differs between runs by chance is replaced by what it stands for: a uid by the name of its
 object, a generated name by its prefix, a time by `<time>`. Each object becomes a flat mapping from

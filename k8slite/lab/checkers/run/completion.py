@@ -1,4 +1,4 @@
-"""Checks that the steps succeeded, the run came to its end, and its journal is whole."""
+"""Checks that the steps succeeded, the run finished, and its journal is complete."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Checks that transactions which append to lists and read them keep an isolation level. Pure."""
+"""Checks that list-append transactions satisfy an isolation level (pure)."""
 
 from __future__ import annotations
 

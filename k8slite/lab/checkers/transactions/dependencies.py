@@ -1,4 +1,4 @@
-"""Builds the graph of which committed transaction must precede which. Pure.
+"""Builds the dependency graph of committed transactions (pure).
 
 Nodes below the number of calls are transactions, and the others are auxiliary.
 """

@@ -1,4 +1,4 @@
-"""Explains an anomaly to a person who has not read the literature. Pure."""
+"""Explains a transaction anomaly in plain language (pure)."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def explain_cycle(lists: Lists, kind: Kind, cycle: Sequence[Step]) -> Explained:
 
 
 def explain_flaw(lists: Lists, flaw: Flaw) -> Explained:
-    """Tell an anomaly on one key."""
+    """Explain an anomaly that involves a single key."""
     nodes = {reader for reader, _ in flaw.reads} | (
         {flaw.writer} if flaw.writer is not None else set()
     )

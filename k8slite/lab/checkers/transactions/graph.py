@@ -1,4 +1,4 @@
-"""Directed graphs whose edges have kinds: their cyclic parts and shortest paths. Pure.
+"""Finds strongly connected components and shortest paths in graphs with typed edges (pure).
 
 An edge is one number, `target << KIND_BITS | kind`, because a history has millions of them.
 """
@@ -34,7 +34,7 @@ def cyclic(graph: Graph) -> Graph:
 
 
 def within(graph: Graph, nodes: Collection[int]) -> Graph:
-    """These nodes, and the edges between them."""
+    """Return the subgraph induced by `nodes`."""
     inside = set(nodes)
     return {node: [e for e in graph[node] if e >> KIND_BITS in inside] for node in nodes}
 

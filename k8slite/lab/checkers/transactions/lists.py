@@ -30,7 +30,7 @@ class Flaw(NamedTuple):
 
 
 class Versions:
-    """What the history shows of one list."""
+    """The versions of one list, as inferred from the history."""
 
     __slots__ = ("diverges", "failed", "followers", "order", "reads", "updates", "writers")
 

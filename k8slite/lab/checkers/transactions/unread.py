@@ -1,4 +1,4 @@
-"""Searches for an order of the appends that nobody has read, for snapshot isolation. Pure.
+"""Searches for an order of unobserved appends that satisfies snapshot isolation (pure).
 
 Of two transactions that append to one key, one must commit before the other starts. Reads show
 which, except for the appends after the longest one. Serializability holds with any order that the
@@ -34,7 +34,7 @@ Pair = tuple[int, int]
 
 
 class GaveUp(Exception):
-    """There are too many orders to try."""
+    """Raised when there are too many possible orders to try."""
 
 
 def write_conflict(lists: Lists, graph: Graph) -> list[Step] | None:

@@ -1,1 +1,1 @@
-"""What tests do with a cluster on a real socket: objects, identities, operators, diagnosis."""
+"""Test helpers for clusters on a real socket: objects, identities, operators and diagnostics."""

@@ -1,4 +1,4 @@
-"""What a test does around faults of the API: signal an operator, and read its requests."""
+"""Test helpers for API faults, which signal an operator and read its recorded requests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a test can do with any cluster that has a real socket, apart from breaking it."""
+"""The test API shared by all clusters on a real socket, excluding fault injection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gathers what a failed test should show of its cluster."""
+"""Collects cluster diagnostics for a failed test."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reads manifests in all forms in which a test may have them."""
+"""Reads manifests from any of the forms that the test API accepts."""
 
 from __future__ import annotations
 

@@ -42,7 +42,7 @@ PATCH_TYPES: Final = {
 
 
 class WaitFailed(AssertionError, TimeoutError):
-    """What a test has waited for did not happen. The text says what was seen last."""
+    """Raised when an awaited condition is not met. The message includes the last state seen."""
 
 
 @attrs.frozen
@@ -60,7 +60,7 @@ class Objects:
         return self._rest.request(method, path, body, content_type)
 
     def resources(self) -> builtins.list[Resource]:
-        """All kinds that the cluster serves, in all versions; the preferred one comes first."""
+        """List every kind and version that the cluster serves, with preferred versions first."""
         return self._rest.resources()
 
     def apply(self, *manifests: Manifests, namespace: str = "default") -> builtins.list[Obj]:

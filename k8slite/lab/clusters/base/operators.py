@@ -215,7 +215,7 @@ class Operator:
         return not_listening(closed) if closed else ""
 
     def describe_exit(self) -> str:
-        """Its exit code and last error, with advice if the cause is a common one."""
+        """Describe the operator's exit code and last error, with advice for common causes."""
         output = self.output().rstrip()
         cause, last = cause_of(output), last_error(output)
         advice = f"; {cause.advice}" if cause else ""

@@ -1,4 +1,4 @@
-"""What the manifests of an operator's project, such as Kubebuilder's, need of a cluster. Pure."""
+"""Derives cluster requirements from an operator's manifests, such as Kubebuilder's (pure)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Recognises in an operator's output why it cannot start, and says what to do. Pure."""
+"""Diagnoses an operator's startup failure from its output, and suggests a fix (pure)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gives an operator's process what its pod would have: a certificate, webhook calls, own ports."""
+"""Gives an operator process a pod-like environment: certificate, webhooks and private ports."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class Surroundings:
 
 
 def write_certificate(temporary: Path) -> None:
-    """Put a certificate where controller-runtime looks with this TMPDIR, unless there is one."""
+    """Create a webhook certificate, if missing, at controller-runtime's path under this TMPDIR."""
     from k8slite.cluster.identity import pki
 
     if not (directory := temporary / CERTIFICATES).joinpath("tls.crt").exists():

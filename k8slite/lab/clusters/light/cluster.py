@@ -1,4 +1,4 @@
-"""Starts light clusters, and moves their time."""
+"""Starts light clusters and advances their clocks."""
 
 from __future__ import annotations
 

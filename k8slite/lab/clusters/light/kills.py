@@ -1,4 +1,4 @@
-"""The injector of a light cluster, which kills components and has the faults of the API."""
+"""The fault injector for light clusters, which supports component kills and API faults."""
 
 from __future__ import annotations
 

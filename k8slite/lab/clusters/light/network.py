@@ -1,4 +1,4 @@
-"""The network of a light cluster: its components talk through memory, all else through TCP.
+"""A light cluster's network: in-memory between components, and TCP for everything else.
 
 Connections in memory need no TLS and no system calls, and nothing is ever in transit on them, so
 the clock can tell when all components are idle.

@@ -1,4 +1,4 @@
-"""The requests that only a light cluster answers: those about its clock."""
+"""Control requests for a light cluster's clock."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Faults of the API in a simulated cluster."""
+"""Injects API faults into a simulated cluster."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The faults that `SimCluster` returns. They can be awaited, as its callers are asynchronous."""
+"""Awaitable fault handles, which `SimCluster` returns to its async callers."""
 
 from __future__ import annotations
 

@@ -180,8 +180,10 @@ class SimCluster(FaultMethods):
         self._end_faults(object, target)
 
     def resume(self, target: TargetLike = "", *, host: str = "") -> list[str]:
-        """Continue what is paused, and start what `kill` has ended. Returns these components.
-        `host` is the former name of `target`."""
+        """Resume paused components, restart killed ones, and return their names.
+
+        `host` is an older alias of `target`.
+        """
         target = target or host
         ended = self._end_faults(Killed | Paused, target)
         if isinstance(target, str) and target in self.world.hosts:
@@ -189,7 +191,7 @@ class SimCluster(FaultMethods):
         return [name for each in ended for name in each.components]
 
     async def find(self, target: TargetLike) -> list[str]:
-        """What a target stands for. Waits while it does not exist, as between two leaders."""
+        """Resolve a target to names, waiting if it does not exist yet, as during an election."""
         while True:
             try:
                 found = parse_target(self._qualified(target))
@@ -268,7 +270,7 @@ class SimCluster(FaultMethods):
         return snapshot_of(self.components, servers)
 
     def _end_faults(self, kinds: Any, target: TargetLike | None) -> list[Injection]:
-        """End the faults that were aimed at the target, or have hit what it stands for now."""
+        """End the faults that were aimed at the target, or that hit its current members."""
         parts = [] if target is None else [*parts_of(parse_target(self._qualified(target)))]
         names: set[str] = set()
         for part in parts:

@@ -164,8 +164,10 @@ class Components:
             yield server
 
     async def replace_member(self, member: SimProcess) -> None:
-        """Give a stopped member without data a new id, and remove its old one from the store, as
-        `k8slite repair` does. Without a majority, this waits forever."""
+        """Give a stopped member that lost its data a new ID, and remove the old one.
+
+        This mirrors `k8slite repair`. It waits forever if the store has no quorum.
+        """
         self._ids[int(member.name.rpartition("-")[2])] = max(self._ids.values()) + 1
         host = self.world.host(BALANCER_HOST)
         async with open_store(list(self.config.store_endpoints), host.net, rng=host.rng) as store:

@@ -1,4 +1,4 @@
-"""Carries out the effects of faults in a simulated cluster, and observes their evidence.
+"""Applies faults to a simulated cluster, and collects evidence that they took effect.
 
 An effect is a context manager: it lasts as long as its block, and yields a function that gives its
 evidence. Processes count the faults that hold them, and the state of links, disks and clocks is

@@ -1,4 +1,4 @@
-"""Puts what a simulation has observed of a fault into words."""
+"""Describes the observed effects of a fault in a simulation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The injector of a simulated cluster, where a fault begins and ends without taking any time."""
+"""The fault injector for simulated clusters, where faults begin and end instantly."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Applies network faults to the links of a simulated cluster, also to those that appear later."""
+"""Applies network faults to a simulated cluster's links, including links created later."""
 
 from __future__ import annotations
 

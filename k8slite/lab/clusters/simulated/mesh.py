@@ -1,4 +1,4 @@
-"""Carries out the manifests of Chaos Mesh on simulated pods. The form is that of `effects.py`."""
+"""Applies Chaos Mesh manifests to simulated pods, following the conventions of `effects.py`."""
 
 from __future__ import annotations
 

@@ -180,7 +180,7 @@ class SimNode:
 
 
 class _Runtime(FakeRuntime):
-    """Tells its node what happens to pods, and sends probes over the network."""
+    """A simulated runtime that reports pod events to its node and probes over the network."""
 
     def __init__(self, node: SimNode, nursery: trio.Nursery) -> None:
         super().__init__(node.host, life_of, nursery)

@@ -1,4 +1,4 @@
-"""Looks at a simulated cluster from outside: its health, and the snapshot for finding targets.
+"""Reports a simulated cluster's health, and takes the snapshots used to resolve targets.
 
 It reads the memory of the components, so it takes no simulated time and sends nothing.
 """

@@ -1,1 +1,1 @@
-"""What `k8slite chaos run --vary` and `--repeat` do: run configurations, and compare them."""
+"""Implements `k8slite chaos run --vary` and `--repeat`, which compare configurations."""

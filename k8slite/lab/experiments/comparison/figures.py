@@ -1,4 +1,4 @@
-"""The figures of one run that a comparison shows. Pure.
+"""Extracts the metrics that a comparison shows from a single run (pure).
 
 They are measured by the checkers of `expect`, so a limit can be chosen from them.
 """
@@ -45,7 +45,7 @@ METRICS: Final = {
 
 
 class Figure(NamedTuple):
-    """Something that runs measure, such as the failover of raft."""
+    """A metric that is compared across runs, such as Raft failover time."""
 
     metric: str
     of: str
@@ -66,7 +66,7 @@ class Figure(NamedTuple):
 
 
 def figures_of(journal: Journal, verdict: Verdict) -> dict[Figure, float | None]:
-    """The figures of a run. None is one that it should have, but could not measure."""
+    """Extract a run's metrics. An expected metric that could not be measured is None."""
     if not journal.complete:
         return {}  # a part of a run is not comparable with whole ones
     loads = journal.of(LoadStarted)
@@ -95,7 +95,7 @@ def figures_of(journal: Journal, verdict: Verdict) -> dict[Figure, float | None]
 
 
 def _measured(check: Check) -> dict[str, float]:
-    """The measurements of a check by name, without those that it could not take."""
+    """Collect a check's completed measurements by name."""
     return {
         each.name: each.value
         for each in check.measurements
@@ -104,7 +104,10 @@ def _measured(check: Check) -> dict[str, float]:
 
 
 def _lost(check: Check) -> float | None:
-    """The number of lost writes. None for 0 in a check that did not pass: it may be blind."""
+    """Count the lost writes, or return None if the count is unknown.
+
+    A count of 0 is trusted only if the check passed, since it may otherwise have missed losses.
+    """
     lost = _measured(check).get("lost")
     return lost if lost or check.result is Result.PASS else None
 

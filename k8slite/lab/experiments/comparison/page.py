@@ -1,4 +1,4 @@
-"""The page of a comparison: the verdicts, and a dot for each run on the scale of each figure."""
+"""Renders a comparison as HTML, with the verdicts and a dot plot of each metric."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ __all__ = ["comparison_page"]
 
 
 def comparison_page(results: Results) -> str:
-    """One HTML document, whose links lead to the reports in the directories beside it."""
+    """Render a comparison as an HTML page that links to the report of each run."""
     groups = itertools.groupby(results.figures, key=lambda each: (each.subject, each.group))
     return page(
         f"{results.result.value}: {results.name}",
@@ -69,7 +69,7 @@ def _verdicts(results: Results) -> Html:
 
 
 def _figures(results: Results, figures: Sequence[Figure]) -> Html:
-    """The figures of one load, with those of the leaders and the store behind it."""
+    """Render the metrics of one load, with the related leader and store metrics."""
 
     def heading(figure: Figure) -> str:
         return METRICS[figure.metric].words if figure.of == figure.group else figure.title
@@ -92,7 +92,7 @@ def _figures(results: Results, figures: Sequence[Figure]) -> Html:
 
 
 def _cell(configuration: Configuration, figure: Figure, top: float) -> Html:
-    """The median in words and as a bar, on a scale from 0 to `top`, with a dot for each run."""
+    """Render the median as text and as a bar scaled from 0 to `top`, with a dot per run."""
 
     def place(value: float) -> str:
         return f"{100 * value / (top or 1):.2f}%"

@@ -1,4 +1,4 @@
-"""The results of a comparison: its runs by configuration, and the spread of each figure. Pure."""
+"""Groups a comparison's runs by configuration, and summarizes each metric (pure)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def label_of(settings: Mapping[str, str]) -> str:
 
 
 def without_verdict(name: str, seed: int, result: Result, why: str, command: str = "") -> Verdict:
-    """What stands for the verdict of a run that has left no journal to judge."""
+    """Build a placeholder verdict for a run that left no journal to check."""
     check = Check("run", result, why, group="run", subject=Subject.RUN)
     return Verdict(name, [check], seed=seed, command=command)
 
@@ -43,7 +43,7 @@ class Run:
 
 
 class Spread(NamedTuple):
-    """One figure over the runs that measured it."""
+    """The median and range of one metric across the runs that measured it."""
 
     median: float
     """The median. Of an even number of runs, it is the worse of the middle two."""
@@ -54,7 +54,7 @@ class Spread(NamedTuple):
 
 @attrs.frozen
 class Configuration:
-    """One combination of values, with the runs that it has finished."""
+    """One combination of parameter values, and its completed runs."""
 
     settings: Mapping[str, str]
     seeds: Sequence[int]
@@ -71,7 +71,7 @@ class Configuration:
 
     @property
     def result(self) -> Result:
-        """The worst result. It is no pass while a run is missing."""
+        """The worst result of any run. An unfinished run counts as inconclusive."""
         results = [run.verdict.result for run in self.runs]
         if NOT_RUN in self.counts:
             results.append(Result.INCONCLUSIVE)
@@ -105,7 +105,7 @@ class Configuration:
 
 @attrs.frozen(kw_only=True)
 class Results:
-    """A comparison, as far as it has run."""
+    """The results of a comparison so far."""
 
     name: str
     description: str = ""
@@ -127,7 +127,7 @@ class Results:
 
     @property
     def figures(self) -> list[Figure]:
-        """The figures that any run has, those of the application first."""
+        """The metrics reported by any run, with application metrics first."""
         return sorted(
             {figure for run in self.runs for figure in run.figures},
             key=lambda f: (
@@ -140,7 +140,7 @@ class Results:
 
     @property
     def headline(self) -> str:
-        """What the comparison shows, in one sentence."""
+        """A one-sentence summary of the comparison."""
         if len(self.runs) < self.planned:
             return f"only {len(self.runs)} of {self.planned} runs were finished"
         if len(self.configurations) == 1:
@@ -159,7 +159,7 @@ class Results:
 
     @property
     def caveats(self) -> list[str]:
-        """What a reader must know before trusting the verdicts and figures."""
+        """Warnings that limit how far the verdicts and metrics can be trusted."""
         runs = self.runs
         counts = collections.Counter(caveat for run in runs for caveat in run.verdict.caveats)
         counts.update("a busy machine made times longer" for run in runs if run.is_starved)
@@ -169,7 +169,7 @@ class Results:
         ]
 
     def verdicts(self) -> Iterator[Verdict]:
-        """A verdict for each planned run, under a name of its own, for JUnit."""
+        """Yield a uniquely named verdict for each planned run, for the JUnit report."""
         for each in self.configurations:
             missing = [
                 without_verdict(self.name, seed, Result.INCONCLUSIVE, "it was not finished")
@@ -180,7 +180,7 @@ class Results:
                 yield attrs.evolve(verdict, name=" ".join(filter(None, words)))
 
     def to_json(self) -> dict[str, Any]:
-        """What `-o json` prints. Times are in seconds, and what was not measured is null."""
+        """Build the output of `-o json`. Times are in seconds; missing measurements are null."""
         is_whole, figures = len(self.runs) == self.planned, self.figures
         return {
             "name": self.name,

@@ -1,4 +1,4 @@
-"""Runs each configuration with each seed, and writes and prints what they show."""
+"""Runs every configuration with every seed, then saves and prints the results."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class Comparison:
     as_json: bool = False
 
     def run(self) -> Result:
-        """Run all, print the table, and return the worst result. Raises OSError.
+        """Run all variants, print the table, and return the worst result. Raises OSError.
 
         After Ctrl-C, it prints what has run and then raises KeyboardInterrupt.
         """
@@ -114,7 +114,7 @@ class Comparison:
         return results.result
 
     def _tasks(self, results: Results) -> list[_Task]:
-        """All runs, seed by seed, so that a machine that gets busier slows all variants alike."""
+        """List the runs seed by seed, so that changing machine load affects all variants alike."""
         labels = [
             "_".join(map("-".join, each.settings.items())) or "runs" for each in self.variants
         ]
@@ -145,7 +145,7 @@ class Comparison:
                     self._write(results)
 
     def _simulate(self, tasks: Sequence[_Task]) -> Generator[Run | None, None, None]:
-        """Run on all cores. A worker that is killed costs only its own run."""
+        """Run the simulations on all cores. If a worker is killed, only its own run is lost."""
         from k8slite.lab.worlds.simulation.workers import WorkerFailed, in_parallel
         from k8slite.lab.worlds.simulation.world import warm_up
 
@@ -162,7 +162,10 @@ class Comparison:
                 done += 1
 
     def _run(self, task: _Task, series: Series | None = None) -> Run | None:
-        """Do one run; None if it was interrupted. An error becomes its result, so others go on."""
+        """Execute one run, or return None if it is interrupted.
+
+        An error becomes the run's result, so that the remaining runs continue.
+        """
         report = self.report and self.report / task.directory
         try:
             with task.variant.document.located():

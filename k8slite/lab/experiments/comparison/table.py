@@ -1,4 +1,4 @@
-"""A comparison on a terminal: a column for each configuration, and a row for each figure. Pure."""
+"""Formats a comparison as a text table: a column per configuration, a row per metric (pure)."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ __all__ = ["show_results"]
 
 
 def show_results(results: Results, width: float) -> str:
-    """The table, why runs did not pass, and the result. Columns beyond `width` go below."""
+    """Format the table, the failure reasons and the result, wrapping columns at `width`."""
     figures = results.figures
     titles = [*results.configurations[0].settings, "verdict", *(each.title for each in figures)]
     columns = [titles, *(_column(each, figures) for each in results.configurations)]

@@ -1,4 +1,4 @@
-"""Stores the faults of the API, and how far each has got.
+"""Stores the active API faults and their progress.
 
 They are keys of the store, so all API servers count the same requests, and a fault that is to fire
 once does so once. Every change is a compare-and-swap.
@@ -146,7 +146,7 @@ class FaultTable:
         return None
 
     async def count_hit(self, aimed: StoredFault) -> None:
-        """Count one more disturbed request or watch. The count is lost if the store is away."""
+        """Increment a fault's hit count. The increment is lost if the store is unavailable."""
         with suppress(ApiError):
             await self.update(
                 aimed.id, lambda each: attrs.evolve(each, hits=min(each.hits + 1, HITS_MAX))

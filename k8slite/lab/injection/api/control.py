@@ -1,4 +1,4 @@
-"""The paths by which the owner of a cluster switches faults on and reads the record.
+"""The HTTP endpoints for enabling API faults and reading the recorded requests.
 
     POST   /k8slite/faults       a step, {"api": {...}}   the fault, with its `id` and `notes`
     GET    /k8slite/faults       {"faults": [...]}

@@ -1,4 +1,4 @@
-"""Describes a request: what it is for, what it would change, and what it has changed."""
+"""Describes an API request's target, its intended change and its actual change."""
 
 from __future__ import annotations
 

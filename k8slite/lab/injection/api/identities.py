@@ -1,4 +1,4 @@
-"""Finds out who sent a request, before the pipeline does."""
+"""Identifies the sender of a request before it enters the API pipeline."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def identify(parts: ServerAccess, request: Request, info: RequestInfo) -> 
 
 
 def credential_of(user: User) -> str:
-    """What tells the replicas of an operator apart: the id of their token or certificate."""
+    """Return the token or certificate ID, which distinguishes an operator's replicas."""
     return "".join(user.extra.get(CREDENTIAL, ()))
 
 

@@ -1,4 +1,4 @@
-"""Carries out faults on the requests of the identities at which they are aimed."""
+"""Applies API faults to requests from the targeted identities."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the faults need of their API server."""
+"""The interface through which API faults access their API server."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What faults do to watches: hold their events back, and end them."""
+"""Watch faults, which delay a watch's events or terminate the watch."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ class Watches:
         return gate.user is None or bool(self._faults_of(gate, _AFTER_HOLDING))
 
     async def hold(self, gate: Gate) -> None:
-        """Wait until no fault holds the gate, and end its watch if one of them does that."""
+        """Wait until no fault blocks the gate, then end the watch if a fault requires it."""
         await self._identify(gate)
         ending = ""
         while holding := self._faults_of(gate, _AFTER_HOLDING):

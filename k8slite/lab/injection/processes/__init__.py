@@ -1,1 +1,1 @@
-"""Deliberate faults of processes, networks and disks, and their repair."""
+"""Injects and heals process, network and disk faults in real clusters."""

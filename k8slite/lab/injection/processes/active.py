@@ -1,4 +1,4 @@
-"""What the mechanisms of a real cluster share: their view of the supervisor, and their types."""
+"""The types and the supervisor interface shared by a real cluster's fault mechanisms."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Switches faults of the API on and off, by requests to the API servers."""
+"""Enables and disables API faults by sending requests to the API servers."""
 
 from __future__ import annotations
 

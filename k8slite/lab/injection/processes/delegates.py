@@ -1,4 +1,4 @@
-"""The mechanism for faults of pods, which hands them to a process beside the nodes."""
+"""Delegates pod faults to a separate process that runs alongside the nodes."""
 
 from __future__ import annotations
 

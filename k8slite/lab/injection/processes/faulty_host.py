@@ -1,4 +1,4 @@
-"""The host of a component, with the faults that chaos injects into its disks and its clock."""
+"""Wraps a component's host to inject disk and clock faults."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The network of a component, with the faults that chaos injects between it and its peers.
+"""Wraps a component's network to inject faults between it and its peers.
 
 Each component opens connections from an address of its own, so both ends know whose packets they
 get. A partition is a filter on the component's own sockets: the kernel drops what comes from that

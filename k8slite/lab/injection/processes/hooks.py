@@ -57,7 +57,7 @@ class Counters:
 
 
 class ReadCounters(Request[Counters]):
-    """Asks a component what its faults have done."""
+    """A request for a component's fault counters."""
 
     op = "counters"
 

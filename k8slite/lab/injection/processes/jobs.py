@@ -1,4 +1,4 @@
-"""The parts of faults that run as jobs: in processes of their own, which can enter the nodes."""
+"""Fault operations that run in separate processes, so that they can enter node namespaces."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Carries out the loss of a store member's disk, and the replacement of that member.
+"""Simulates the loss of a store member's disk, and replaces that member.
 
 A member without its data must never come back under its old id, since it would have forgotten its
 votes. So the old id is removed from the store, and a new member joins in its place. Until then the

@@ -1,4 +1,4 @@
-"""The mechanism for the power loss of nodes: that of their pods, and then a kill."""
+"""Simulates node power loss by cutting power to the node's pods and then killing the node."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Carries out the faults of processes: kill, pause and restart.
+"""Implements the process faults: kill, pause and restart.
 
 A component stays dead or paused for as long as any fault holds it. The pods of a node share the
 fate of the node when it is killed or paused as a whole.

@@ -70,7 +70,7 @@ class RemoteFaults(FaultMethods):
             return self._line.answer.owner
 
     def close(self) -> None:
-        """Give up the owned faults. The supervisor ends them; this does not wait for that."""
+        """Release the faults this client owns, without waiting for the supervisor to end them."""
         line, self._line = self._line, None
         if line is not None:
             line.close()
@@ -104,7 +104,7 @@ class RemoteFaults(FaultMethods):
                 line.close()
 
     def list_faults(self) -> list[tuple[Injection, float]]:
-        """All active faults, whoever injected them, each with the seconds until its end."""
+        """List the active faults of all clients, each with its remaining seconds."""
         return [
             (each.injection, each.seconds_left) for each in self._ask(r.ListFaults()).injections
         ]
@@ -120,7 +120,7 @@ class RemoteFaults(FaultMethods):
         )
 
     def resume(self, target: TargetLike) -> list[str]:
-        """Continue what is paused and start what is killed. Returns the components and pods."""
+        """Resume paused processes and restart killed ones. Return the component and pod names."""
         answer = self._ask(r.Resume(write_target(parse_target(target))))
         return [*(each["component"] for each in answer.done), *answer.pods]
 

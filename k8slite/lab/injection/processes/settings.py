@@ -1,4 +1,4 @@
-"""Carries out faults of networks, disks and clocks, which are settings of components.
+"""Implements network, disk and clock faults by changing component settings.
 
 The settings are computed from all active faults, and a process always gets all of its own. So
 faults can end in any order, and a process that starts later gets the same ones. In return, the

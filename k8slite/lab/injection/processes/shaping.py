@@ -94,7 +94,7 @@ class Shaper:
 
 
 def _shaped_by(shaper: Shaper) -> Direction:
-    """One direction of one connection."""
+    """Apply `shaper` to one direction of a connection."""
     resent_at = -math.inf
 
     async def depart(source: trio.abc.Stream) -> Chunk:

@@ -1,4 +1,4 @@
-"""Finds out who takes over from a leader that a fault has removed, and after how long."""
+"""Finds the successor of a leader that a fault removed, and measures the failover time."""
 
 from __future__ import annotations
 
@@ -56,7 +56,10 @@ def _why_nobody(cluster: SupervisorView, role: str) -> str:
 
 
 async def takeovers(cluster: SupervisorView, active: Active) -> list[dict[str, Any]]:
-    """For each leader that a fault has hit: its successor or None, and the seconds until then."""
+    """Wait for a successor to each leader that a fault hit, and report how long it took.
+
+    The successor is None if no other process took over.
+    """
     names = {role: target for target, role in LEADERS.items()}
     leaders = [p for p in active.resolved.hit.processes if p.leading]
     found: dict[str, dict[str, Any]] = {}

@@ -111,7 +111,7 @@ async def aim(cluster: SupervisorView, fault: Fault, seed: int) -> Resolved:
 
 
 async def find(cluster: SupervisorView, target: Target) -> Hit:
-    """What a target stands for now. Raises NoTarget."""
+    """Resolve a target against the cluster's current state. Raises NoTarget."""
     rng = random.Random()
     return await _patiently(cluster, [*parts_of(target)], lambda s: resolve_target(target, s, rng))
 
@@ -257,7 +257,10 @@ def limits_of(resolved: Resolved, spec: ClusterSpec) -> list[str]:
 
 
 def _spared_control_planes(resolved: Resolved, spec: ClusterSpec) -> list[str]:
-    """In kind, a control plane lives in its node. Here its processes are only shown there."""
+    """Build a note for each control plane that keeps running although the fault hit its node.
+
+    In kind, a control plane runs inside its node. Here it is only displayed as part of the node.
+    """
     shown, notes = pods_of(spec), []
     for number in range(1, spec.control_planes + 1):
         server = f"apiserver-{number}"

@@ -1,4 +1,4 @@
-"""Verdicts in JUnit's XML: a suite for each run, and a case for each check. Pure."""
+"""Formats verdicts as JUnit XML, with a suite per run and a test case per check (pure)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Observers, which put what a cluster does into a journal, in both worlds."""
+"""Observers that record a real or simulated cluster's behaviour in a journal."""
 
 from k8slite.lab.runner.observers.looking import look
 from k8slite.lab.runner.observers.observers import Observers, open_observers

@@ -115,8 +115,11 @@ class ApplicationObserver:
             self._healed = record.t
 
     async def begin(self, manifests: Sequence[Obj], since: float) -> None:
-        """Note the workloads that are ready. Those of the manifests and those that were created
-        `since` this time of the wall clock, perhaps by a command, belong to the setup."""
+        """Record which workloads are ready.
+
+        A workload counts as part of the setup if it is in `manifests` or was created after the
+        wall-clock time `since`, for example by a command.
+        """
         self._begun, self._workloads = self._journal.now(), []
         custom = (each for each in manifests if not by_gvk(each["apiVersion"], each["kind"]))
         words = {f"{e['kind']}.{e['apiVersion'].partition('/')[0]}": None for e in custom}
@@ -184,7 +187,7 @@ class ApplicationObserver:
         self.served_since = self._journal.now()
 
     async def confirm_loads(self) -> bool:
-        """After `wait_for_loads`: wait for those that have relapsed. Returns whether any had."""
+        """Wait for loads that have failed again since `wait_for_loads`; return whether any had."""
         since, has_relapsed = self._journal.now() - POLL_SECONDS, False
         while any(self._is_awaited(load, since) for load in self._deadlines):
             has_relapsed = True

@@ -121,7 +121,7 @@ class AppObserver:
                 await trio.sleep(POLL_SECONDS / 5)
 
     def _leaders(self) -> list[_Member]:
-        """The pods that say that they lead. The one that began last comes last."""
+        """The pods that claim leadership, ordered from the oldest claim to the newest."""
         leaders = (each for each in self._members.values() if each.answer.leads)
         return sorted(leaders, key=lambda each: each.since)
 
@@ -197,7 +197,7 @@ class AppObserver:
         self._deposed = next(iter(self._leaders()), None)
 
     async def recover(self, seconds: float) -> None:
-        """After healing, wait until the application has no `problem`, and record that."""
+        """Wait until the healed application has no `problem`, and record its state."""
         if not await self.settle(seconds):
             self._journal.write(self._state()._replace(settled=True))
 

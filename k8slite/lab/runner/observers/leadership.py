@@ -1,4 +1,4 @@
-"""Asks a pod whether it leads its application."""
+"""Checks whether a pod is its application's leader."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Answer(NamedTuple):
 
 
 class Questioner:
-    """Applies a rule to one pod, for one task. The caller closes it."""
+    """Checks whether one pod is the leader. Use it from a single task, and close it afterwards."""
 
     def __init__(self, rule: LeaderRule, client: Client) -> None:
         self._rule, self._client = rule, client
@@ -63,7 +63,7 @@ class Questioner:
         return Answer(None, "no answer")
 
     async def _by_command(self, pod: PodInfo) -> Answer:
-        """Ask a pod by a command. Starting one is costly, so one shell runs a line each time."""
+        """Run the leader check in a pod, reusing one shell because starting an exec is costly."""
         from k8slite.client.execution import Execution  # with WebSockets, which few runs need
 
         rule, shell, self._shell = self._rule, self._shell, None

@@ -50,7 +50,7 @@ async def look(condition: Condition, world: World, directory: str = ".") -> Look
 async def look_with(
     client: Client, condition: Condition, world: World, directory: str
 ) -> Look | None:
-    """Like `look`, but None if the API does not answer: that says nothing about an object."""
+    """Like `look`, but return None if the API is unreachable, as the state is then unknown."""
     with trio.move_on_after(condition.timeout):
         try:
             if isinstance(condition, ObjectState):

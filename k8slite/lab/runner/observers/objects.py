@@ -57,7 +57,7 @@ class ObjectObserver:
         nursery.start_soon(self._follow, LEASES, self._lease, ELECTIONS)
 
     async def learn_secrets(self) -> None:
-        """Have the journal hide the values of all Secrets, also of those that commands make."""
+        """Watch all Secrets, including any that commands create, so the journal redacts them."""
 
         def learn(old: Obj | None, secret: Obj, deleted: bool) -> None:
             self._journal.passwords.learn({"kind": "Secret", "data": secret.get("data")})
@@ -149,7 +149,7 @@ def _term(lease: Obj) -> tuple[str, int]:
 
 
 def _early(old: Obj, new: Obj) -> float:
-    """By how many seconds another holder took a Lease before it had expired."""
+    """Compute how many seconds before its expiry a Lease was taken by another holder."""
     before, after = old.get("spec") or {}, new["spec"]
     if before.get("holderIdentity") in (None, "", after["holderIdentity"]):
         return 0.0

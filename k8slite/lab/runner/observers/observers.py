@@ -173,7 +173,7 @@ class Observers:
         recorded_until: Callable[[str], float] | None = None,
         is_hurried: bool = False,
     ) -> None:
-        """After healing: wait so long for the cluster's health, and again for the application.
+        """Wait up to `seconds` for the healed cluster, and as long again for the application.
 
         `recorded_until` is the method of `Loads`. Unless it `is_hurried`, loads and leaders get
         some time also if `seconds` is short.
@@ -210,7 +210,7 @@ class Observers:
 
     @property
     def dead_loads(self) -> list[str]:
-        """After `recover`: the loads of which no request has succeeded since the healing."""
+        """List the loads with no successful request since healing. Call this after `recover`."""
         return self._application.dead_loads()
 
     async def confirm_recovery(self) -> None:
@@ -220,7 +220,7 @@ class Observers:
 
     @property
     def calm_seconds(self) -> float:
-        """After `recover`: for how long all loads have worked while nothing has changed."""
+        """Return how long all loads have worked with no state change. Call it after `recover`."""
         return max(0.0, self._journal.now() - max(self._changed, self._application.served_since))
 
     def _note(self, record: Record) -> None:

@@ -225,7 +225,7 @@ class PodObserver:
 
 
 def _identity(key: str, container: str, ended: Obj) -> tuple[str, ...]:
-    """What tells one exit from all others."""
+    """Build a key that uniquely identifies one container exit."""
     return key, container, ended.get("containerID") or ended.get("startedAt") or ""
 
 

@@ -13,7 +13,7 @@ OF_CLUSTER: Final = ("api", "store")
 
 
 class ServiceObserver:
-    """Is told of each record, and follows the loads of one application."""
+    """A journal listener that tracks the loads of one application."""
 
     def __init__(self, app: str) -> None:
         self._app = app

@@ -129,7 +129,7 @@ class _Simulated(logging.Handler):
 
 @contextlib.contextmanager
 def simulated_reports() -> Iterator[Callable[[], list[Report]]]:
-    """A function that returns what simulated components have said since it was last called."""
+    """Provide a function that returns the simulated components' reports since its last call."""
     collector = _Simulated()
     with contextlib.ExitStack() as stack:
         LISTENERS.append(collector.hear)

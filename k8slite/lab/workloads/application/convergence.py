@@ -136,7 +136,7 @@ class Convergence:
             self._seen.setdefault(value, t)
 
     def end_load(self, t: float) -> None:
-        """From now on, writes are markers: they show whether the system is prompt."""
+        """Record the end of the load. Later writes are markers that reveal replication lag."""
         self._load_ended = t
 
     def wants_markers(self) -> bool:

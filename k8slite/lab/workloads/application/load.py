@@ -221,11 +221,11 @@ class Driver(w.LoadClient):
     # What a workload defines
 
     async def survey(self, client: Client) -> tuple[Operation, Answer] | None:
-        """Before the first write: find what an earlier run has left."""
+        """Look for data left by an earlier run. Called before the first write."""
         return None
 
     async def try_out(self, client: Client) -> tuple[Operation, Answer]:
-        """Before the load: do an operation that succeeds if the application serves this client."""
+        """Try one operation before the load, to check that the application serves this client."""
         return await self.call(client, self.choose(client))
 
     @abstractmethod
@@ -240,7 +240,7 @@ class Driver(w.LoadClient):
         """Take note of a call that has ended."""
 
     async def read_final_state(self) -> None:
-        """After the recovery, make the calls that show what has survived. Raises Failed."""
+        """Read the data that has survived, once the system has recovered. Raises Failed."""
 
     # What a workload uses
 
@@ -265,7 +265,10 @@ class Driver(w.LoadClient):
         return operation, answer
 
     async def call_until_ok(self, operation: Operation) -> Answer:
-        """After the load: offer an operation to one client after another. Raises Failed."""
+        """Retry an operation on each client in turn until it succeeds.
+
+        This is used after the load has ended. Raises Failed at the deadline.
+        """
         deadline = trio.current_time() + stretched(FINAL_SECONDS)
         while True:
             for client in sorted(self.one_for_each_pod(), key=lambda each: not each.works):

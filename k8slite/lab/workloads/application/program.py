@@ -37,7 +37,7 @@ class Misbehaviour(Exception):
 
 
 class Silence(Misbehaviour):
-    """No answer came in time."""
+    """Raised when the client program does not answer in time."""
 
 
 class Crash(Misbehaviour):

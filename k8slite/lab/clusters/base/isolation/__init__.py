@@ -1,4 +1,4 @@
-"""Gives an operator ports and files of its own, as a pod has, so that many can run side by side.
+"""Isolates each operator's ports and files, as a pod would, so that many can run at once.
 
 `namespaces` is what tests use. It runs `program`, which makes the namespaces and relays to them.
 """

@@ -218,7 +218,7 @@ def _relay(one: socket.socket, other: socket.socket | None) -> None:
 
 
 def _copy(source: socket.socket, target: socket.socket) -> None:
-    """Copy one direction of a connection. A reset is passed on, as some faults consist of one."""
+    """Relay one direction of a connection, propagating resets because some faults inject them."""
     try:
         target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         while data := source.recv(CHUNK_BYTES):

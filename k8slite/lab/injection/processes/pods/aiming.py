@@ -28,14 +28,14 @@ HOST_NETWORK: Final = "pods with hostNetwork are not affected: aim at their node
 
 @attrs.frozen
 class AimedAction:
-    """One action of a fault, in which the pods that were drawn stand by name."""
+    """One action of a fault, with its randomly chosen pods resolved to names."""
 
     fault: PodFault
     pods: AffectedPods
     peers: AffectedPods
 
     def update(self, pods: Iterable[PodInfo]) -> tuple[list[PodInfo], list[PodInfo]]:
-        """Take note of these pods. Returns those that the action applies to, and its peers."""
+        """Track these pods, and return the action's affected pods and their peers."""
         pods = [pod for pod in pods if _has_effect(self.fault, pod)]
         return self.pods.among(pods), self.peers.among(pods)
 
@@ -149,7 +149,7 @@ def ips_of(pod: Mapping[str, Any]) -> list[str]:
 
 
 def addresses_of(pods: Iterable[PodInfo]) -> frozenset[bytes]:
-    """The packed addresses of pods. Those of pods that have ended may belong to others by now."""
+    """Pack the IP addresses of pods, skipping terminated pods, whose IPs may have been reused."""
     own = (pod for pod in pods if not pod.has_ended and not pod.obj["spec"].get("hostNetwork"))
     return frozenset(packed(ip) for pod in own for ip in ips_of(pod.obj))
 
@@ -166,7 +166,7 @@ def filter_of(fault_id: int, aimed: AimedAction, pods: Sequence[PodInfo]) -> Fil
 
 
 def evidence_of(aimed: AimedFault, counted: Counter[str], observed: Sequence[str] = ()) -> Evidence:
-    """What the counters of a fault prove, what else was observed, and which pods it has hit."""
+    """Build a fault's evidence from its counters, other observations and the pods it hit."""
     own, peers = [part.pods for part in aimed.parts], [part.peers for part in aimed.parts]
     proven = _proven_by(aimed, counted)
     return attrs.evolve(proven, text="; ".join([proven.text, *observed])).with_pods(own, peers)

@@ -1,4 +1,4 @@
-"""What one fault asks of a pod's tracer, and what the tracer has seen for it. Pure.
+"""The rules that a fault gives a pod's tracer, and the calls that matched them (pure).
 
 The tracer imports this, so it needs only the standard library.
 """
@@ -22,7 +22,7 @@ SHORT_WRITE: Final = -1
 
 
 class Rule(NamedTuple):
-    """Which calls a fault waits for, and what happens to them."""
+    """Specifies which syscalls a fault matches, and the action to take on them."""
 
     calls: Sequence[str] = ()
     """The kinds of the calls. Without any, the rule only observes."""

@@ -1,4 +1,4 @@
-"""The part of a pod's tracer that holds, delays or fails calls on files. Standard library only.
+"""The part of a pod's tracer that holds, delays or fails file syscalls. Standard library only.
 
 While it has rules, each thread stops before and after each system call. A seccomp filter would be
 cheaper, but cannot be removed, and fails the program's calls once the tracer has died.
@@ -193,7 +193,7 @@ class CallTracer:
         return any(each.disk or each.original for each in self._running.values())
 
     def release(self) -> list[int]:
-        """Let go of the threads whose delay is over or whose rule is gone, and return them."""
+        """Release and return the threads whose delay has elapsed or whose rule was removed."""
         now, watches = time.monotonic(), self.watches.values()
         free = [
             t for t, held in self._held.items() if held.until <= now or held.watch not in watches

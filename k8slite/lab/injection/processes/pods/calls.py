@@ -1,4 +1,4 @@
-"""The mechanism for faults at the calls of pods. Their tracers find and hold the calls."""
+"""Implements pod syscall faults, using each pod's tracer to intercept the calls."""
 
 from __future__ import annotations
 
@@ -182,7 +182,7 @@ def _rule_of(part: Part[Traced], pod: PodInfo) -> Rule:
 
 
 def _summed(reports: Sequence[tuple[str, Any]]) -> CallsSeen:
-    """What the tracers of all pods have seen. The count of a point is that of the busiest pod."""
+    """Merge the reports of all pod tracers, taking the highest count for each crash point."""
     counts = Counter[Point]()
     for _, report in reports:
         counts |= Counter({Point(*fields): count for *fields, count in report["points"]})
@@ -203,7 +203,7 @@ def _without_order(seen: SeenPoint) -> Point:
 
 
 def _words(effect: Traced, seen: CallsSeen, matched: int) -> str:
-    """Where the pods were hit, or else what they have done instead."""
+    """Describe where the pods were hit, or which calls they made instead."""
     if seen.reached:
         last, when = seen.recent[-1], "after" if effect.at.after else "before"
         point = Point(last.call, last.path, last.to)

@@ -39,7 +39,7 @@ class RunPodInjector(Request[None]):
 
 @attrs.frozen
 class Admit(Request[None]):
-    """A kubelet asks whether it may start a container. `pod` has only what selectors need."""
+    """A kubelet's request to start a container. `pod` has only the fields that selectors use."""
 
     op = "admit"
     pod: Json

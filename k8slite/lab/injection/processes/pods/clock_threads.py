@@ -171,7 +171,7 @@ def interrupt(tid: int) -> None:
 
 
 def resume(stop: Stop, until_call: bool = False) -> None:
-    """Let a thread do what it would have done without a tracer.
+    """Resume a stopped thread as if it had not been traced.
 
     `until_call`: it stops again at the next beginning or end of a system call.
     """

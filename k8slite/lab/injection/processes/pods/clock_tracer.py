@@ -141,7 +141,7 @@ class Tracer:
         return max(0.0, min(self._waits.end_overdue(), self._calls.seconds_to_release()))
 
     def settle(self) -> None:
-        """Give all processes their offsets. Those that fail are tried again the next time."""
+        """Apply the clock offset to every process. Failures are retried on the next call."""
         done = set[int]()
         for _ in range(ROUNDS_MAX):
             for pid in sorted(self._origins.keys() - done):
@@ -238,7 +238,9 @@ class Tracer:
         threads.resume(stop)
 
     def _forget_former_threads(self, stop: threads.Stop) -> None:
-        """At an exec, the calling thread takes the id of the first one, and neither reports an end.
+        """Stop tracking the threads that an exec has replaced.
+
+        The calling thread takes over the main thread's ID, and neither reports an exit.
 
         Linux refuses all requests for a thread with a new id until its stop has been consumed.
         """

@@ -1,4 +1,4 @@
-"""The mechanism for skewed clocks of pods. The tracer of each pod sets its clock."""
+"""Implements pod clock skew, using each pod's tracer to shift its clock."""
 
 from __future__ import annotations
 

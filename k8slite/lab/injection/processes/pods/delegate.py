@@ -1,4 +1,4 @@
-"""The supervisor's side of the faults of pods: runs the injector, and passes requests on to it."""
+"""Runs the pod fault injector from the supervisor, and forwards requests to it."""
 
 from __future__ import annotations
 

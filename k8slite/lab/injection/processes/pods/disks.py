@@ -1,4 +1,4 @@
-"""The faults of pods' disks, inside the injector.
+"""Implements pod disk faults inside the injector.
 
 Once disks are switched on, a volume gets one when a container starts and nothing else is using it.
 That lasts until the cluster stops. Methods raise OSError, and NoTarget with words for the user.
@@ -43,7 +43,7 @@ NONE: Final = Volumes()
 
 
 class PodDisks:
-    """Knows the volumes of pods, and does to their disks what faults ask for."""
+    """Tracks pod volumes and applies disk faults to them."""
 
     def __init__(
         self,
@@ -90,8 +90,9 @@ class PodDisks:
     # --- before a fault -------------------------------------------------------------------------
 
     async def check(self, part: PodFault, pods: Sequence[PodInfo]) -> list[str]:
-        """Refuse a fault that would miss data of these pods, or hit that of others. Returns
-        remarks for the user.
+        """Reject a fault that would miss these pods' data or hit other pods' data.
+
+        Returns notes to show to the user.
         """
         notes, is_power_loss = [], isinstance(part.effect, Killed)
         for pod in pods:
@@ -186,7 +187,7 @@ class PodDisks:
     async def strike(
         self, fault_id: int, part: PodFault, pods: Sequence[PodInfo], seed: int = 0
     ) -> None:
-        """Do what the fault does to the volumes of pods whose containers have been killed."""
+        """Apply a fault to the volumes of pods whose containers have been killed."""
         effect = part.effect
         assert isinstance(effect, Killed | DiskLoss | DiskPreparation), "only these stop pods"
         async with self._turn:
@@ -204,7 +205,7 @@ class PodDisks:
     # --- faults that last -----------------------------------------------------------------------
 
     def apply(self, hits: Sequence[tuple[int, PodFault, PodInfo]], *, are_known: bool) -> None:
-        """Make the disks match these faults and no others, and count what they have done.
+        """Reconcile the disks with exactly these faults, and update the fault counters.
 
         `are_known`: whether `look_up` has answered for all of these pods.
         """

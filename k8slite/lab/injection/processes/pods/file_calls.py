@@ -1,4 +1,4 @@
-"""Tells what a system call of a stopped thread does to which file. Standard library only.
+"""Decodes a stopped thread's syscall into file operations. Standard library only.
 
 Functions raise OSError if the thread was killed or cannot be read, or if the call is bound to fail
 because of a bad descriptor, path or address.
@@ -76,7 +76,7 @@ class FileCall(NamedTuple):
 
 
 def file_calls(tid: int, entry: Entry, only_points: bool) -> list[FileCall]:
-    """What a call is about to do to files. One that copies both reads and writes."""
+    """Decode the file operations of a pending syscall. A copy is both a read and a write."""
     if entry.name in BY_DESCRIPTOR:
         calls = _on_descriptors(tid, entry, only_points)
     elif entry.name in BY_PATH:

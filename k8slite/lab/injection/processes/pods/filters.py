@@ -1,4 +1,4 @@
-"""The mechanism for faults of the network and of DNS, which judge the same queues of packets."""
+"""Implements network and DNS faults, which share the same packet queues."""
 
 from __future__ import annotations
 

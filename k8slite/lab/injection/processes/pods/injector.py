@@ -1,4 +1,4 @@
-"""The process that injects the faults of pods. `mechanisms.py` lists what carries them out.
+"""The process that injects pod faults. See `mechanisms.py` for the implementations.
 
 It is level-triggered: after each change of the faults or the pods, `_reconcile` tells each
 mechanism all that should be in effect. So faults combine, end in any order, and reach pods that
@@ -159,7 +159,7 @@ class _PodInjector:
         return evidence
 
     async def _copy_crashed(self, fault_id: int) -> None:
-        """Before a fault ends: copy the volumes of the pods that it has killed and still holds."""
+        """Copy the volumes of the pods that a fault is keeping down, before that fault ends."""
         aimed = self._faults.get(fault_id, AimedFault((), ()))
         for part in _parts_of(fault_id, aimed, self._pods.all()):
             if isinstance(part.effect, Killed):
@@ -249,7 +249,7 @@ class _PodInjector:
             await self._reconciled.wait()
 
     async def _finish_strike(self, fault_id: int) -> None:
-        """Before a fault ends: carry out what it still owes to pods that have reached its point."""
+        """Apply a fault's `then` effect before it ends, if a pod has reached its crash point."""
         if fault_id in self._faults and self._ledger.calls.get(fault_id, CallsSeen()).reached:
             effect = self._faults[fault_id].parts[0].fault.effect
             if isinstance(effect, StoppedAtPoint | FailingCalls) and effect.then:
@@ -375,7 +375,7 @@ class _PodInjector:
 
 
 def _parts_of(fault_id: int, aimed: AimedFault, pods: Sequence[PodInfo]) -> list[Part[PodEffect]]:
-    """The parts of a fault with their pods. One that acts once has those that it hit at first."""
+    """Pair each part of a fault with its pods. One-shot parts keep the pods they first hit."""
     first = [pod for pod in pods if pod.key in aimed.pods]
     return [
         Part(fault_id, each.fault.effect, each, each.update(pods)[0] if each.fault.lasts else first)

@@ -1,4 +1,4 @@
-"""Repeats the calls that only the tracing of a program has interrupted. Standard library only.
+"""Restarts syscalls that were interrupted only by tracing. Standard library only.
 
 A traced thread is woken when its tracer stops it, and by signals that it ignores. The kernel then
 repeats most calls, but ends a few, such as epoll_wait, with EINTR. These get the result
@@ -107,7 +107,7 @@ class InterruptedWaits:
 
 
 def _timeout(tid: int, entry: Entry) -> float:
-    """For how many seconds a call waits at most."""
+    """Return a blocking syscall's timeout, in seconds."""
     name, arguments = entry
     if name in MILLISECONDS:
         milliseconds = ctypes.c_int(arguments[MILLISECONDS[name]]).value

@@ -1,4 +1,4 @@
-"""The pods as the injector knows them: from the API, and from kubelets that start containers."""
+"""Tracks pods for the injector, from the API and from kubelets that start containers."""
 
 from __future__ import annotations
 

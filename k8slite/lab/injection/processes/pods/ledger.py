@@ -1,4 +1,4 @@
-"""The faults of the injector with their evidence, in a file from which it goes on after a crash."""
+"""Persists the injector's faults and evidence, so that it can resume after a crash."""
 
 from __future__ import annotations
 

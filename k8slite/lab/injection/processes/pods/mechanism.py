@@ -1,4 +1,4 @@
-"""`PodMechanism`, the base of all that carries out effects on pods, and what it works with."""
+"""Defines `PodMechanism`, the base class of pod fault implementations, and its inputs."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ class PodMechanism(abc.ABC, Generic[E]):
         return []
 
     async def begin(self, part: Part[E], rng: random.Random) -> None:
-        """Do what a fault does only once, after its first `apply`. Its seed has made `rng`."""
+        """Run a fault's one-time actions after its first `apply`. `rng` uses the fault's seed."""
 
     @abc.abstractmethod
     async def apply(self, parts: Sequence[Part[E]]) -> None:

@@ -1,4 +1,4 @@
-"""The table of the mechanisms that carry out effects on pods, one for each family."""
+"""The registry of pod fault mechanisms, one per family of faults."""
 
 from __future__ import annotations
 

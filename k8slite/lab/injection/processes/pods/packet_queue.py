@@ -1,4 +1,4 @@
-"""Receives packets from the kernel's NFQUEUE target, and tells it what to do with them.
+"""Receives packets from the kernel's NFQUEUE target, and sends back a verdict for each.
 
 The kernel keeps each packet until it gets a verdict, so a late verdict is a delay. That needs
 neither netem nor root, only the capabilities of a user namespace. The numbers are from
@@ -72,7 +72,10 @@ def _parse(message: bytes) -> Queued:
 
 
 class PacketQueue:
-    """Some queues of the calling thread's network namespace. Closing drops their packets."""
+    """A socket bound to netfilter queues in the calling thread's network namespace.
+
+    Closing it drops the packets that are still queued.
+    """
 
     def __init__(self, queues: Iterable[int]) -> None:
         """Bind the queues. Raises OSError."""
@@ -106,7 +109,7 @@ class PacketQueue:
             raise OSError(code, os.strerror(code))
 
     def receive(self) -> Iterator[Queued]:
-        """Some of the packets that have arrived, without waiting."""
+        """Yield a bounded batch of queued packets, without blocking."""
         for _ in range(READS_MAX):
             try:
                 message = self.socket.recv(8192)

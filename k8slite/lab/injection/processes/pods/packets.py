@@ -1,4 +1,4 @@
-"""Reads the headers of IP packets, and falsifies the answers of name servers. Pure."""
+"""Parses IP packet headers, and falsifies DNS responses (pure)."""
 
 from __future__ import annotations
 

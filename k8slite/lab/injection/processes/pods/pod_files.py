@@ -1,4 +1,4 @@
-"""The files on the volumes of a pod, as a fault may change them. Everything here blocks.
+"""Gives faults access to the files on a pod's volumes. All functions here block.
 
 The injector may be root, and the pod has made the names. So no path is ever handed to the kernel
 whole: each name is opened by itself, without following a link, and is judged by its descriptor.
@@ -37,7 +37,9 @@ class VolumeFile(NamedTuple):
 
 
 class FilesOfPod:
-    """`PodFiles` on real volumes. It leaves out files with a second name, which may be elsewhere.
+    """Implements `PodFiles` on real volumes.
+
+    Files with several hard links are skipped, because another link may be outside the volume.
 
     `changed` has the files that were changed. One set for several pods makes each change of a
     shared volume happen once.
@@ -92,7 +94,7 @@ class FilesOfPod:
 
 
 def _mounts_of(pod: Obj, volume: str) -> list[Obj]:
-    """The writable mounts of a volume. Those of init containers come last."""
+    """List a volume's writable mounts, with init containers last."""
     containers = (*pod["spec"]["containers"], *all_containers(pod))
     mounts = (mount for each in containers for mount in each.get("volumeMounts") or ())
     return [mount for mount in mounts if mount["name"] == volume and not mount.get("readOnly")]

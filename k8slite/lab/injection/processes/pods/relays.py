@@ -51,14 +51,14 @@ class PodFilter:
 
 @attrs.frozen
 class SetFilters(Request[dict[str, dict[str, int]]]):
-    """Replaces a proxy's filters. The answer has, by fault, what was counted since the last one."""
+    """Replaces a proxy's filters. The reply has each fault's counts since the last request."""
 
     op = "filters"
     filters: tuple[PodFilter, ...]
 
 
 class Relays:
-    """The injector's side: tells all proxies the faults, and collects what they have counted."""
+    """Sends the active faults from the injector to all proxies, and collects their counters."""
 
     def __init__(self, directory: Path, traffic: Traffic) -> None:
         self._directory = directory

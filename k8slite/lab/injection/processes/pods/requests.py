@@ -1,4 +1,4 @@
-"""The supervisor's requests to the injector for pods. Each can be repeated."""
+"""Idempotent requests from the supervisor to the pod fault injector."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Begin(Request[Begun]):
 
 @attrs.frozen
 class ReadEvidence(Request[Evidence]):
-    """Asks what a fault has done until now."""
+    """A request for the evidence that a fault has collected so far."""
 
     op = "evidence"
     id: int

@@ -17,7 +17,7 @@ MTU: Final = 1500
 
 
 class PacketShaper:
-    """Applies one fault to the packets that one pod sends, or to those that it gets."""
+    """Applies one fault to either the egress or the ingress packets of one pod."""
 
     def __init__(self, shaping: Shaping, rng: random.Random) -> None:
         self._shaping = shaping
@@ -40,7 +40,7 @@ class PacketShaper:
         return waiting + max(0.0, shaping.delay + spread * shaping.jitter)
 
     def _draw(self, purpose: str, correlation: float) -> float:
-        """A number from 0 to 1. Repeating the last one correlates them without bias."""
+        """Draw a number from 0 to 1, sometimes repeating the last for unbiased correlation."""
         if purpose not in self._draws or self._rng.random() >= min(correlation, CORRELATION_MAX):
             self._draws[purpose] = self._rng.random()
         return self._draws[purpose]

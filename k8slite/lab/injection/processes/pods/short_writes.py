@@ -1,4 +1,4 @@
-"""Makes the write of a stopped thread shorter. Standard library only.
+"""Turns a stopped thread's write into a short write. Standard library only.
 
 Only its length changes. It stays the same system call, so its flags keep their meaning.
 """

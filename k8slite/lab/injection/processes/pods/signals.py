@@ -1,4 +1,4 @@
-"""The mechanism for faults that end or stop the containers of pods."""
+"""Implements the faults that kill or pause a pod's containers."""
 
 from __future__ import annotations
 

@@ -60,9 +60,7 @@ class _Stressor:
 
 
 class Stressors:
-    """The stressors of all faults. One that has ended starts again, and so do those of a container
-    that restarts.
-    """
+    """Runs the stressors of all faults, restarting them if they exit or a container restarts."""
 
     def __init__(
         self, list_processes: Callable[[], ProcessTable], counters: Mapping[int, Counter[str]]
@@ -141,7 +139,7 @@ def _stressors_of(pressure: Pressure, limit: int) -> list[_Stressor]:
 
 
 def check_memory(pressure: Pressure, pods: Sequence[PodInfo]) -> None:
-    """Raises NoTarget if the machine would run out of memory before the containers do."""
+    """Check that the host has enough free memory for this stress, or raise NoTarget."""
     limits = [_limit_of(pod, name) for pod in pods for name in _containers_of(pressure, pod)]
     sizes = [(_bytes_of(pressure, limit), limit) for limit in limits]
     needed = sum(min(size, limit or size) for size, limit in sizes)

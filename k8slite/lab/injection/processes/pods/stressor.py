@@ -1,4 +1,4 @@
-"""A process that takes processor time or memory: `stressor.py cpu LOAD` or `memory MIB`.
+"""A process that consumes CPU or memory: `stressor.py cpu LOAD` or `memory MIB`.
 
 It runs as a script, with the standard library only. It begins when it has read a byte, which gives
 its parent time to move it into a cgroup, and ends with its input. For each millisecond or MiB that

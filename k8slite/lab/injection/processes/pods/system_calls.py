@@ -48,7 +48,7 @@ NUMBERS: Final[dict[str, tuple[int, int | None]]] = {
 
 
 class Architecture(NamedTuple):
-    """Where a processor keeps the parts of a call, as indexes of its general registers."""
+    """A CPU architecture's syscall convention, as indexes into its general-purpose registers."""
 
     audit: int
     column: int
@@ -82,7 +82,7 @@ _info = ctypes.create_string_buffer(INFO.size)
 
 
 def entry_or_result(tid: int) -> Entry | int:
-    """At the stop before a call, that call. At the stop after it, its result or -errno."""
+    """Read the syscall at an entry stop, or its result (or -errno) at an exit stop."""
     ptrace(GET_SYSCALL_INFO, tid, _info, INFO.size)
     operation, audit, value, *arguments = INFO.unpack(_info)
     if operation != INFO_ENTRY:
@@ -91,7 +91,7 @@ def entry_or_result(tid: int) -> Entry | int:
 
 
 def last_call(tid: int) -> tuple[Entry, int] | None:
-    """At any other stop, the call that the thread is leaving, and its result.
+    """Read the syscall that a thread is leaving, and its result, at a non-syscall stop.
 
     None on arm64, whose kernel has forgotten the call by then.
     """
@@ -103,7 +103,7 @@ def last_call(tid: int) -> tuple[Entry, int] | None:
 
 
 def spoil(tid: int, position: int) -> None:
-    """Before a call: make a descriptor or an address invalid, so that the call does nothing.
+    """Invalidate a descriptor or address argument at syscall entry, so the call has no effect.
 
     The number -1 would skip it too, but a seccomp filter may kill a program for an unknown call.
     `restore_arguments` must follow at its end.
@@ -112,12 +112,12 @@ def spoil(tid: int, position: int) -> None:
 
 
 def replace(tid: int, entry: Entry) -> None:
-    """Before a call: give it other arguments. `restore_arguments` must follow at its end."""
+    """Replace a syscall's arguments at entry. Call `restore_arguments` when it exits."""
     _change(tid, dict(zip(OURS.arguments, entry.arguments, strict=True)))
 
 
 def put_on_stack(tid: int, data: bytes) -> int:
-    """Before a call: write a few bytes beyond the used part of the stack, and return where."""
+    """Write a few bytes to unused stack space at syscall entry, and return their address."""
     address: int = _registers(tid)[OURS.stack] - RED_ZONE_BYTES - len(data)
     with open(f"/proc/{tid}/mem", "r+b", buffering=0) as memory:
         os.pwrite(memory.fileno(), data, address & ADDRESS_MASK)
@@ -125,14 +125,14 @@ def put_on_stack(tid: int, data: bytes) -> int:
 
 
 def restore_arguments(tid: int, entry: Entry) -> None:
-    """After a call: put its arguments back, since a program may rely on these registers."""
+    """Restore a syscall's arguments at exit, since the program may rely on those registers."""
     changes = dict(zip(OURS.arguments, entry.arguments, strict=True))
     changes.pop(OURS.result, None)
     _change(tid, changes)
 
 
 def set_result(tid: int, result: int) -> None:
-    """After a call: replace its result."""
+    """Replace a syscall's return value at exit."""
     _change(tid, {OURS.result: result})
 
 
@@ -146,7 +146,7 @@ def read_memory(tid: int, address: int, size: int) -> bytes:
 
 
 def read_words(tid: int, address: int, count: int) -> tuple[int, ...]:
-    """So many 64-bit numbers of a thread's memory."""
+    """Read `count` 64-bit integers from a thread's memory."""
     data = read_memory(tid, address, 8 * count)
     return struct.unpack(f"={count}q", data.ljust(8 * count, b"\0"))
 

@@ -110,7 +110,7 @@ def _reached(handle: str, follows: bool = True) -> File:
 
 
 def _resolved(root: str, start: str, path: str, follows: bool) -> str:
-    """Follow the links of a path one by one, since the kernel would follow them from our root."""
+    """Resolve symlinks one at a time, since the kernel would resolve them against our root."""
     handle, parts, links = root if path.startswith("/") else start, _parts(path), 0
     while parts:
         part = parts.pop(0)
@@ -137,7 +137,7 @@ def _top(tid: int) -> str:
 
 
 class Volumes:
-    """The volumes of one container. `paths` has the manifest's path for each one's directory."""
+    """A container's volumes. `paths` maps each volume's directory to its path in the manifest."""
 
     def __init__(self, paths: Mapping[str, str]) -> None:
         self._paths = paths

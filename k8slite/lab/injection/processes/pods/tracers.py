@@ -71,7 +71,7 @@ class Tracers:
         return [(pod, self._tracers[pod.uid].answer) for pod in pods if pod.uid in self._tracers]
 
     async def update(self, owner: object, wishes: Sequence[tuple[PodInfo, Fields]]) -> None:
-        """Replace what one mechanism wants of each pod's tracer, and ask all for their news."""
+        """Replace one mechanism's settings in each pod's tracer, and collect their reports."""
         if not (wishes or self._wishes.get(owner)):
             return
         self._wishes[owner] = [each for each in wishes if each[0].node and not each[0].has_ended]

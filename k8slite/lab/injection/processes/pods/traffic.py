@@ -1,4 +1,4 @@
-"""Which packets each fault applies to, and what all faults together do to a packet. Pure.
+"""Matches packets to faults, and combines the effects of all matching faults (pure).
 
 A packet passes several hooks on up to two nodes, and Services rewrite its addresses on the way.
 Each fault must meet it exactly once, at a place where its addresses are the true ones:
@@ -55,7 +55,7 @@ PacketEffect = Shaping | DnsFailure
 
 
 class Point(enum.Flag):
-    """What a packet is doing, from the view of the pods of one node."""
+    """The direction of a packet relative to the pods of one node."""
 
     LEAVES = enum.auto()
     ARRIVES = enum.auto()

@@ -1,4 +1,4 @@
-"""The mechanism for faults of volumes. It stops the pods if necessary; `disks.py` does the rest."""
+"""Implements volume faults: stops the pods if necessary, then delegates to `disks.py`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The volumes that pods write to, as far as faults of disks may touch them."""
+"""Finds the writable pod volumes that disk faults are allowed to touch."""
 
 from __future__ import annotations
 
@@ -74,6 +74,6 @@ async def find_volumes(api: Api, layout: Layout, pod: Obj) -> Volumes | None:
 
 
 def _is_own(path: Path, layout: Layout) -> bool:
-    """Whether a path is one of the cluster's volumes. Anybody can write a PersistentVolume."""
+    """Whether a path is one of the cluster's volumes. A PersistentVolume may name any path."""
     is_ours = path.parent == layout.volumes and VALID_NAME.fullmatch(path.name)
     return bool(is_ours) and not path.is_symlink()
