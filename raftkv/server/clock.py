@@ -45,7 +45,9 @@ class Clock:
         await self._alarm.wait()
         now = trio.current_time()
         self._advance(now)
-        self._restart(now)
+        # Every wake-up is a little late, which must not add up to a longer election timeout.
+        due = self._alarm.at
+        self._restart(due if 0 <= now - due < self._seconds / 2 else now)
 
     def _advance(self, now: float) -> None:
         if self._spare and now >= self._next:
