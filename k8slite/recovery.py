@@ -1,4 +1,4 @@
-"""Limits the harm of errors that nobody has foreseen in a server.
+"""Contains the damage from unexpected exceptions in a server.
 
 Clients, webhooks and aggregated servers can send anything, and code that overlooks a case fails
 with a TypeError, a KeyError or the like. That is a bug and is logged as one, but it ends only the

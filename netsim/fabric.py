@@ -1,4 +1,4 @@
-"""What all hosts of a world share: the timeline, the trace, the links, names and addresses.
+"""The state shared by all simulated hosts: timeline, trace, links, names and addresses.
 
 Owns the links, which are created on first use. Does not depend on streams or disks.
 """

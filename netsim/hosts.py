@@ -1,4 +1,4 @@
-"""A simulated host: implements `raftkv.base.host.Host` by structure, and runs programs.
+"""A simulated host, which implements the `raftkv.base.host.Host` protocol and runs programs.
 
 Owns the tasks of its programs, for each incarnation of its process. A program is an async function
 that runs until it is cancelled. If it raises an error listed in `exit_on`, its process has ended,

@@ -1,4 +1,4 @@
-"""One direction between two hosts: transmission time and faults.
+"""Models the transmission time and faults of a one-way link between two hosts.
 
 Pure: time and randomness are passed in. Owns the link's faults, which are counted or listed, so
 that each can be removed again.
@@ -135,8 +135,11 @@ class Link:
         return seconds
 
     def fast_retransmit(self, now: float, size: int) -> float:
-        """Seconds until a lost segment arrives, from the arrival of a later one. Its acknowledgment
-        tells the sender of the gap, unless that is lost too: then the result is infinite."""
+        """Compute the delay from a later segment's arrival until the lost one is redelivered.
+
+        The later segment's ACK reveals the gap to the sender. If that ACK is lost too, the delay is
+        infinite.
+        """
         if self.rng.random() < self._loss:
             return math.inf
         return self._latency + self.transit(now, size)

@@ -1,4 +1,4 @@
-"""A simulated host's network: implements `raftkv.base.host.Net` by structure.
+"""A simulated host's network, which implements the `raftkv.base.host.Net` protocol.
 
 An address is any named tuple of (host, port), and a listener's address has the type that was passed
 in. Connecting takes a round trip. If the link is blocked or the machine is off, it is retried after

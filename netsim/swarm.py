@@ -28,8 +28,11 @@ CHIEF = LEADER  # its former name
 
 
 class Fault(NamedTuple):
-    """A fault that begins at `at` and lasts `seconds`. `hosts`: the affected ones. `others`: those
-    from which they are partitioned. `amount`: the strength, from 0 to 1."""
+    """A fault on `hosts` that begins at `at` and lasts for `seconds`.
+
+    `others` are the hosts that they are partitioned from. `amount` is the fault's strength, from 0
+    to 1.
+    """
 
     kind: str
     at: float
@@ -174,9 +177,11 @@ def draw_plan(
     faults_max: int = 12,
     chief: float = 0.0,
 ) -> list[Fault]:
-    """Random faults on `hosts` within `seconds`, ordered by time. `others` are sometimes
-    partitioned from them, but have no other faults. `chief`: the share of the faults that affect
-    LEADER."""
+    """Generate random faults on `hosts` within `seconds`, sorted by time.
+
+    `others` may be partitioned from `hosts`, but get no faults of their own. `chief` is the
+    fraction of faults that target LEADER.
+    """
     enabled = rng.sample(list(kinds), rng.randrange(1, len(kinds) + 1))
     plan = []
     for _ in range(rng.randrange(1, faults_max + 1)):

@@ -52,7 +52,7 @@ async def _cluster(tree: Tree, seconds: float, *, fast: bool) -> Figures:
 
 
 async def _api(tree: Tree, seconds: float) -> Figures:
-    """Pods through three API servers. CPU time is that of the whole control plane."""
+    """Benchmark pod requests on three API servers, counting the whole control plane's CPU time."""
     loads: dict[str, tuple[str, dict[str, int]]] = {
         "create": ("create", {}),
         "get": ("get", {"count": API_CLIENTS}),

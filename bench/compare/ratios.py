@@ -60,7 +60,7 @@ def compared(figure: Figure, before: Sequence[float], now: Sequence[float]) -> d
 
 
 def report(results: Mapping[str, Any]) -> str:
-    """The table, and a last line that names what has become worse."""
+    """Format the results table, followed by a line that names any regressions."""
     rows, commit = results["results"], results["commit"]
     worse = [row["what"] for row in rows if row["verdict"] == WORSE]
     return (

@@ -51,7 +51,7 @@ class Watcher:
         self.closed = True
 
     def take(self, data: bytes | memoryview, now: int) -> None:
-        """Take received data, which continues the previous data."""
+        """Feed the next chunk of received data to the parser."""
         self._parser.feed_data(data)
         self.sizes.append(self.sizes[-1] + sum(map(len, self._pieces)))
         self.times.append(now)

@@ -162,7 +162,7 @@ def _processes(cluster: Cluster) -> dict[int, str]:
 
 
 def _memory(kinds: dict[int, str]) -> dict[str, int]:
-    """A process that has ended fails the run, since a restart would hide what it had kept."""
+    """Measure memory by process kind. Fail if a process exited, as a restart would hide leaks."""
     found: Counter[str] = Counter()
     for pid, kind in kinds.items():
         if not (size := pss_bytes(pid)):

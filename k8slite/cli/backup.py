@@ -245,7 +245,7 @@ def _runtime(arguments: argparse.Namespace, old: ClusterSpec, layout: Layout) ->
 
 
 def _differences(contents: Contents, spec: ClusterSpec, place: Place) -> list[str]:
-    """What the user should know about the new cluster."""
+    """List the ways in which the restored cluster differs from the original, for the user."""
     from k8slite.cluster.backup.contents import unreadable
 
     manifest = contents.manifest

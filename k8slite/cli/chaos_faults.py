@@ -284,7 +284,7 @@ def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: r.Injec
 
 
 def _process_words(effect: Effect | None, component: str, pid: int, seconds: float) -> str:
-    """What was done to a process. Without an effect, it was resumed."""
+    """Describe what was done to a process. No effect means that it was resumed."""
     when = f"after {seconds:g} s" if seconds else "at once"
     when = "only by `k8slite chaos resume`" if math.isinf(seconds) else when
     if isinstance(effect, Killed | ShutDown):

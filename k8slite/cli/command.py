@@ -97,7 +97,7 @@ def parser(called: str = "bench") -> argparse.ArgumentParser:
 
 
 def _open_standard_streams() -> None:
-    """Open /dev/null for those that are closed (`>&-`), so that no other file takes their place."""
+    """Reopen closed standard streams (`>&-`) on /dev/null, so no other file reuses their fds."""
     for number, name in ((0, "stdin"), (1, "stdout"), (2, "stderr")):
         if getattr(sys, name) is None:
             fd = os.open(os.devnull, os.O_RDWR)

@@ -47,7 +47,7 @@ def _stop(arguments: argparse.Namespace) -> int:
 
 
 def _fate(layout: Layout) -> str:
-    """What happened to its objects."""
+    """Describe what happened to a stopped cluster's data."""
     try:
         spec, _ = layout.read()
     except NoSuchCluster:

@@ -102,7 +102,7 @@ def _logs(arguments: argparse.Namespace) -> int:
 
 
 def _resolve(target: str, there: Collection[str], cluster: str) -> list[str]:
-    """The names of a target's logs, among those that are `there`. Raises CommandFailed."""
+    """Select a target's logs from the available names in `there`. Raises CommandFailed."""
     if target in there:
         return [target]
     if target in LEADERS:

@@ -20,7 +20,7 @@ REDRAW_SECONDS: Final = 0.1
 
 
 def credentials_for(repository: str, username: str, password: str) -> list[Credential]:
-    """The given user's, else those in docker's configuration. Raises CommandFailed."""
+    """Return the given credentials, or else those from Docker's config. Raises CommandFailed."""
     if username:
         return [Credential(username, password)]
     config, keyring = _docker_config()

@@ -178,7 +178,7 @@ def _watch(name: str, output: str) -> int:
 
 
 def _essence(status: dict[str, Any]) -> object:
-    """What must differ for a status to count as changed; counters and ages always do."""
+    """Reduce a status to the fields that signal a real change, ignoring counters and ages."""
     rows = status.get("components", {}).items()
     states = [(name, row["state"], row["pid"], leads(row)) for name, row in rows]
     return status["health"], status["reasons"], status["members_may_fail"], states

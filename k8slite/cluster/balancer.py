@@ -28,7 +28,7 @@ find the new leader at slightly different times."""
 
 
 class Backend(Protocol):
-    """An API server. `status`: that of `Apiserver.status`, or {} if it does not answer."""
+    """The balancer's view of an API server. `status` returns {} if the server does not answer."""
 
     async def status(self) -> dict[str, Any]: ...
     async def set_rotation(self, in_rotation: bool) -> None: ...
@@ -51,7 +51,7 @@ class Rotation:
         """For each server, all reports from when it had last passed a check."""
 
     def decide(self, reports: Mapping[str, Report]) -> dict[str, bool]:
-        """Which of the servers that have reported must be in rotation."""
+        """Decide which of the reporting servers should be in rotation."""
         for name, report in reports.items():
             before = self._last_answered.get(name)
             if before is None or before[name].answers != report.answers:

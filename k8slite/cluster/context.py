@@ -56,7 +56,7 @@ class Running:
 
 
 class Hooks:
-    """The places at which a program can change what components do. These change nothing."""
+    """Extension points for changing how components behave. The defaults do nothing."""
 
     routes: Mapping[type[Request[Any]], Callable[[Any], object]] = {}
     """Further requests of the supervisor. They are answered at once, and in their order."""
@@ -73,7 +73,7 @@ class Hooks:
         """A kubelet waits for this before it starts a container."""
 
     def beside_kubelet(self, kubelet: Kubelet) -> AbstractAsyncContextManager[None]:
-        """What runs in the process of a kubelet for as long as that does."""
+        """Return a context manager that stays open in a kubelet's process while it runs."""
         return nullcontext()
 
     def open_pod_net(self, net: Net) -> AbstractAsyncContextManager[Net]:
@@ -83,7 +83,7 @@ class Hooks:
 
 @attrs.frozen
 class Context:
-    """What a component needs to open, or a job to run."""
+    """The configuration and resources needed to open a component or run a job."""
 
     component: Component
     spec: ClusterSpec

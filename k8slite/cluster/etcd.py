@@ -24,7 +24,7 @@ def etcd_config(spec: ClusterSpec) -> EtcdConfig:
 
 
 def compaction_seconds(spec: ClusterSpec) -> float:
-    """How often API servers compact etcd; 0: never. Raises ValueError."""
+    """Parse the etcd compaction interval, where 0 means never. Raises ValueError."""
     return flag_seconds(spec.etcd_compaction_interval, "--etcd-compaction-interval")
 
 

@@ -24,7 +24,7 @@ _WAIT: Final = 'read word; [ "$word" = done ] || exec "$@"'
 
 @contextlib.contextmanager
 def deleted_if_killed(name: str, layout: Layout) -> Iterator[None]:
-    """Have the cluster deleted if this process dies within the block. Raises OSError."""
+    """Ensure that the cluster is deleted if this process dies within the block. Raises OSError."""
     delete = module_command("k8slite.cluster.janitor", name, str(layout.root))
     janitor = subprocess.Popen(
         ["/bin/sh", "-c", _WAIT, "k8slite-janitor", *delete],

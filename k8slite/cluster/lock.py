@@ -20,7 +20,7 @@ FLOCK: Final = "hhqqi4x"
 
 
 class Held(Exception):
-    """Another process has the lock. `pid` is 0 if unknown."""
+    """Raised when another process holds the lock. `pid` is 0 if unknown."""
 
     def __init__(self, pid: int) -> None:
         super().__init__("it is running or being started" + (f" (process {pid})" if pid else ""))

@@ -45,7 +45,7 @@ def parse(message: Json, kinds: Iterable[type[R]]) -> R | None:
 
 
 def as_line(message: object) -> bytes:
-    """A message as a line of JSON. None, the answer that says nothing, is an empty object."""
+    """Encode a message as a line of JSON. None is encoded as an empty object."""
     return json.dumps({} if message is None else message, default=_as_object).encode() + b"\n"
 
 

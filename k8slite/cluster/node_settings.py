@@ -153,7 +153,7 @@ class NodeSettings:
         return dict(NODE.write(self))
 
     def on_machine(self, path: str) -> str:
-        """Where a path of the node is on the machine; "" if no mount has it."""
+        """Translate a node path to a host path, or return "" if no mount covers it."""
         for mount in sorted(self.mounts, key=lambda each: -len(each.node_path)):
             if f"{path}/".startswith(f"{mount.node_path}/"):
                 return mount.host_path + path.removeprefix(mount.node_path)

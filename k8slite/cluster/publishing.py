@@ -31,7 +31,7 @@ def published(spec: ClusterSpec) -> list[Port]:
 
 
 def target_of(port: Port, spec: ClusterSpec) -> str:
-    """Where a port leads, for users. Pure."""
+    """Describe a published port's destination for the user."""
     where = spec.node_name(port.node) if port.node else port.service
     return where if where == APISERVER else f"{where or 'port'} {port.numbers(port.target)}"
 

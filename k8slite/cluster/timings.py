@@ -124,7 +124,7 @@ class Timings:
         return self.endpoint * 2 / 3
 
     def relations(self) -> dict[str, bool]:
-        """What the values must ensure, and whether they do."""
+        """List the invariants that the timings must satisfy, and whether each holds."""
         lease, renew, retry = self.election
         node_silence = self.node_lease_renew + self.recovery + self.node_monitor
         return {

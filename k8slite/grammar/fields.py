@@ -85,7 +85,7 @@ def _same(value: Any) -> Any:
 
 @attrs.frozen(eq=False)
 class Type:
-    """How a value is read (which raises ValueError), described by JSON Schema, and written."""
+    """A field type: a parser (which raises ValueError), a JSON Schema and a serializer."""
 
     read: Callable[[Any], Any]
     schema: Mapping[str, Any]
@@ -312,7 +312,7 @@ def record(cls: type, *, short: str = "", **later: Type) -> Type:
 
 
 def one_of(what: str, kinds: Mapping[str, Type], kind_of: Callable[[Any], str]) -> Type:
-    """A mapping with a single key, which says the type of its value: `kill: {...}`.
+    """Create a tagged union type, written as a single-key mapping such as `kill: {...}`.
 
     `kind_of` gives the key for a value that was read.
     """

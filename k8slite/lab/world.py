@@ -79,8 +79,11 @@ class World(Protocol):
         ...
 
     async def reach_service(self, namespace: str, name: str, port: str) -> Connect:
-        """The way to a Service. `port` is a name, a number, or "" for the first one. Raises
-        WorldError if there is no such Service or port."""
+        """Find a route to a Service.
+
+        `port` is a name, a number, or "" for the first port. Raises WorldError if the Service or
+        port does not exist.
+        """
         ...
 
     async def run_command(self, command: Command, directory: str) -> CommandResult:

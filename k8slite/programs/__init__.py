@@ -1,4 +1,4 @@
-"""The entry points of processes, which join the cluster's parts with those of the laboratory.
+"""Process entry points, which connect cluster components to the chaos lab.
 
 The cluster and the API server offer hooks, and import nothing of `k8slite.lab`. These programs
 fill the hooks, so that faults can be injected.

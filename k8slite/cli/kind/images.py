@@ -51,7 +51,7 @@ def _cluster(arguments: argparse.Namespace) -> str:
 
 
 def _save(image: str, path: str) -> None:
-    """Take the image from the first program that has it."""
+    """Export the image from the first container tool that has it."""
     chosen = os.environ.get("KIND_EXPERIMENTAL_PROVIDER")
     wanted = (chosen,) if chosen else PROVIDERS
     answers = []

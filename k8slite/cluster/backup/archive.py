@@ -68,7 +68,7 @@ _DAMAGE: Final = (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, Valu
 
 
 class BadBackup(Exception):
-    """The file is not a backup, or is damaged or unsafe; the message says how."""
+    """Raised when a file is not a backup, or is damaged or unsafe."""
 
 
 class Readable(Protocol):

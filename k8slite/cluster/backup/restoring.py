@@ -200,7 +200,7 @@ def _write_files(directory: Path, files: dict[str, bytes]) -> None:
 
 
 def _write_store(contents: Contents, site: Site, layout: Layout) -> None:
-    """Give each member the objects, at a revision beyond any that the original can have reached."""
+    """Write the objects to each member, at a revision the original cluster cannot have reached."""
     revision = contents.manifest.revision
     revision += recovery.bump_by_clock(revision, time.time())
     voters = range(1, site.spec.raft_members + 1)

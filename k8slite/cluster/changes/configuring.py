@@ -59,7 +59,7 @@ def with_changeable(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
 
 
 def with_ports_of(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
-    """The old spec with the wanted ports, and nothing else of what is wanted."""
+    """Return the old spec with only its ports updated from `wanted`."""
     nodes, kept = [], set(staying(old, wanted))
     for number, node in enumerate(old.node_settings, 1):
         other = wanted.settings_of(number) if number in kept else None
@@ -68,7 +68,7 @@ def with_ports_of(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
 
 
 def capacity_of(spec: ClusterSpec, number: int) -> dict[str, str]:
-    """What the description sets of a node's capacity."""
+    """Return the capacity overrides that the config file sets for a node."""
     own = spec.settings_of(number)
     return dict(own.capacity) if own else {}
 

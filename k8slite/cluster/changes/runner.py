@@ -97,7 +97,7 @@ class Runner:
             await self.scale_control_planes(wanted.control_planes)
 
     async def _check_control_planes(self, wanted: int) -> None:
-        """Raise now what `scale_control_planes` would refuse at its first step."""
+        """Fail early if `scale_control_planes` would refuse its first step."""
         step = plan_control_planes(await self._cluster.observe(nodes=False), wanted)
         if isinstance(step, Refuse):
             raise NotChanged(step.words)

@@ -42,7 +42,7 @@ class Wait(Step):
 
 @attrs.frozen
 class Refuse(Step):
-    """Give up, since waiting would not help."""
+    """A step that aborts the change, because waiting would not help."""
 
 
 @attrs.frozen

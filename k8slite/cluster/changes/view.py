@@ -122,7 +122,7 @@ class View:
         return [*leader.status["members"], *leader.status["learners"]] if leader else []
 
     def why_not_ready(self, process: Process) -> str:
-        """What keeps a component from doing its share, as a clause; "" if nothing does."""
+        """Explain in a clause why a component is not ready, or return "" if it is."""
         name, status, leader = process.name, process.status, self.leader
         if process.was_removed:
             return f"{name} was removed from the store"
@@ -148,7 +148,7 @@ class View:
 
 
 def view_of(answer: Observation, damage: Mapping[int, str]) -> View:
-    """The view from the supervisor's answer. `damage`: what was found on disk, by member id."""
+    """Build a view from the supervisor's answer. `damage` lists disk damage by member ID."""
     processes = []
     for name, row in answer.components.items():
         number, state = int(name.rpartition("-")[2]), row["state"]

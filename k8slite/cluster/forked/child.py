@@ -120,7 +120,7 @@ def _do_job(context: Context, message: Json, jobs: Jobs, channel: int) -> int:
 
 @attrs.define
 class _Life:
-    """What signals cancel: the start of a component, and later its run, gracefully."""
+    """The state through which signals cancel a component's startup or stop it gracefully."""
 
     hooks: Hooks = attrs.field(factory=Hooks)
     opening: trio.CancelScope = attrs.field(factory=trio.CancelScope)

@@ -37,7 +37,7 @@ def sentences(problems: Iterable[tuple[str, str]]) -> list[str]:
 
 
 def process_problem(row: Row) -> str:
-    """What is wrong with a process, as the end of the sentence "It is ..."; "" if it answers."""
+    """Describe a process's problem so as to complete "It is ...", or return "" if it answers."""
     state: str = row["state"]
     if state == "running":
         return "" if row["status"] else "not answering"

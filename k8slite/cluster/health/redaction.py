@@ -60,7 +60,7 @@ class Redactor:
 
 
 def _forms(secret: bytes) -> Iterator[bytes]:
-    """How a value may appear in a log."""
+    """Yield the encodings in which a secret may appear in a log."""
     if len(secret.strip()) >= SECRET_BYTES_MIN:
         yield secret.strip()
         yield base64.b64encode(secret)

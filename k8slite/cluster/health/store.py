@@ -78,7 +78,7 @@ def judge_store(cluster: str, members: Mapping[str, Row], faults: Faults) -> Sto
 
 
 def quorum_is_possible(members: Mapping[str, Row], faults: Faults) -> bool:
-    """Whether enough members run and are connected. If not, nobody need wait for an election."""
+    """Whether enough members are running and connected for an election to succeed."""
     running = [name for name, row in members.items() if row["state"] == "running"]
     return _has_quorum(running, len(members), faults)
 
@@ -127,7 +127,7 @@ def _can_write(member: str, faults: Faults) -> bool:
 
 
 def _tolerance(working: Sequence[str], voters: int, faults: Faults) -> int:
-    """How many members may fail, whichever they are; -1 if there is no quorum now."""
+    """Count how many arbitrary members may fail, or return -1 if there is no quorum now."""
     for count in range(len(working) + 1):
         for rest in combinations(working, len(working) - count):
             if not _has_quorum(rest, voters, faults):

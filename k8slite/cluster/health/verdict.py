@@ -30,7 +30,7 @@ WITHOUT_LEADER: Final = {
 
 @attrs.frozen
 class Health:
-    """The verdict. Its fields are also those of `k8slite status -o json`."""
+    """A cluster's health, with the same fields as in `k8slite status -o json`."""
 
     health: str
     reasons: list[str]
@@ -102,7 +102,7 @@ def _server_problem(row: Row) -> str:
 
 
 def _processes(rows: Mapping[str, Row], deleted: Collection[str]) -> list[str]:
-    """What is wrong with the processes outside of the store."""
+    """List the problems of all processes other than store members."""
     others = {n: r for n, r in rows.items() if r["role"] != "raftkv" and r["node"] not in deleted}
     return [
         *sentences((name, process_problem(row)) for name, row in others.items()),

@@ -151,7 +151,7 @@ def why_no_cri(endpoint: str) -> str:
 
 
 def why_no_containers(directory: Path) -> str:
-    """What is missing for nodes as network namespaces and pods as containers; "" if nothing."""
+    """Explain why this host cannot run pods as containers, or return "" if it can."""
     return str(requirements.container_problem(directory) or "")
 
 

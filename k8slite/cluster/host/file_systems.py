@@ -42,7 +42,7 @@ def file_system_of(directory: Path) -> str:
 
 
 def why_unusable(directory: Path) -> str:
-    """What every cluster needs and cannot do in the existing directory; "" if nothing.
+    """Explain why an existing directory cannot hold a cluster, or return "" if it can.
 
     Folders that are shared with a virtual machine, and those of Windows, lack some of it.
     """

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class Problem(NamedTuple):
-    """What is wrong, and a command or step that fixes it. Both are only for display."""
+    """A host problem and the command or step that fixes it. Both fields are for display only."""
 
     what: str
     fix: str = ""

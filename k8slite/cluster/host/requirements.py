@@ -107,7 +107,7 @@ def directory_problem(directory: Path, *, programs: bool) -> Problem | None:
 
 
 def container_problem(directory: Path) -> Problem | None:
-    """What prevents nodes as network namespaces and pods as containers."""
+    """Find a problem, if any, that rules out containers or node network namespaces."""
     runtime, iptables = runtime_problem(), iptables_problem()
     if runtime and iptables:
         return Problem(f"{runtime.what}, nor iptables", install_command("runc iptables"))

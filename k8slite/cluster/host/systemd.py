@@ -122,7 +122,7 @@ def _name_of(uid: int) -> str:
 
 
 def _output(*command: str) -> str | None:
-    """What a command prints; None if it is not installed or fails."""
+    """Run a command and return its output, or None if it is not installed or fails."""
     try:
         done = subprocess.run(command, capture_output=True, timeout=SYSTEMCTL_SECONDS, check=True)
     except (OSError, subprocess.SubprocessError):

@@ -92,7 +92,7 @@ def clean_network(network: str) -> None:
 
 
 def network_leftovers(network: str) -> list[str]:
-    """Descriptions of what exists with this name, found without netlink."""
+    """List the remaining resources of the named network, without using netlink."""
     from k8slite.network.addresses import host_interface, namespace_name
 
     prefix = namespace_name(network, "")
@@ -119,7 +119,7 @@ def _has_pods(layout: Layout) -> bool:
 
 
 def leftovers(cluster: str, layout: Layout) -> list[str]:
-    """Descriptions of what is left outside the directory."""
+    """List the resources that a cluster has left outside its directory."""
     from k8slite.kubelet.cleanup import leftovers as node_leftovers
 
     found = [f"process {pid}" for pid in strays(layout)]

@@ -204,8 +204,9 @@ async def open_fake_nodes(context: Context) -> AsyncIterator[Running]:
 
 
 def _way_to_registries(context: Context) -> Way:
-    """How image pulls reach the machine's network, including a registry on its localhost. The
-    parent process, the zygote, is in that network.
+    """Choose how image pulls reach the host network, including a registry on localhost.
+
+    The parent process, the zygote, is in that network.
     """
     if context.abroad is not None:
         return context.abroad.popen

@@ -27,7 +27,7 @@ def node_names(spec: ClusterSpec) -> list[str]:
 
 
 def zone_of(spec: ClusterSpec, number: int) -> str:
-    """The zone of a node: that of its settings, or else `local-a`, `local-b`, ... in turn."""
+    """Return a node's configured zone, or else assign `local-a`, `local-b`, ... round-robin."""
     settings = spec.settings_of(number)
     own = settings.all_labels.get("topology.kubernetes.io/zone") if settings else ""
     return own or f"local-{chr(ord('a') + (number - 1) % spec.zones)}"

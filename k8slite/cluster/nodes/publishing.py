@@ -46,7 +46,7 @@ class Objects(NamedTuple):
 
 
 def destinations(port: Port, objects: Objects) -> list[Endpoint]:
-    """Where a port of the whole cluster leads. Pure.
+    """Find the destinations of a cluster-wide published port.
 
     That is the first of: the Service that it names, pods with this host port, a Service with this
     node port, the oldest load balancer with this port, and this port on all nodes. Nodes that are

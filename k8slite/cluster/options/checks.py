@@ -27,7 +27,7 @@ class BadConfiguration(Exception):
 
 
 def check_configuration(arguments: argparse.Namespace) -> None:
-    """Refuse at once what the components would refuse later. Raises BadConfiguration."""
+    """Reject a configuration up front if components would reject it. Raises BadConfiguration."""
     for field in attrs.fields(UpOptions):
         path = getattr(arguments, field.name) if field.metadata["type"] is FILE else None
         if path is not None and (why := _why_unreadable(path)):
@@ -48,7 +48,7 @@ def _why_unreadable(path: Path) -> str:
 
 @contextlib.contextmanager
 def _warnings_shown() -> Iterator[None]:
-    """Print what the readers log, which would otherwise only be in the components' logs."""
+    """Print the config readers' warnings, which would otherwise appear only in component logs."""
     handler = logging.StreamHandler()
     handler.setFormatter(logging.Formatter("warning: %(message)s"))
     logging.getLogger("k8slite").addHandler(handler)

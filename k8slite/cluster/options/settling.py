@@ -83,7 +83,7 @@ def settled(spec: ClusterSpec, before: ClusterSpec | None = None) -> ClusterSpec
 
 
 def without_taken_ports(spec: ClusterSpec) -> tuple[ClusterSpec, list[str]]:
-    """The spec without the published ports that are in use, and a note for each of those.
+    """Drop the published ports that are already in use; return the spec and a note for each.
 
     A restored cluster needs this, since its original may still run.
     """
@@ -106,7 +106,7 @@ def without_taken_ports(spec: ClusterSpec) -> tuple[ClusterSpec, list[str]]:
 def _with_each_list(
     spec: ClusterSpec, change: Callable[[list[Port], int], Iterable[Port]]
 ) -> ClusterSpec:
-    """Change the ports of the cluster, and those of each node, which is given by its number."""
+    """Apply `change` to the cluster's port list and to each node's port list."""
 
     def text(ports: str, node: int) -> str:
         return ",".join(dict.fromkeys(map(str, change(parse_ports(ports), node))))

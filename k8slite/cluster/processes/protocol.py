@@ -136,7 +136,7 @@ class MakeCertificates(Request[None]):
 
 
 class RemoveSurplus(Request[None]):
-    """Removes the pods, networks and files of members and nodes that were scaled away."""
+    """A job that deletes the pods, networks and files left over from a scale-down."""
 
     op = "remove-surplus"
 
@@ -147,7 +147,7 @@ class Survey:
 
 
 class SurveyStore(Request[Survey]):
-    """Reads the logs of all members. `outage` says why they have no majority, if that is so."""
+    """A job that inspects all members' logs. Its `outage` explains any loss of quorum."""
 
     op = "survey-store"
 

@@ -161,11 +161,11 @@ class SupervisedProcess:
                 await self.changed.wait()
 
     def begins(self) -> None:
-        """Note that the component is about to be forked."""
+        """Record that the component is about to be forked."""
         self.alive, self.started_at = True, trio.current_time()
 
     def is_ready(self) -> None:
-        """Note that the component has reported that it is ready."""
+        """Record that the component has reported ready."""
         self.ready, self.given_up = True, False
         self.became_ready.set()
         self.settled.set()
@@ -175,7 +175,7 @@ class SupervisedProcess:
         self.settled.set()
 
     def ended(self, code: int | None, words: str) -> None:
-        """Note that the component's process has ended, with its exit code and last error."""
+        """Record that the component's process has exited, with its exit code and last error."""
         self.pause = next_pause(self.pause, trio.current_time() - self.started_at)
         self.process, self.alive, self.ready, self.paused = None, False, False, False
         self.last_code, self.last_words = code, words

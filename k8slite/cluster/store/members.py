@@ -120,7 +120,7 @@ def set_aside(layout: Layout, number: int) -> None:
 
 
 def renew(layout: Layout, members: Members, numbers: Iterable[int]) -> None:
-    """Give these members, which must not run, new ids and no data. Raises OSError.
+    """Reset these stopped members to new IDs and empty data directories. Raises OSError.
 
     The last directory of each is kept as `raftkv-N.old`. If this is interrupted, the members count
     as having lost their data.

@@ -22,7 +22,7 @@ __all__ = ["Survey", "force_quorum", "survey"]
 
 @attrs.frozen
 class Survey:
-    """What the directories hold.
+    """The result of inspecting the store members' data directories.
 
     `damage`: by member id, why it must be replaced. `best`: the number of the most advanced member,
     0 if none has data. `loss`: what may be lost if the store continues from that one.

@@ -307,7 +307,7 @@ class Supervisor:
                     self._fail(self.why(missing))
 
     def why(self, kept: SupervisedProcess) -> str:
-        """A message for the user that says why a component is dead."""
+        """Explain to the user why a component is down."""
         path = self.layout.log(kept.name)
         words = kept.last_words or f"it {how_ended(kept.last_code)} without output"
         if needs_repair(words):

@@ -35,7 +35,7 @@ exit $code
 
 @attrs.frozen
 class CommandResult:
-    """How a command ended, with the end of its output and errors."""
+    """A command's exit code and the tail of its combined output."""
 
     code: int
     output: str

@@ -55,7 +55,7 @@ def glob_expression(pattern: str) -> str:
 
 @functools.lru_cache(maxsize=4096)
 def masked(path: str) -> str:
-    """A pattern for a path and for those that differ from it only in their numbers."""
+    """Turn a path into a pattern that also matches paths that differ only in their numbers."""
     path = "".join(each if each.isprintable() and each != "[" else "?" for each in path)
     return WORD.sub(_without_number, path)
 

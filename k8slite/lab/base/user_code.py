@@ -36,7 +36,7 @@ def first_error(error: BaseException) -> BaseException:
 
 
 def place_of(cls: type) -> str:
-    """Where a class is defined, as FILE:LINE, or else its module."""
+    """Locate a class's definition as FILE:LINE, falling back to its module name."""
     try:
         return f"{inspect.getfile(cls)}:{inspect.getsourcelines(cls)[1]}"
     except (OSError, TypeError):

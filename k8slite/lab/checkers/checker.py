@@ -82,12 +82,12 @@ class Checker(ABC):
         return attrs.evolve(self.conclude(text), result=result)
 
     def skip(self, why: str) -> Check:
-        """A check that says why it does not apply to this run."""
+        """Return a skipped check, with the reason why it does not apply to this run."""
         return self.result(Result.SKIPPED, why)
 
     @classmethod
     def entry_type(cls) -> Type:
-        """How its entry in `expect` is read, written and described."""
+        """Return the field type of this checker's entry in `expect`."""
         if any(isinstance(each, _UNPROCESSED_OPTION) for each in vars(cls).values()):
             raise TypeError(f"{cls.__name__} has options, so it needs @attrs.frozen(kw_only=True)")
         return record(cls, short=cls.short)

@@ -43,7 +43,7 @@ def crash_in_app(journal: Journal, app: str) -> Crash | None:
 
 
 def log_of(journal: Journal, exit_: ContainerExit) -> list[LogLine]:
-    """What a container logged between its start and this exit."""
+    """Return a container's log lines from its start until this exit."""
     source, (first, last) = f"{exit_.pod}/{exit_.container}", exit_.logged
     return [
         each

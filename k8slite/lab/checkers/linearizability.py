@@ -166,7 +166,7 @@ class _RealTime:
         return f"a write of {op.key} was rejected although its condition held", newest
 
     def _unsure(self, key: str, by: float) -> bool:
-        """Whether the key may have had a change by then that nobody saw."""
+        """Whether the key may have had an unobserved change by then."""
         return not self._complete or (key in self._unseen and self._unseen[key] <= by)
 
 

@@ -68,7 +68,7 @@ def _last_words(journal: Journal, exit_: ContainerExit) -> list[LogLine]:
 
 
 def _lines(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
-    """The candidate lines: for the application those of its pods if any, else of components."""
+    """Select candidate log lines: from the application's pods if any, else from components."""
     events = [
         LogLine(e.t, e.pod, f"{e.reason}: {e.text}") for e in journal.of(PodEvent) if e.warning
     ]

@@ -96,7 +96,7 @@ def _with_crash(verdict: Verdict, journal: Journal) -> Verdict:
 
 
 def _unchecked(journal: Journal, saw_data: bool) -> Iterator[str]:
-    """What a run has left unchecked although a reader would expect it."""
+    """Yield caveats for things that a reader might wrongly assume the run checked."""
     if journal.hit_pods and not saw_data:
         yield DATA_UNCHECKED
     if any(outage.is_permanent for outage in Outage.entries(journal)):
@@ -137,7 +137,7 @@ def _checkers(journal: Journal) -> tuple[list[Checker], list[Check]]:
 
 
 def _checks_of(checker: Checker, journal: Journal) -> list[Check]:
-    """What a checker concludes. A mistake in it must neither pass nor hide the other checks."""
+    """Run a checker, ensuring that a bug in it neither passes nor hides the other checks."""
     try:
         made = checker.check(journal)
         checks = list(made) if isinstance(made, Iterable) else [made]

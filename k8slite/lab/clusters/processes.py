@@ -67,7 +67,7 @@ class ServedCluster(Cluster, BasicFaultMethods):
             return self._faults.resume(target)
 
     def api_fault(self, perturbation: str, identity: str | Operator, **options: Any) -> ActiveFault:
-        """Disturb the requests of a user, a service account ("namespace/name") or an operator.
+        """Inject an API fault for a user, a service account ("namespace/name") or an operator.
 
         Given an operator, a crash, an absence, a time travel and a zombie leader also kill, restart
         or stop its process. The options are those of `k8slite chaos api`, with `seconds` for --for.
@@ -80,7 +80,7 @@ class ServedCluster(Cluster, BasicFaultMethods):
         return active
 
     def record_requests(self, identity: str) -> None:
-        """Record the requests of an identity from now on. A fault that is aimed at it does so."""
+        """Start recording an identity's requests. Injecting an API fault also does this."""
         self.request("POST", "/k8slite/requests", {"identity": identity})
         self._recorded[user_name(identity)] = None
 
@@ -90,7 +90,7 @@ class ServedCluster(Cluster, BasicFaultMethods):
         return recorded_requests(self.layout, user)
 
     def diagnose(self) -> dict[str, str]:
-        """Texts by title that explain a failure, with the requests that API faults have hit."""
+        """Collect diagnostics by title, including the requests that API faults hit."""
         parts = super().diagnose()
         for user in self._recorded if self.layout.is_running() else ():
             if hit := [str(each) for each in self.api_requests(user) if each.faults]:
@@ -132,7 +132,7 @@ class ProcessCluster(ServedCluster, FaultMethods):
 
 
 class InvalidArgument(Invalid, Refused):
-    """A mistake in a fault. It is `Refused` too, like a target that this cluster lacks."""
+    """Raised for an invalid fault argument. Like a missing target, it is also a `Refused`."""
 
 
 @contextmanager

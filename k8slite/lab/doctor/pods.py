@@ -88,7 +88,7 @@ class Pods:
         self.expect(lambda: self.shell("echo up", pod) == "up", f"the pod {pod} does not run")
 
     def fetch(self, host: str = "") -> str:
-        """What the client gets from the Service: "served", or "failed" after an error."""
+        """Request the Service from the client pod, and return "served" or "failed"."""
         host = host or self.cluster.get("service/server")["spec"]["clusterIP"]
         return self.shell(
             f"(timeout 2 wget -q -O- http://{host}:{PORT}/ || echo failed) 2>/dev/null"

@@ -42,7 +42,10 @@ def try_points() -> None:
 
 
 def _answer_under(**request: Any) -> Any:
-    """What the program answers after this request to its tracer. As in a pod, they are siblings."""
+    """Send a request to a test program's tracer, and return the program's answer.
+
+    As in a pod, the two are sibling processes.
+    """
     with (
         tempfile.TemporaryDirectory() as directory,
         socket.create_server(f"\0k8slite-{os.urandom(8).hex()}", family=socket.AF_UNIX) as listener,

@@ -98,13 +98,13 @@ class Comparer:
         return self.trial.spec.patience
 
     def _lists_within(self, seconds: float) -> int:
-        """How often the operator has listed the workload's resources in the last seconds."""
+        """Count the operator's recent list requests for the workload's resources."""
         resources = {ref.resource for ref in self.reference.workload}
         recent = self.trial.history.since(self.trial.now() - seconds)
         return sum(each.verb == "list" and each.resource in resources for each in recent)
 
     def compare(self, step: int) -> Comparison:
-        """How the objects differ now from those of the undisturbed runs after a step."""
+        """Compare the current objects with their state after `step` in the fault-free runs."""
         return self._compared(step)[1]
 
     def _compared(self, step: int) -> tuple[list[Expected], Comparison]:
@@ -122,7 +122,7 @@ class Comparer:
         return self._last[1:]
 
     def is_at_work(self) -> bool:
-        """Whether the latest process of the operator has read what it works on."""
+        """Whether the operator's latest process has read the resources that it manages."""
         return self.reference.is_at_work(self.trial.history.since(self._started()))
 
     def _started(self) -> float:

@@ -46,7 +46,7 @@ Files = Sequence[str | os.PathLike[str]] | str | os.PathLike[str]
 
 @attrs.frozen(kw_only=True)
 class Options:
-    """How an exploration is made, as opposed to what it explores."""
+    """Options that control how an exploration runs."""
 
     only: Sequence[str] = ()
     """The perturbations to try; empty: all."""

@@ -33,7 +33,7 @@ HAS_EXITED: Final = "the operator exited in some plans where that is allowed, an
 
 @attrs.frozen
 class PlanResult:
-    """How one plan has ended. `skipped`: its perturbation cannot reach this operator."""
+    """The result of one plan. `skipped` means its perturbation cannot affect this operator."""
 
     plan: OperatorPlan
     result: Literal["pass", "fail", "untriggered", "skipped"]
@@ -104,7 +104,7 @@ class Exploration:
             raise AssertionError(self.summary(color=False))
 
     def to_json(self) -> dict[str, Any]:
-        """What `-o json` prints: the verdict as for `chaos run`, with `bugs` and `plans`."""
+        """Build the `-o json` output: a `chaos run` verdict, plus `bugs` and `plans`."""
         bugs = [
             {
                 "oracle": bug.oracle,

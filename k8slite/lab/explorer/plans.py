@@ -30,7 +30,7 @@ class _Write:
 
 
 def derive_plans(reference: Reference) -> list[OperatorPlan]:
-    """All plans, those that most often find a bug first."""
+    """Derive all plans, starting with the kinds that most often find bugs."""
     planner = _Planner(reference)
     steps = range(reference.spec.deletion + 1)
     plans = [plan for step in steps for plan in planner.of_step(step)]
@@ -139,7 +139,7 @@ class _Planner:
             yield self._plan(step, f"somebody added a {conflict.change} before {where}", conflict)
 
     def _conflict(self, step: int, write: _Write) -> ApiFault | None:
-        """Another party's change just before an update or patch.
+        """Plan a conflicting write just before one of the operator's updates or patches.
 
         The user's objects get a finalizer, since some operators take a label for a new wish.
         """

@@ -36,7 +36,7 @@ class Trace(NamedTuple):
 
 
 class Reference:
-    """What the operator does without faults. Only `noise` changes: control runs add to it."""
+    """The operator's behaviour without faults. Only `noise` changes, as control runs add to it."""
 
     def __init__(self, spec: OperatorSpec, traces: Sequence[Trace], quiet: float) -> None:
         self.quiet = quiet
@@ -70,7 +70,7 @@ class Reference:
                     yield from ((key, path) for key in _keys_of(ref, views[run]))
 
     def expected(self, step: int, touched: Iterable[Ref] = ()) -> Iterator[Expected]:
-        """What a run must have after a step, in which also the `touched` objects were written."""
+        """Yield the expected objects after a step, including the `touched` objects."""
         views = self.views[step]
         for key in sorted(self.touched.union(touched)):
             if not is_ignored(self.spec.ignore, key):

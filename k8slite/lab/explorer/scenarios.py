@@ -146,7 +146,7 @@ class PlanSteps:
                 await self._trial.watch(REACTION_SECONDS)
 
     async def _wait_for_trigger(self) -> None:
-        """Give up if the operator finishes the step without the request that fires the fault."""
+        """Wait for the request that triggers the fault, or until the operator finishes the step."""
         trial, comparer, requests = self._trial, self._comparer, self._history.requests
         awaited = {fault.perturbation for fault in self._plan.faults if fault.has_trigger}
 

@@ -129,7 +129,7 @@ class Handlers:
     async def _let_run(
         self, hit: Hit, concerned: list[Active[Any]], done: tuple[Json, ...]
     ) -> r.Resumed:
-        """End those of these faults that keep processes from running."""
+        """End any of these faults that are keeping processes from running."""
         holding = [a for a in concerned if isinstance(a.fault.effect, ProcessEffect | DiskLoss)]
         await self._injector.release(holding, hit.components)
         pods = [pod for a in holding if not a.injection.components for pod in a.injection.targets]

@@ -88,7 +88,7 @@ class Active(Generic[C]):
         self.timer.cancel()
 
     def release(self, components: Collection[str]) -> None:
-        """Take these components out of the fault. Without any left, the fault ends."""
+        """Release these components from the fault, and heal it if none remain."""
         self.held = {name: each for name, each in self.held.items() if name not in components}
         if not self.held:
             self.heal()
@@ -113,7 +113,7 @@ class Injector(abc.ABC, Generic[C]):
         """Undo the effect of a fault, take its final evidence, and call `_retire`."""
 
     def _add(self, fault: Fault, resolved: Resolved, takeover_seconds: float) -> Active[C]:
-        """Give a fault its id and its end. `resolved.fault` may have names in place of roles."""
+        """Register a fault with an ID and an end time. Its roles may be resolved to names."""
         active = Active[C](Injection.of(next(self._ids), resolved, math.inf), resolved)
         active.update(fault=fault, began=self._clock())
         active.last_for(resolved.fault.duration(takeover_seconds))
@@ -138,7 +138,7 @@ class Injector(abc.ABC, Generic[C]):
         return found
 
     def active(self) -> list[Active[C]]:
-        """The faults that have not ended, also those that are still beginning."""
+        """List the faults that have not ended, including any that are still starting."""
         return list(self._active.values())
 
     def since(self, time: float) -> list[Active[C]]:

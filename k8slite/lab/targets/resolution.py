@@ -79,8 +79,10 @@ class Snapshot:
 
 @attrs.frozen
 class Hit:
-    """What a target stands for. `nodes` are hit as a whole: their processes are in `processes`,
-    and their pods are affected without being listed.
+    """The processes, nodes and pods that a target resolves to.
+
+    `nodes` are hit as a whole: their processes are in `processes`, and their pods are affected
+    without being listed.
     """
 
     processes: tuple[Process, ...] = ()
@@ -126,7 +128,7 @@ class Flow:
 
 
 def resolve_target(target: Target, snapshot: Snapshot, rng: random.Random) -> Hit:
-    """What a target stands for. Raises NoTarget, or NotNow if a later snapshot may do."""
+    """Resolve a target in a snapshot. Raises NoTarget, or NotNow if a retry may succeed."""
     return Resolver(snapshot, rng).find(target)
 
 
@@ -157,7 +159,7 @@ class Resolver:
     _drawn: set[str] = attrs.field(factory=set, init=False)
 
     def find(self, target: Target, besides: Hit | None = None) -> Hit:
-        """What a target stands for. A role omits `besides`, so that peers are the other members."""
+        """Resolve a target. Roles exclude `besides`, so that peers are the other members."""
         if isinstance(target, Several):
             return Hit.union([self.find(each, besides) for each in target.targets])
         if isinstance(target, Named | Host):

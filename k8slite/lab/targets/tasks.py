@@ -1,4 +1,4 @@
-"""Tasks of maintenance: those that a scenario declares, and the built-in ones. Pure."""
+"""Maintenance tasks, both built-in and declared by a scenario (pure)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Load on a cluster. Each workload is a class in a file of its own, and a line in `table`."""
+"""The workloads that put load on a cluster. Each has its own file and is listed in `table`."""
 
 from k8slite.lab.workloads.loads import Loads, NotReady, open_loads
 

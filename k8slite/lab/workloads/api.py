@@ -1,4 +1,4 @@
-"""The workload `api`: registers that are ConfigMaps in a namespace of their own."""
+"""The `api` workload, which uses ConfigMaps in a dedicated namespace as registers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The workload `store`: registers that are keys of the store, below a prefix of their own."""
+"""The `store` workload, which uses store keys under a dedicated prefix as registers."""
 
 from __future__ import annotations
 

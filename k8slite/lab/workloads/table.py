@@ -38,7 +38,7 @@ WORKLOADS: Final[Table[Workload]] = Table(
 
 
 def application_loads() -> dict[str, type[ApplicationLoad]]:
-    """The workloads whose histories can be judged, by their word, including those of plug-ins."""
+    """Map names to the workloads that have a history checker, including plugins."""
     loads = (cls for cls in WORKLOADS.values() if issubclass(cls, ApplicationLoad))
     return {cls.kind: cls for cls in loads if hasattr(cls, "checker")}
 

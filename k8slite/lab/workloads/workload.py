@@ -75,7 +75,7 @@ class Abilities:
 
 @attrs.frozen(kw_only=True)
 class LoadContext:
-    """What the client of one load may use."""
+    """The resources available to a load's client."""
 
     world: World
     journal: JournalWriter

@@ -96,7 +96,7 @@ class LightWorld(ProcessWorld):
             await self.call(self.cluster.patch, target, patch, namespace=ref.namespace)
 
     async def poll(self) -> None:
-        """Record what has happened since the last call, and kill an operator that is to crash."""
+        """Record new requests and changes, and kill the operator if a crash is due."""
         async with self._polling:
             after, self._polled_at = self._polled_at, self._journal.now()
             requests, changes = await self.call(self._fetch)

@@ -19,7 +19,7 @@ LOCAL: Final = ("localhost", "127.0.0.1")
 
 
 def apply_patch(text: str, plan: Plan, where: tuple[Key, ...] = ()) -> None:
-    """Add a patch of containerd's configuration to the plan. Raises Invalid if it is no TOML.
+    """Add a containerd config patch to the plan. Raises Invalid if it is not valid TOML.
 
     `where` is the patch's path in the file, which refusals name.
     """

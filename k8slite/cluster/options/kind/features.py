@@ -39,7 +39,10 @@ ALWAYS_OFF: Final = frozenset(("AllAlpha", "EventedPLEG", "HPAScaleToZero", "Nod
 
 
 def is_settable(gate: str, wanted: bool) -> bool:
-    """Whether `up` must be told of a gate; False if it is as wanted anyway. Raises Invalid."""
+    """Whether a feature gate must be passed to `up`, as opposed to being fixed at `wanted`.
+
+    Raises Invalid if the setting is unsupported.
+    """
     from k8slite.apiserver.features import GATES
 
     if gate in GATES or gate in (ALWAYS_ON if wanted else ALWAYS_OFF):

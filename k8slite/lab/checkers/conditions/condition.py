@@ -59,7 +59,7 @@ class Condition(Expectation):
     @property
     @abstractmethod
     def description(self) -> str:
-        """What is probed, for messages."""
+        """A description of the probed condition, for use in messages."""
 
     def check(self, journal: Journal) -> Check:
         all_ = [each for each in journal.of(Probe) if each.expectation == self.position]

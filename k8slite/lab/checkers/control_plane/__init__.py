@@ -8,5 +8,5 @@ from k8slite.lab.journal.verdict import Check
 
 
 def check_consistency(journal: Journal) -> list[Check]:
-    """The checks of what clients saw, for a history that is not part of a whole run."""
+    """Run the client consistency checks on a history that is not part of a full run."""
     return [checker.check(journal) for checker in (Writes(), Linearizable(), Watches())]

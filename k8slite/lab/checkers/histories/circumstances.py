@@ -59,7 +59,7 @@ def pod_name(pod: str) -> str:
 
 
 def struck_at(span: FaultSpan) -> float:
-    """When a fault was wholly in force. Until then, more writes can be acknowledged."""
+    """Return when a fault took full effect. Writes can still be acknowledged until then."""
     return (span.in_force or (span.start,))[0]
 
 

@@ -126,7 +126,7 @@ class HistoryChecker(Checker):
     def check_run(
         self, check: Check, journal: Journal, load: LoadStarted, calls: Sequence[Call]
     ) -> Check:
-        """Add to a passed check what only a run shows, such as a state that no fault has met."""
+        """Extend a passing check with findings that need a full run, such as untested states."""
         return check
 
     def _check_load(self, journal: Journal, load: LoadStarted, calls: Sequence[Call]) -> Check:
@@ -233,7 +233,7 @@ class Proof(NamedTuple):
 
 
 def by_key(calls: Iterable[Call]) -> Iterable[list[Call]]:
-    """The calls of each key, without those that certainly had no effect."""
+    """Group calls by key, dropping calls that definitely had no effect."""
     found: dict[str, list[Call]] = {}
     for call in calls:
         if call.outcome != "fail":
@@ -270,7 +270,7 @@ def proof(
 
 
 def when(call: Call) -> str:
-    """Where a reader finds a call: at its lines in a file, or at its time in a run."""
+    """Locate a call for the reader: by line numbers in a file, or by time in a run."""
     if isinstance(call, _PlacedCall):
         return f"{call.t:.3f}s-{call.end:.3f}s"
     return f"lines {call.invoked}-{call.completed}" if call.completed else f"line {call.invoked}"

@@ -39,7 +39,7 @@ class FailoverTime(Expectation):
         return self.check_among(journal, journal.derived(failovers))
 
     def check_among(self, journal: Journal, known: Iterable[Failover]) -> Check:
-        """Judge those of the `known` failovers that this entry is about."""
+        """Check the `known` failovers that this entry applies to."""
         role, parts = LEASES.get(self.of, self.of), intervals(journal, self.window)
         all_ = [each for each in known if each.role == role]
         seen = [f for f in all_ if any(a <= f.start < b for a, b in parts)]
@@ -69,7 +69,7 @@ class FailoverTime(Expectation):
     def _without_successor(
         self, journal: Journal, role: str, faults: list[FaultSpan]
     ) -> Iterator[Violation]:
-        """The leaders that were stopped for longer than the limit, while nobody took over."""
+        """Find leaders that were down for longer than the limit without being replaced."""
         terms = [(e.t, e.component or e.holder) for e in journal.of(LeaseHeld) if e.lease == role]
         if role == "raft":
             terms = [(e.t, e.member) for e in journal.of(RoleChanged) if e.role == "leader"]

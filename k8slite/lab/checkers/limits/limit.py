@@ -112,7 +112,7 @@ class Outage(Limit):
 
 
 def unexcused(journal: Journal, parts: Sequence[Interval], load: str = "") -> list[Interval]:
-    """What is left of the intervals without the outages expected of this load or of all loads."""
+    """Subtract from the intervals any outages expected of this load or of all loads."""
     left = list(parts)
     for outage in Outage.entries(journal):
         if not outage.load or load in loads_named(journal, outage.load):

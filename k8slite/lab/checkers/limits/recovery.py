@@ -63,7 +63,7 @@ class Recovery(Limit):
 
 
 def _healthy_from(journal: Journal, calm: Interval) -> float:
-    """When the cluster was healthy again; infinity if not before the next fault."""
+    """Find when the cluster became healthy again, or infinity if not before the next fault."""
     seen = journal.of(Health)
     first = max(0, bisect_right(seen, calm.start, key=itemgetter(0)) - 1)
     well = (each.t for each in seen[first:] if not each.problems and each.t < calm.stop)
@@ -71,7 +71,7 @@ def _healthy_from(journal: Journal, calm: Interval) -> float:
 
 
 def _working_from(ops: Sequence[Op], calm: Interval) -> float:
-    """When the streak of successful requests began that marks the recovery; infinity if none."""
+    """Find the start of the success streak that marks recovery, or infinity if there is none."""
     streak: list[Op] = []
     failed = False
     for op in due_in(ops, [calm]):

@@ -112,7 +112,7 @@ def is_report(path: str) -> bool:
 
 
 class Comparison(NamedTuple):
-    """The differences from the undisturbed runs, by what they mean for the verdict."""
+    """The differences from the fault-free runs, grouped by their effect on the verdict."""
 
     state: list[Difference]
     """Wrong objects and fields. The operator may still correct them."""

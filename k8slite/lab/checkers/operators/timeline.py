@@ -39,7 +39,7 @@ BEGINNINGS: Final = {
 
 
 def timeline_of(journal: Journal, history: History, t: float, violation: str) -> list[Row]:
-    """The rows around the faults, and those that end with the violation at `t`."""
+    """Build the timeline rows around the faults and leading up to the violation at `t`."""
     start = history.processes[0].t
     rows = [*_of_changes(history), *_of_requests(history), *_of_faults(journal, history)]
     rows = sorted((row for row in rows if start <= row[0] <= t), key=lambda row: row[0])

@@ -160,7 +160,7 @@ def _essence(obj: Obj, *, has_status: bool) -> Obj:
 
 
 def _handled_spec(annotation: str) -> Any:
-    """The spec in the annotation in which kopf notes what it has handled."""
+    """Extract the spec from kopf's last-handled annotation."""
     try:
         return json.dumps(json.loads(annotation).get("spec"), sort_keys=True)
     except (ValueError, AttributeError):
@@ -201,7 +201,7 @@ class _Rewriter:
             yield path, self.text(json.dumps(value, ensure_ascii=False))
 
     def _labels(self, items: list[Obj]) -> list[str]:
-        """What identifies the items of a list: their types or names, or else their positions."""
+        """Label a list's items by type or name if those are unique, or else by position."""
         for key in ("type", "name"):
             labels = [self.text(str(each[key])) for each in items if key in each]
             if len(set(labels)) == len(items):

@@ -15,7 +15,7 @@ from k8slite.lab.journal import Call
 
 
 class Analysis:
-    """The analysis of calls that are ordered by invocation. `final_from` is that of `Lists`."""
+    """Analyzes calls that are sorted by invocation. See `Lists` for `final_from`."""
 
     def __init__(self, calls: Sequence[Call], final_from: float = math.inf) -> None:
         self.lists = Lists(calls, final_from)

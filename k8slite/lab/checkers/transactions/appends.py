@@ -227,7 +227,7 @@ def _absence(lists: Lists) -> str:
 
 
 def _marks(explained: Explained, calls: Sequence[Call], lists: Lists) -> list[Mark]:
-    """The transactions whose appends final reads lack, or else those of the example."""
+    """Mark the transactions whose appends are missing from final reads, or else the example's."""
     for label, writers in (("lost", lists.lost), ("missing", lists.diverged)):
         if writers:
             return [Mark(calls[n].load, calls[n].invoked, label) for n in sorted(set(writers))]

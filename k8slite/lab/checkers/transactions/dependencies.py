@@ -24,7 +24,7 @@ from k8slite.lab.journal import Call
 
 
 def dependencies(lists: Lists) -> Graph:
-    """The edges that follow from what was written and read."""
+    """Build the dependency graph implied by the reads and writes."""
     graph: Graph = {node: [] for node in range(len(lists.calls))}
     for versions in lists.keys.values():
         writers = [versions.writers[element] for element in versions.order]

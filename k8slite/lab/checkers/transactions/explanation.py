@@ -37,7 +37,7 @@ class _Operation(NamedTuple):
 
 
 def explain_cycle(lists: Lists, kind: Kind, cycle: Sequence[Step]) -> Explained:
-    """Tell a cycle edge by edge, beginning with the transaction that began first."""
+    """Explain a cycle edge by edge, starting from the earliest transaction."""
     first = cycle.index(min(cycle))
     cycle = [*cycle[first:], *cycle[:first]]
     story = _Story(lists, [node for node, _ in cycle])

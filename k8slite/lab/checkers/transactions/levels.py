@@ -11,7 +11,7 @@ __all__ = ["LEVELS"]
 
 
 class Strength(IntEnum):
-    """How much transactions are kept apart. Each value forbids all that the lower ones do."""
+    """The strength of isolation. Each level forbids everything that the lower levels forbid."""
 
     READ_UNCOMMITTED = 0
     READ_COMMITTED = 1
@@ -20,7 +20,7 @@ class Strength(IntEnum):
 
 
 class Order(IntEnum):
-    """Which transactions must take effect in the order in which they ran."""
+    """The ordering guarantee that an isolation level adds: none, per-process or real-time."""
 
     NONE = 0
     PROCESS = 1

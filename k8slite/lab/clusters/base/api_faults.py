@@ -33,7 +33,7 @@ ANSWER_SECONDS: Final = 3.0
 
 
 class OperatorFault(ActiveFault):
-    """A fault of the API that also signals the operator's process, as `OF_PROCESSES` says."""
+    """An API fault that also signals the operator's process, according to `OF_PROCESSES`."""
 
     def __init__(
         self, cluster: BasicFaultMethods, injection: Injection, operator: Operator
@@ -73,7 +73,7 @@ class OperatorFault(ActiveFault):
 
 
 def recorded_requests(layout: Layout, identity: str) -> list[ApiRequest]:
-    """What all API servers that answer have recorded of an identity, in the order of arrival."""
+    """Fetch an identity's recorded requests from all reachable API servers, in arrival order."""
     spec, place = layout.read()
     tls = ssl.create_default_context(cafile=layout.pki / "ca.crt")
     tls.load_cert_chain(layout.pki / "admin.crt", layout.pki / "admin.key")

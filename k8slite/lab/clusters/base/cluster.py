@@ -52,7 +52,7 @@ IN_CLUSTER: Final = ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT")
 
 
 class CommandError(subprocess.CalledProcessError):
-    """A command such as kubectl has failed. The text ends with the command's own message."""
+    """Raised when a command such as kubectl fails. The message includes its error output."""
 
     def __str__(self) -> str:
         command = shlex.join([Path(self.cmd[0]).name, *self.cmd[1:]])
@@ -82,14 +82,14 @@ class Cluster(Objects):
 
     @property
     def environment(self) -> dict[str, str]:
-        """The environment for programs that the test starts: ours, with KUBECONFIG."""
+        """The environment for subprocesses: the current one, with this cluster's KUBECONFIG."""
         ours = {name: value for name, value in os.environ.items() if name not in IN_CLUSTER}
         cache = self.layout.root / "run" / "kubectl"  # another cluster may have had the same port
         return {**ours, "KUBECONFIG": str(self.kubeconfig), "KUBECACHEDIR": str(cache)}
 
     @property
     def aio(self) -> AwaitableCluster:
-        """The same methods for asyncio and trio: `await cluster.aio.wait_for(...)`."""
+        """An async view of the cluster, for asyncio and trio: `await cluster.aio.wait_for(...)`."""
         return AwaitableCluster(self)
 
     def kubectl(self, *arguments: str | os.PathLike[str], stdin: str = "") -> str:
@@ -149,7 +149,7 @@ class Cluster(Objects):
         isolated: bool | None = None,
         wait: bool = True,
     ) -> Operator:
-        """Start a program with a KUBECONFIG of its own. It is killed when the cluster ends.
+        """Start an operator with its own KUBECONFIG. It is killed when the cluster shuts down.
 
         By default it is the user "operator", with all rights; with `service_account` it has only
         those of that account. Programs beside the Python interpreter are found first.
@@ -199,7 +199,7 @@ class Cluster(Objects):
         return operator
 
     def _webhook_ports(self, command: Command, services: Sequence[str] | None) -> dict[str, int]:
-        """The port of an operator for each NAMESPACE/NAME:PORT that it is to serve."""
+        """Map each webhook Service (NAMESPACE/NAME:PORT) to the operator port that serves it."""
 
         def every(*kinds: str) -> list[Obj]:
             return [obj for kind in kinds for obj in self.list(kind, namespace=None)]
@@ -249,21 +249,21 @@ class Cluster(Objects):
             )
 
     def advance(self, duration: Duration, *, step: Duration | None = None) -> None:
-        """Move the cluster's time forward. Only a LightCluster can."""
+        """Advance the cluster's clock. Only a LightCluster supports this."""
         raise RuntimeError(
             "advance needs a light cluster (the fixture k8slite, or open_light): fake nodes, one "
             "control plane and the store in memory"
         )
 
     def status(self) -> dict[str, Any]:
-        """The output of `k8slite status -o json`: `components` by name, and more."""
+        """Return the cluster's status, in the format of `k8slite status -o json`."""
         from k8slite.cluster import control
         from k8slite.cluster.requests import Status
 
         return control.ask(self.layout.socket, Status())
 
     def logs(self) -> str:
-        """The last lines of all components' logs, for debugging."""
+        """Return the tail of every component's log, for debugging."""
         words = ""
         for path in sorted(self.layout.logs.glob("*.log")):
             lines = path.read_text(errors="replace").splitlines()[-LOG_LINES:]
@@ -271,11 +271,11 @@ class Cluster(Objects):
         return words
 
     def diagnose(self) -> dict[str, str]:
-        """What helps to understand a failure, by title: events, operators, components' warnings."""
+        """Collect diagnostics by title: events, operator output and component warnings."""
         return diagnose(self.layout, self._rest, self.operators)
 
     def keep(self) -> None:
-        """Let the cluster outlive its `with` block or test. `k8slite down` deletes it."""
+        """Keep the cluster running after its `with` block or test, until `k8slite down`."""
         self._kept.set()
 
     @property
@@ -284,7 +284,7 @@ class Cluster(Objects):
         return self._kept.is_set()
 
     def close(self) -> None:
-        """Kill the operators and close the connections, as the end of the cluster does."""
+        """Kill all operators and close all connections. Cluster shutdown does this for you."""
         while self.operators:
             self.operators.pop().close()
         self._rest.close()
@@ -312,7 +312,7 @@ def _wait_for_webhooks(operator: Operator) -> None:
 
 
 def _split_account(text: str) -> tuple[str, str]:
-    """Namespace and name, of "namespace/name", "namespace:name" or a name in `default`."""
+    """Split "namespace/name" or "namespace:name". A bare name is in the `default` namespace."""
     *namespace, name = re.split("[/:]", text.removeprefix("system:serviceaccount:"), maxsplit=1)
     return namespace[0] if namespace else "default", name
 

@@ -47,7 +47,7 @@ class WaitFailed(AssertionError, TimeoutError):
 
 @attrs.frozen
 class Objects:
-    """The methods of a cluster for its objects, which are dicts as in JSON.
+    """Cluster methods for working with Kubernetes objects, represented as plain dicts.
 
     They act as the administrator, and raise ApiError with the server's message.
     """
@@ -89,7 +89,7 @@ class Objects:
         return stored
 
     def get(self, target: Target, *, namespace: str = "default") -> Obj:
-        """The current state of an object. If there is none, ApiError has the code 404."""
+        """Fetch an object. Raises ApiError with code 404 if it does not exist."""
         resource, space, name = self._locate_one(target, namespace)
         found: Obj = self._rest.request("GET", resource.path(space, name))
         return found
@@ -97,7 +97,7 @@ class Objects:
     def list(
         self, kind: str, *, namespace: str | None = "default", selector: str = ""
     ) -> builtins.list[Obj]:
-        """The objects of a kind that match a label selector; with `namespace` None, in all."""
+        """List objects of a kind by label selector. Pass `namespace=None` for all namespaces."""
         resource = self._rest.resource(kind)
         path = f"{resource.path(namespace)}?{urlencode({'labelSelector': selector})}"
         items = self._rest.request("GET", path)["items"]
@@ -112,7 +112,7 @@ class Objects:
         subresource: str = "",
         strategy: str = "merge",
     ) -> Obj:
-        """Change an object by a patch of the type `merge`, `strategic` or `json`."""
+        """Patch an object. `strategy` is `merge`, `strategic` or `json`."""
         if strategy not in PATCH_TYPES:
             raise ValueError(f"strategy {strategy!r}: must be one of {', '.join(PATCH_TYPES)}")
         resource, space, name = self._locate_one(target, namespace)
@@ -147,7 +147,7 @@ class Objects:
         namespace: str = "default",
         timeout: Duration = WAIT_SECONDS,
     ) -> Obj:
-        """Wait until an object exists and is as expected; return it.
+        """Wait until an object exists and meets the given conditions, then return it.
 
         `condition`: such as "Ready" or "Ready=False". `fields`: values by path, such as
         {"status.phase": "Running"}. `check`: any function of the object. With `deleted`, wait until
@@ -183,7 +183,7 @@ class Objects:
         namespace: str | None = "default",
         timeout: Duration = WAIT_SECONDS,
     ) -> builtins.list[Obj]:
-        """Wait until `count` objects (None: one or more) match, each as in `wait_for`."""
+        """Wait until `count` objects match, as in `wait_for`. None means at least one."""
         expectation = Expectation(condition, fields or {}, check)
 
         def poll() -> tuple[str, builtins.list[Obj]]:
@@ -198,7 +198,9 @@ class Objects:
         return self._wait(what, poll, timeout)
 
     def eventually(self, check: Callable[[], T], *, timeout: Duration = WAIT_SECONDS) -> T:
-        """Call `check` until it returns something true, and return that. Raises WaitFailed.
+        """Poll `check` until it returns a truthy value, and return that value.
+
+        Raises WaitFailed on timeout.
 
         Missing objects, missing fields and failed assertions count as false.
         """
@@ -214,7 +216,7 @@ class Objects:
         return result
 
     def _wait(self, what: str, poll: Callable[[], tuple[str, T]], timeout: Duration) -> T:
-        """Call `poll` until it returns no problem. Outages of the API are waited out."""
+        """Call `poll` until it reports no problem, retrying through API outages."""
         seconds = seconds_of(timeout)
         deadline = time.monotonic() + seconds
         pause, pause_max = POLL_SECONDS
@@ -238,11 +240,11 @@ class Objects:
             pause = min(1.3 * pause, pause_max)
 
     def _why_hopeless(self) -> str:
-        """Why waiting longer is of no use; "" if it may be."""
+        """Return a reason to stop waiting early, or "" if the wait may still succeed."""
         return ""
 
     def _locate(self, target: Target, namespace: str) -> tuple[Resource, str, str]:
-        """The resource, namespace and name. Raises UnknownResource."""
+        """Resolve a target to its resource, namespace and name. Raises UnknownResource."""
         if isinstance(target, str):
             kind, _, name = target.partition("/")
             return self._rest.resource(kind), namespace, name

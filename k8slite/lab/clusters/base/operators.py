@@ -34,7 +34,7 @@ GUARD: Final = 'read _; kill -s KILL -- "-$0"'
 
 
 class Request(NamedTuple):
-    """A request that the API server has answered. `time` is the cluster's, as in RFC 3339."""
+    """A request that the API server answered. `time` is cluster time, in RFC 3339 format."""
 
     time: str
     verb: str
@@ -52,7 +52,7 @@ class Request(NamedTuple):
 
 
 class Operator:
-    """A program with a kubeconfig of its own, made by `Cluster.run_operator`.
+    """A handle to an operator process. Use `Cluster.run_operator` to create one.
 
     Signals go to its whole process group, so `go run` and shell scripts work too.
     """
@@ -96,7 +96,7 @@ class Operator:
 
     @property
     def pid(self) -> int:
-        """The id of the operator's latest process, which is also that of its process group."""
+        """The PID of the operator's most recent process, which is also its process group ID."""
         assert self._process is not None, "run_operator has started it"
         return self._process.pid
 
@@ -111,7 +111,7 @@ class Operator:
         return not self._end_is_expected and (self.returncode or 0) > 0
 
     def start(self) -> None:
-        """Start the operator, unless it runs. Raises OSError."""
+        """Start the operator if it is not already running. Raises OSError."""
         if self._process is not None and self.returncode is None:
             return
         self.kill()  # what the last process has left of its group
@@ -147,7 +147,7 @@ class Operator:
         return self.returncode
 
     def kill(self) -> None:
-        """End the operator at once, as a crash would (SIGKILL)."""
+        """Kill the operator with SIGKILL, to simulate a crash."""
         self._signal(signal.SIGKILL)
         self.surroundings.rank(0)
         guard, self._guard = self._guard, None
@@ -158,7 +158,7 @@ class Operator:
             self._process.wait()
 
     def close(self) -> None:
-        """Kill the operator for good, as the end of its cluster or test does."""
+        """Kill the operator and release its resources. Test or cluster teardown calls this."""
         self.kill()
         self._stack.close()
 
@@ -192,11 +192,11 @@ class Operator:
                 os.killpg(self.pid, number)
 
     def output(self) -> str:
-        """What all its processes have written to standard output and error."""
+        """Return the operator's combined stdout and stderr, across all restarts."""
         return self.log.read_text(errors="replace")
 
     def wait_for_output(self, text: str, timeout: Duration = 30.0) -> None:
-        """Wait until its output contains the text. Raises TimeoutError."""
+        """Wait until the operator's output contains `text`. Raises TimeoutError."""
         seconds = seconds_of(timeout, endless=True)
         deadline = time.monotonic() + seconds
         while True:
@@ -210,7 +210,7 @@ class Operator:
 
     @property
     def webhook_problem(self) -> str:
-        """Why its webhooks cannot be called now, and what to do; "" if they can."""
+        """The reason why the operator's webhooks are unreachable, with advice, or else ""."""
         closed = self.surroundings.closed_ports(self.pid)
         return not_listening(closed) if closed else ""
 
@@ -222,7 +222,7 @@ class Operator:
         return f"`{self.command}` has ended with exit code {self.returncode}: {last}{advice}"
 
     def wait_for_webhooks(self, timeout: Duration = START_SECONDS) -> None:
-        """Wait until it listens for its webhooks, such as after `restart`. Raises TimeoutError."""
+        """Wait until the operator serves its webhooks, as after `restart`. Raises TimeoutError."""
         deadline = time.monotonic() + seconds_of(timeout, endless=True)
         while problem := self.webhook_problem:
             if self.returncode is not None:
@@ -232,7 +232,7 @@ class Operator:
             time.sleep(LOOK_AGAIN_SECONDS)
 
     def requests(self) -> list[Request]:
-        """The requests of its identity so far, from the audit logs. A watch counts at its start."""
+        """Read the operator's API requests from the audit logs. Watches count when they start."""
         found = []
         for path in self.log.parent.glob("*-audit.log"):
             for line in path.read_bytes().split(b"\n")[:-1]:
@@ -260,7 +260,7 @@ def _request_of(event: dict[str, Any]) -> Request:
 
 
 def _arguments_of(command: Command, path: str, cwd: str | os.PathLike[str] | None) -> list[str]:
-    """The argv of a command. Only a line that needs a shell gets one, as it hides the exit."""
+    """Build a command's argv, using a shell only if needed, since a shell hides how it exits."""
     if not isinstance(command, str):
         words = [os.fspath(word) for word in command]
     elif re.search(r"[|&;<>()$`*?~#\n]|^\s*\w+=", command):

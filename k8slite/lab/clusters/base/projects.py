@@ -79,7 +79,7 @@ def _references(objects: Iterable[Obj]) -> Iterator[tuple[str, int]]:
 
 
 def webhook_services(objects: Sequence[Obj]) -> list[str]:
-    """The Services of webhooks, except those without a selector, which lead elsewhere than pods."""
+    """Find the webhook Services, skipping any without a selector, which do not lead to pods."""
     services = (each for each in objects if each["kind"] == "Service")
     elsewhere = {_key(each) for each in services if not _at(each, "spec", "selector")}
     return sorted({name for name, _ in _references(objects)} - elsewhere)

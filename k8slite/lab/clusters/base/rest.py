@@ -41,7 +41,7 @@ class Rest:
 
     @contextlib.contextmanager
     def limited(self, seconds: float) -> Iterator[None]:
-        """Let this thread's requests in the block fail if the server is silent for so long."""
+        """Set the timeout for this thread's requests within the block."""
         before = getattr(self._limit, "seconds", REQUEST_SECONDS)
         self._limit.seconds = seconds
         try:

@@ -74,7 +74,7 @@ def last_error(output: str) -> str:
 
 
 def not_listening(ports: Collection[int]) -> str:
-    """What to do about an operator that runs, but does not serve its webhooks."""
+    """Build the error message for a running operator that does not serve its webhooks."""
     return (
         f"the operator does not listen on port {', '.join(map(str, sorted(ports)))}, to which the "
         "Service of its webhooks leads: have it serve them there on 127.0.0.1 or all addresses, "

@@ -75,7 +75,7 @@ def open_surroundings(
     environment: Mapping[str, str],
     isolated: bool | None,
 ) -> Iterator[Surroundings]:
-    """Have the cluster send the webhooks of `ports` to a process with this environment.
+    """Route the cluster's webhook calls for `ports` to a process with this environment.
 
     `directory` is its own. `isolated`: whether it gets namespaces; None: if that is allowed.
     Raises CannotIsolate.

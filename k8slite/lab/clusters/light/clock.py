@@ -72,10 +72,10 @@ class MovableClock(trio.abc.Clock):
 
 
 def default_step(seconds: float) -> float:
-    """How late timers may be in an advance: 0 up to an hour, else a hundredth of it (pure)."""
+    """Choose how late timers may fire: 0 for an advance of up to an hour, else 1% of it."""
     return 0.0 if seconds <= EXACT_SECONDS_MAX else seconds / STEPS
 
 
 def jump_of(to_timer: float, left: float, step: float) -> float:
-    """How far to jump: to the next timer or by a step, but not by steps near the end (pure)."""
+    """Choose the next clock jump: to the next timer, or a whole step unless near the end."""
     return max(0.0, min(max(to_timer, min(step, left - EXACT_END_SECONDS)), left))

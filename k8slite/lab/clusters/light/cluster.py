@@ -50,7 +50,7 @@ class LightCluster(ServedCluster):
     """
 
     def advance(self, duration: Duration, *, step: Duration | None = None) -> None:
-        """Move the cluster's time forward, by "10m", "1h30m", seconds or a timedelta.
+        """Advance the cluster's clock by a duration: "10m", "1h30m", seconds or a timedelta.
 
         Everything that is due happens in order, and has happened when this returns. The clocks of
         other processes, such as an operator's, do not move. Timers may be late by `step`: by
@@ -60,7 +60,7 @@ class LightCluster(ServedCluster):
         control.ask(self.layout.socket, request, seconds=ADVANCE_SECONDS)
 
     def now(self) -> datetime.datetime:
-        """The cluster's time: that of the machine, plus all advances."""
+        """Return the cluster's current time, which is the host's time plus all advances."""
         reading = control.ask(self.layout.socket, ReadClock())
         return datetime.datetime.fromtimestamp(reading.now, datetime.UTC)
 
@@ -87,7 +87,7 @@ class _Template:
         self._errors: IO[bytes] | None = None
 
     def errors(self) -> str:
-        """The end of what the template and its clusters have written to standard error."""
+        """Return the tail of the stderr output of the template and its clusters."""
         with self._lock:
             if self._errors is None:
                 return ""
@@ -96,7 +96,7 @@ class _Template:
             return os.pread(fd, ERROR_BYTES, start).decode(errors="replace")
 
     def fork(self, layout: Layout, spec: ClusterSpec) -> socket.socket:
-        """Ask for a cluster; return the channel to it."""
+        """Fork a new cluster from the template, and return the channel to it."""
         paths = {"home": str(home()), "root": str(layout.root)}
         request = json.dumps({**paths, "spec": spec.to_json()}).encode()
         ours, theirs = socket.socketpair()
@@ -124,7 +124,7 @@ class _Template:
         return ours
 
     def close(self) -> None:
-        """End the template. Its clusters go on."""
+        """Stop the template process, leaving its clusters running."""
         for file in (self._socket, self._errors):
             if file is not None:
                 file.close()
@@ -139,7 +139,7 @@ atexit.register(_template.close)
 
 
 def is_light(options: Mapping[str, Any]) -> bool:
-    """Whether a light cluster can have these options of `k8slite up`."""
+    """Whether a light cluster supports these `k8slite up` options."""
     options = with_config(options)
     is_fixed = all(options.get(option) in (None, value) for option, value in FIXED.items())
     has_ports = any(each.publish for each in options.get("node_settings") or ())

@@ -83,7 +83,7 @@ async def _settle(
 
 
 def _key_of(spec: ClusterSpec) -> tuple[object, ...]:
-    """What a seed depends on. Tests may write other contents to the same configuration file."""
+    """Build a seed's cache key, including config file contents, which tests may rewrite."""
     files = (getattr(spec, setting) for setting in APISERVER_FILES)
     return spec, *(Path(path).read_bytes() for path in files if path)
 

@@ -76,7 +76,7 @@ class SimCluster(FaultMethods):
         self._admin: Client | None = None
 
     def start_components(self) -> None:
-        """Start every component on its host. `open_cluster` does."""
+        """Start every component on its host. `open_cluster` calls this for you."""
         self.components.start()
         if self.config.timings is not None:
             balancer = self.world.host(BALANCER_HOST)
@@ -91,7 +91,7 @@ class SimCluster(FaultMethods):
 
     @asynccontextmanager
     async def open_client_as(self, user: str) -> AsyncIterator[Client]:
-        """A client of one of `ClusterConfig.users`, or of the component on the host `user`."""
+        """Open a client as one of `ClusterConfig.users`, or as the component on host `user`."""
         async with open_client(self.client_config(user), self.world.host(USER_HOST)) as client:
             yield client
 
@@ -100,8 +100,10 @@ class SimCluster(FaultMethods):
         return self.config.client(user)
 
     def host(self, name: str) -> SimHost:
-        """A host of your own, made on the first call. In a complete cluster, its `net` also reaches
-        the addresses of Services and pods."""
+        """Get or create a simulated host for your own code.
+
+        In a complete cluster, its `net` can also reach Service and pod addresses.
+        """
         host = self.world.host(name)
         if self.config.complete and host.net.translate is None:
             Routes(self.components, host)
@@ -125,7 +127,7 @@ class SimCluster(FaultMethods):
         return self.components.add_program(self.host(name), opened)
 
     def status(self) -> dict[str, Any]:
-        """The health and the components, as in `k8slite status -o json`."""
+        """Return the cluster's health and components, as in `k8slite status -o json`."""
         return status_of(self.components)
 
     def now(self) -> float:
@@ -133,8 +135,9 @@ class SimCluster(FaultMethods):
         return self.world.time()
 
     async def eventually(self, check: Callable[[], Awaitable[T]]) -> T:
-        """Call `check` until it returns something true, and return that. Failed requests count as
-        false.
+        """Poll `check` until it returns a truthy value, and return that value.
+
+        Failed API requests are retried.
 
         This waits in simulated time only. Limit it with `trio.fail_after`.
         """
@@ -232,7 +235,7 @@ class SimCluster(FaultMethods):
         host: str = "",
         at: TriggerLike | None = None,
     ) -> ActiveFault:
-        """Stop the target, as SIGSTOP does. `host` is the former name of `target`."""
+        """Pause the target, as SIGSTOP does. `host` is an older alias of `target`."""
         return super().pause(target or host, seconds=seconds, at=at)
 
     def partition(
@@ -290,7 +293,7 @@ class SimCluster(FaultMethods):
     # Hosts
 
     def leader(self, role: Role) -> str | None:
-        """The host of the leader, as far as the components know; None between two leaders."""
+        """Return the host of a role's current leader, or None during an election."""
         for name in self.config.hosts_of(role):
             component = self.running.get(name) if self.world.hosts[name].alive else None
             if component and (component.is_leader if role == "raft" else component.leading):
@@ -304,8 +307,11 @@ class SimCluster(FaultMethods):
         return leader
 
     async def kill_leader(self, role: Role, *, power: bool = False) -> str:
-        """Kill the leading process, or with `power` its whole machine; return the name of its
-        host. It stays down until `await start_again(host)`."""
+        """Kill a role's leader, and return the name of its host.
+
+        With `power`, the whole machine loses power. The host stays down until `await
+        start_again(host)`.
+        """
         leader = await self.wait_leader(role)
         self.world.crash(leader, power=power)
         return leader
@@ -324,7 +330,7 @@ class SimCluster(FaultMethods):
 async def open_cluster(
     seed: int = 0, config: ClusterConfig | None = None, *, world: World | None = None
 ) -> AsyncIterator[SimCluster]:
-    """A simulated cluster whose API servers respond and whose nodes are registered.
+    """Open a simulated cluster, once its API servers respond and its nodes are registered.
 
     Without `world`, it is made in the current trio run, whose clock should be a MockClock that
     jumps. The order of tasks then depends on that run. Use `run_cluster` for runs that only the

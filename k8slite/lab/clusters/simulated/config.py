@@ -33,7 +33,7 @@ OUTSIDE: Final = (USER_HOST, BALANCER_HOST, CLIENTS_HOST)
 
 @frozen(kw_only=True)
 class ClusterConfig:
-    """How many components of each kind, and their timings (by default those of Kubernetes)."""
+    """A simulated cluster's component counts and timings. Timings default to Kubernetes' own."""
 
     raft_members: int = 3
     apiservers: int = 2
@@ -101,7 +101,7 @@ class ClusterConfig:
         return tuple(Address(name, STORE_PORT) for name in self.hosts_of("raft"))
 
     def client(self, user: str, number: int = 1) -> ClientConfig:
-        """How a user, or the component with this number, reaches the API servers."""
+        """Build the API client configuration for a user, or for the component with this number."""
         endpoints = tuple(Address(name, API_PORT) for name in self.hosts_of("apiserver"))
         turn = (number - 1) % len(endpoints) if self.complete else 0
         config = ClientConfig(

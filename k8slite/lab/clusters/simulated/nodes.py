@@ -54,7 +54,7 @@ class SimPod:
 
 
 class SimNode:
-    """What a node has besides its kubelet and proxy. All of it is lost when its host crashes."""
+    """A simulated node's state apart from its kubelet and proxy. A host crash loses all of it."""
 
     def __init__(self, world: World, number: int, *, networked: bool) -> None:
         self.world = world

@@ -32,7 +32,7 @@ _RECORD: Final = "record:"
 
 @attrs.frozen
 class StoredFault:
-    """A fault that is switched on. Times are those of the wall clock."""
+    """An enabled API fault. All times are wall-clock times."""
 
     id: str
     fault: ApiFault
@@ -66,7 +66,7 @@ class StoredFault:
 
 
 class FaultTable:
-    """Reads and changes the stored faults. Writes raise ApiError 503 if the store is away."""
+    """Reads and updates the stored faults. Writes raise ApiError 503 if the store is down."""
 
     def __init__(self, parts: ServerAccess) -> None:
         self._parts = parts
@@ -90,7 +90,7 @@ class FaultTable:
                 of_user.sort(key=lambda each: each.added)
 
     def all(self) -> dict[str, StoredFault]:
-        """All faults by their ids, also those whose time is over."""
+        """Return all faults by ID, including expired ones."""
         self._refresh()
         return self._all
 

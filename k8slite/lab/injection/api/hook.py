@@ -84,7 +84,7 @@ class FaultHook:
         return self._handle(request)
 
     async def run(self) -> None:
-        """Tell the injector whenever a fault changes or is due to end, forever."""
+        """Notify the injector whenever a fault changes or expires. Runs forever."""
         while True:
             subscription = Subscription(QUEUE_EVENTS_MAX)
             with self._cache.groups.joined(Interest(), subscription):

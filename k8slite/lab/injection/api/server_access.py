@@ -60,7 +60,7 @@ class ServerAccess:
         return await self.ask(request, _CHAOS)
 
     async def ask(self, request: Request, user: User) -> tuple[int, Any]:
-        """The status and the decoded body of the answer to a request that is no stream."""
+        """Serve a non-streaming request, and return its status and decoded body."""
         request.received_at = self.host.now()
         answer = await self.serve_as(request, user)
         assert isinstance(answer, Response), request.path

@@ -106,7 +106,7 @@ class Watches:
                     await self._board.count_hit(aimed)
 
     async def finish(self, gate: Gate, writer: Writer, content_type: bytes) -> None:
-        """Send what a fault ends a watch with. Raises BrokenResourceError for a reset."""
+        """End a watch in the way that its fault requires. A reset raises BrokenResourceError."""
         await self._identify(gate)
         for aimed in self._faults_of(gate, ("silent-watch",)):  # not even its timeout is heard
             await self._board.wait_for_end(aimed)

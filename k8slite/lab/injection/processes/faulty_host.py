@@ -51,7 +51,7 @@ class FaultyHost(OsHost):
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
     def set_syncs(self, delay: float, hang: bool) -> None:
-        """Make each sync take longer, or hang. This also applies to those that are waiting."""
+        """Delay or hang every sync, including syncs that are already waiting."""
         if (delay, hang) == (self._sync_delay, self._syncs_hang):
             return
         self._sync_delay, self._syncs_hang = delay, hang

@@ -143,9 +143,10 @@ class FaultyNet(InheritingNet):
         return count
 
     def counters(self) -> dict[str, int]:
-        """What the faults have done since the start: `dropped PEER` counts filtered packets,
-        `to PEER` and `from PEER` the bytes that a relay held back, and the same after `lost` the
-        packets that it lost.
+        """Return the cumulative fault counters.
+
+        `dropped PEER` counts filtered packets. `to PEER` and `from PEER` count the bytes that a
+        relay held back; with the prefix `lost`, they count the packets that it lost.
         """
         self._count_drops()
         shaped = {" ".join(key): shaper.shaped_bytes for key, shaper in self._shapers.items()}

@@ -50,7 +50,7 @@ class ResetConnections(Request[int]):
 
 @attrs.frozen
 class Counters:
-    """What the faults of a process have done since it started, and how its clock is set."""
+    """A process's cumulative fault counters and its current clock offset."""
 
     counters: dict[str, int]
     clock_offset: float

@@ -31,7 +31,7 @@ class SetSwitchRules(Request[str]):
 
 @attrs.frozen
 class SignalNodePods(Request[None]):
-    """Does to the pods of a node what happens to its machine: `kill`, `pause` or `resume`."""
+    """A job that applies a node's `kill`, `pause` or `resume` to its pods."""
 
     op = "node-pods"
     node: str

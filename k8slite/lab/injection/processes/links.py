@@ -26,7 +26,7 @@ SWITCH_PORT_OF_CONTROL: Final = "host"
 def links_of(
     host: str, faults: Sequence[Resolved], spec: ClusterSpec
 ) -> dict[str, tuple[LinkState, LinkState]]:
-    """What the processes of a host must do, by peer: the states of the links to it and from it."""
+    """Compute the outbound and inbound link states that a host must apply for each peer."""
     hosts = hosts_of(spec)
     control = [each for each in hosts if not is_node(each)]
 

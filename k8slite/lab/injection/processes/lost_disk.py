@@ -112,7 +112,7 @@ class LostDisks(Mechanism):
         done.set()
 
     def _is_still(self, child: SupervisedProcess, member_id: int) -> bool:
-        """Whether the member was neither repaired nor scaled away in the meantime."""
+        """Whether the member is unchanged: neither repaired nor removed by a scale-down."""
         return self._cluster.children.get(child.name) is child and self._id_of(child) == member_id
 
     async def _remove(self, child: SupervisedProcess, member_id: int) -> None:

@@ -148,7 +148,7 @@ class ProcessFaults(Mechanism):
         await self._settings.silence(off)
 
     async def delete_machine(self, node: str, components: list[SupervisedProcess]) -> None:
-        """Kill a node that the cluster lists as deleted. That is no fault, and `heal` leaves it."""
+        """Kill a node that is listed as deleted. This is not a fault, so `heal` leaves it down."""
         self._deleted_nodes.add(node)
         await self._kill(components, [node])
         await self.settle()

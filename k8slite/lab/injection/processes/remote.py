@@ -32,7 +32,7 @@ def is_unknown_target(error: Invalid) -> bool:
 
 
 def no_such_target(error: Invalid, status: dict[str, Any]) -> str:
-    """The message for a misspelled target, with those of the cluster that has this status."""
+    """Build the error message for a misspelled target, listing the cluster's valid targets."""
     processes = [Process(n, row["role"], row["node"]) for n, row in status["components"].items()]
     name, _, hint = error.message.partition(" Valid:")[0].rpartition(": did you mean ")
     name = (name or hint.removesuffix(".")).removeprefix("unknown target ")

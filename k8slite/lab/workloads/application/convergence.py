@@ -76,7 +76,7 @@ class _Progress:
         self._missing_since = dict.fromkeys(missing, t)
 
     def update(self, t: float, missing: Values) -> None:
-        """Note what is missing now. A value counts once, as reads may alternate replicas."""
+        """Record the missing values. Each counts once, as reads may alternate between replicas."""
         if arrived := self.missing - missing - self._been_there:
             self._been_there |= arrived
             self._changed = self._arrived = t
@@ -148,13 +148,13 @@ class Convergence:
         return self._went_back > self._marked and self._markings < MARKINGS_MAX
 
     def marked(self, t: float) -> None:
-        """Take note of an attempt to write markers. It counts only once one was acknowledged."""
+        """Record an attempt to write markers. Attempts count only once a marker is acknowledged."""
         self._marked = t
         if self._markers:
             self._markings += 1
 
     def observe(self, reading: Reading) -> None:
-        """Take note of what each pod lacks, and of what all of them do."""
+        """Record the values that are missing from each pod, and from all pods."""
         t, views = reading.t, reading.views
         for pod, found in views.items():
             self.saw(found, t)

@@ -1,4 +1,4 @@
-"""What the workloads on an application share: their options, and how they drive their clients."""
+"""The options and client-driving logic shared by all application workloads."""
 
 from __future__ import annotations
 
@@ -280,7 +280,7 @@ class Driver(w.LoadClient):
             await trio.sleep(2 * RETRY_SECONDS)
 
     def one_for_each_pod(self) -> list[Client]:
-        """One client beside each pod, preferring those whose last operation was served."""
+        """Pick one client per pod, preferring clients whose last operation was served."""
         by_pod = {each.pod: each for each in sorted(self.pool.clients, key=lambda c: c.works)}
         return [by_pod[pod] for pod in sorted(by_pod)]
 
@@ -366,7 +366,7 @@ class Driver(w.LoadClient):
     async def _until_served(
         self, attempt: Callable[[Client], Awaitable[tuple[Operation, Answer] | None]]
     ) -> list[Client]:
-        """Repeat an attempt with each client. Returns those that are refused while others are not.
+        """Retry `attempt` on every client; return any that are refused while others succeed.
 
         Raises NotReady if all are refused, or one does not answer.
         """

@@ -139,7 +139,7 @@ class _LockDriver(Driver):
             return await self.call(client, RELEASE) if client.holds else (operation, answer)
 
     async def prepare(self) -> None:
-        """Let the clients try a lock that is taken, to learn how the application refuses them."""
+        """Have clients contend for a held lock, to learn how the application refuses them."""
         await super().prepare()
         for client in [each for each in self.pool.clients if each.works]:
             await self.call(client, ACQUIRE)

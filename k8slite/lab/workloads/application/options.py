@@ -1,4 +1,4 @@
-"""The option `client` of a load: which program talks to the application."""
+"""A load's `client` option, which selects the program that talks to the application."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The clients of one load, each beside a pod of the application, and the history of their calls."""
+"""Runs a load's clients next to the application's pods, and records their calls."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ class Pool:
         return list(self._networks)
 
     def place(self, pods: Sequence[PodInfo] | None = None) -> None:
-        """Give each client one of the application's pods, by default of those that were seen last.
+        """Assign each client to one of `pods`, which defaults to the pods last seen.
 
         The networks are not taken from the API, so that a fault of it does not affect the clients.
         """
@@ -302,7 +302,7 @@ class Pool:
             await program.stop()
 
     async def check_quiet(self) -> None:
-        """Look for answers that have come after the last operation of a program."""
+        """Check that no client program sent an extra answer after its last operation."""
         for client in self.clients:
             if client.program is not None:
                 try:

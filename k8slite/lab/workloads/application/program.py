@@ -49,7 +49,7 @@ class Stray(Misbehaviour):
 
 
 class Surplus(Stray):
-    """An answer came without an operation, so earlier ones may have been matched wrongly."""
+    """Raised for an unsolicited answer, which means that earlier ones may be mismatched."""
 
 
 class Program:

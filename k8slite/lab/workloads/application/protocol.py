@@ -1,4 +1,4 @@
-"""The lines of JSON that a client of an application reads and writes. Pure."""
+"""The JSON Lines protocol that application clients speak (pure)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ ONLY_ANSWERS: Final = (
 
 
 class Nonsense(ValueError):
-    """A client's line is not a valid answer to its operation. The message says what is."""
+    """Raised when a client's answer is invalid. The message describes a valid answer."""
 
 
 class Operation(NamedTuple):

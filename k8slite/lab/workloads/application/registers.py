@@ -51,8 +51,11 @@ def _read(key: int) -> Operation:
 
 
 class _RegisterDriver(Driver):
-    """All clients use one key until it is full. The next one is used once a write to it has been
-    acknowledged, so that nobody reads what an earlier run has left there."""
+    """Drives the register workload, with all clients on one key until that key is full.
+
+    The next key is used only after a write to it is acknowledged, so that no client reads a value
+    left by an earlier run.
+    """
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)

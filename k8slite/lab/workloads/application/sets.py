@@ -45,9 +45,12 @@ class SetLoad(SettlingLoad):
 
 
 class _SetDriver(SettlingDriver):
-    """Reads beside every pod: before the load, after the healing, and in the end until the result
-    is clear. One read could come from a replica that lags, or from a deposed leader that still has
-    the writes which it is about to lose."""
+    """Drives the set workload, reading the set through every pod.
+
+    It reads before the load, after healing, and at the end until the result is clear. A single read
+    could come from a lagging replica, or from a deposed leader that still has writes it is about to
+    lose.
+    """
 
     write = "add"
     steady_seconds = 3.0

@@ -1,4 +1,4 @@
-"""The base of workloads that wait at the end for late writes, with the limit of that wait."""
+"""The base class for workloads that wait a bounded time for late writes at the end."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ class SettlingDriver(Driver):
             self.convergence.marked(trio.current_time())
 
     async def leave_undecided(self, what: str, cause: Cause = Cause.STILL_ARRIVING) -> None:
-        """End the wait without a result. `what` says what is missing.
+        """End the wait as inconclusive. `what` describes the missing data.
 
         A history that ends with a write has no final read. So no tool that judges it calls the
         missing writes lost, and its other anomalies still count.

@@ -1,4 +1,4 @@
-"""Runs one client of an application in the network of a pod, and ends all that it has started.
+"""Runs an application client in a pod's network, and cleans up all its child processes.
 
 The keeper stays in the machine's namespaces and adopts the client's orphans. It kills them when the
 client exits, or when nobody reads the standard error any more. So closing that pipe stops a client,

@@ -1,4 +1,4 @@
-"""Makes or finds the cluster of a run, and refuses what that cluster cannot do."""
+"""Creates or finds the cluster for a run, and rejects features that it does not support."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Makes sockets in the networks of nodes, so that a load reaches a Service as a node does.
+"""Creates sockets in node network namespaces, so that loads reach Services as nodes do.
 
 An ordinary user can enter those networks only from within the cluster's user namespace, which a
 process with threads cannot join. So a child process makes the sockets and passes them over.

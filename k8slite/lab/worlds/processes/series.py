@@ -92,7 +92,7 @@ class Series:
                 raise WorldError(_not_removed(cluster, problem))
 
     def cluster_for(self, scenario: Scenario) -> str:
-        """The name of our running cluster if it is what the scenario asks for, or else ""."""
+        """Return the name of our running cluster if the scenario can reuse it, or else ""."""
         if (cluster := self._cluster) is None or not cluster.is_ours:
             return ""
         first = cluster.made_for
@@ -106,7 +106,7 @@ class Series:
     def open_world(
         self, scenario: Scenario, spec: ClusterSpec, *, is_new: bool, keep: bool, tell: Tell
     ) -> Iterator[ProcessWorld]:
-        """The world for one run: of a cluster like `spec` if it `is_new`, else of that very one.
+        """Open the world for one run: a cluster like `spec` if `is_new`, else the existing one.
 
         Raises WorldError and NoSuchCluster.
         """

@@ -99,7 +99,7 @@ class ProcessWorld:
             raise WorldError(f"cluster {self.spec.name!r} does not answer: {error}") from error
 
     def prepare(self, *, pods: bool = False) -> None:
-        """Have the supervisor load its code for faults, so that the first one is on time."""
+        """Preload the supervisor's fault code, so that the first fault starts on time."""
         try:
             self._faults.connect(pods=pods)
         except control.Refused as error:

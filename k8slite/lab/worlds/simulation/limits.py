@@ -1,4 +1,4 @@
-"""Refuses the parts of a scenario that a simulation cannot do, before anything starts."""
+"""Rejects scenario features that cannot be simulated, before anything starts."""
 
 from __future__ import annotations
 

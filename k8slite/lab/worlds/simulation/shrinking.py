@@ -64,7 +64,7 @@ def _smaller(steps: Steps) -> Iterator[Steps]:
 
 
 def _without(steps: Steps, removed: Collection[int]) -> Steps:
-    """The steps without the faults of these numbers, and without what only healed them."""
+    """Remove the faults with these indexes, and any steps that only healed them."""
     numbers = itertools.count()
     rest = _filtered(steps, lambda x: not isinstance(x, s.Inject) or next(numbers) not in removed)
     faults = faults_of(rest)

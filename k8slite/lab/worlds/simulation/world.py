@@ -194,8 +194,11 @@ def _record_bug(journal: JournalWriter, process: SimProcess, error: Exception) -
 
 @contextlib.contextmanager
 def _cancelled_at_signal() -> Iterator[None]:
-    """Cancel the block at the first SIGINT or SIGTERM. A task that waited for them would change
-    the order of all others, and only the main thread can have one."""
+    """Cancel the block on the first SIGINT or SIGTERM.
+
+    This uses signal handlers, because a task that waited for signals would change the scheduling
+    order, and only the main thread could have one.
+    """
     token, former = trio.lowlevel.current_trio_token(), dict[int, Any]()
 
     def restore() -> None:

@@ -230,7 +230,7 @@ def _copy(source: socket.socket, target: socket.socket) -> None:
 
 
 def _reset(sock: socket.socket) -> None:
-    """Have `close` send a reset, and wake the thread that reads."""
+    """Make `close` send a TCP reset, and wake the reader thread."""
     with contextlib.suppress(OSError):
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         sock.shutdown(socket.SHUT_RD)

@@ -40,7 +40,7 @@ class AimedAction:
         return self.pods.among(pods), self.peers.among(pods)
 
     def with_effect(self, effect: PodEffect) -> AimedAction:
-        """Another action on the same pods."""
+        """Return a copy that applies another effect to the same pods."""
         return attrs.evolve(self, fault=attrs.evolve(self.fault, effect=effect))
 
 
@@ -83,7 +83,7 @@ def _pinned(
     notes: list[str],
     besides: Sequence[Pods] = (),
 ) -> tuple[Pods, ...]:
-    """The targets, with names in place of those that are drawn once. Raises NoTarget."""
+    """Resolve the targets that are chosen only once into pod names. Raises NoTarget."""
     pinned = []
     for target in targets:
         found = _matching([target], pods)

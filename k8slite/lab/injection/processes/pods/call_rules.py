@@ -115,7 +115,7 @@ class Watch:
         return points
 
     def wants(self, event: Event) -> bool:
-        """Count a call that matches. Returns whether it is to be hit."""
+        """Count a matching call, and return whether the fault should hit it."""
         rule = self.rule
         is_named = event.kind in rule.calls or event.operation in rule.operations
         if not (is_named and self._fits_path(event)):
@@ -150,7 +150,7 @@ class Watch:
         return any(matches(rule.path, each) for each in (event.path, event.to) if each)
 
     def report(self) -> dict[str, Any]:
-        """What was seen, as JSON. `recent` ends with the first call that was hit."""
+        """Report the observed calls as JSON. `recent` ends with the first call that was hit."""
         recent = [each for each in self._recent if each is not self._first_hit]
         if self._first_hit:
             recent.append(self._first_hit)

@@ -50,7 +50,7 @@ BAD_CALLS: Final = (
 
 
 class Origin(NamedTuple):
-    """Where a traced process belongs."""
+    """The container that a traced process belongs to."""
 
     container: str
     outside: str = ""
@@ -60,7 +60,7 @@ class Origin(NamedTuple):
 
 
 class _Running(NamedTuple):
-    """A call on a file that has begun, and what must be done at its end."""
+    """A file syscall in progress, and the work to do when it returns."""
 
     call: FileCall
     event: Event
@@ -120,7 +120,7 @@ class CallTracer:
         return {"watches": watches, "unseen": unseen, "unread": self._unread}
 
     def look_at(self, pid: int, origin: Origin) -> None:
-        """Note the files that a process has mapped before it was traced. Raises OSError."""
+        """Record the files that a process mapped before tracing began. Raises OSError."""
         for file in () if origin.outside else file_calls.mapped_files(pid):
             self._note_mapping(pid, origin, file)
 
@@ -176,7 +176,7 @@ class CallTracer:
                     self._count(watch, running.event)
 
     def forget(self, tid: int) -> None:
-        """Take note that a thread has ended."""
+        """Discard the state of a thread that has exited."""
         self._finish(tid)
         self._held.pop(tid, None)
 
@@ -214,7 +214,7 @@ class CallTracer:
         return running
 
     def _fail_blocks(self, disk: str) -> None:
-        """Tell a disk the blocks of all files whose syncs are failing now."""
+        """Make a disk fail writes to the blocks of every file whose sync is being failed."""
         blocks = [part for e in self._running.values() if e.disk == disk for part in e.blocks]
         fail_writes(disk, blocks, SYNC_SECONDS_MAX)
 

@@ -67,7 +67,7 @@ class PodCalls(PodMechanism[Traced]):
                 raise NoTarget(f"the container {name} of {pod.key} cannot be traced: {reason}")
 
     async def before_start(self, pod: PodInfo) -> bool:
-        """Wait until the API has told of a new pod, since its kubelet names no volumes."""
+        """Wait until the API reports a new pod, since the kubelet's request omits its volumes."""
         with trio.move_on_after(API_SECONDS if self._reports else 0):
             while any(p.uid == pod.uid and not _is_whole(p) for p in self.cluster.pods.all()):
                 await trio.sleep(POLL_SECONDS)

@@ -51,7 +51,7 @@ def injector_socket(layout: Layout) -> Path:
 
 
 def state_file(layout: Layout) -> Path:
-    """Where the injector keeps its faults for the case that it is restarted."""
+    """Return the file in which the injector saves its faults to survive a restart."""
     return layout.socket.with_name("pod-faults.json")
 
 

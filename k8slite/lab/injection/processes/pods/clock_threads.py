@@ -76,7 +76,7 @@ class Stop(NamedTuple):
 
 
 class Position(NamedTuple):
-    """Where a thread that does not run will go on."""
+    """The point at which a stopped thread will resume."""
 
     is_in_system_call: bool
     stack: int
@@ -231,7 +231,7 @@ def _sleep(deadline: float) -> None:
 def leave_entries(
     vdso: Vdso, positions: dict[int, Position], let_run: Callable[[Stop], None] = resume
 ) -> bool:
-    """Let held threads run on until none is at an unsafe address. Returns whether that worked.
+    """Run held threads until none is at an unsafe address, and return whether that succeeded.
 
     A signal handler may also return to one. The stack shows that, but it may have such an address
     by chance, so a thread is only given some time to get rid of it.

@@ -192,7 +192,7 @@ class Tracer:
         return stop is not None
 
     def _resume(self, stop: threads.Stop) -> None:
-        """Let a thread go on, unless a rule holds it at its call."""
+        """Resume a thread, unless a rule holds it at its syscall."""
         tid = stop.tid
         if stop.is_at_call:
             self._resume_at_call(tid)
@@ -274,7 +274,7 @@ class Tracer:
             self._note_refusal(origin.container, error)
 
     def _on_birth(self, stop: threads.Stop) -> None:
-        """Note the origin of a new child. It has its parent's vDSO, so it only needs renewals."""
+        """Record a new child's origin. It inherits its parent's vDSO, so needs only renewals."""
         with contextlib.suppress(OSError, KeyError):
             child = threads.born_at(stop)
             if int(threads.status_of(child)["Tgid"]) == child:
@@ -315,7 +315,7 @@ class Tracer:
             self._update(stop.tid)
 
     def _update(self, pid: int) -> bool:
-        """Give a process its offset. Returns False if that is worth another try at once."""
+        """Apply the clock offset to a process. Return False if an immediate retry may help."""
         if pid not in self._origins or not threads.is_traced(pid):
             self._origins.pop(pid, None)  # its number may be another process's by now
             return True
@@ -350,7 +350,7 @@ class Tracer:
 
     @contextlib.contextmanager
     def _opened(self, pid: int) -> Iterator[Vdso | None]:
-        """The vDSO of a process; None if its clock is to stay as it is."""
+        """Open a process's vDSO, or return None if its clock should be left alone."""
         tids = threads.threads_of(pid) if self._has_skewed else []
         outside = self._origins[pid].outside
         if not tids or (outside and threads.mount_namespace_of(tids[0]) == outside):
@@ -362,7 +362,7 @@ class Tracer:
             yield vdso
 
     def _note_refusal(self, container: str, error: OSError) -> None:
-        """Note why the kernel denies access to a container. Other errors are temporary."""
+        """Record why the kernel denies access to a container, ignoring temporary errors."""
         if isinstance(error, BlockingIOError):
             self._refused[container] = str(error)
         elif isinstance(error, PermissionError):

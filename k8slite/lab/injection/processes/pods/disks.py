@@ -69,7 +69,7 @@ class PodDisks:
         return self._home.exists()
 
     async def switch_on(self) -> None:
-        """Give volumes a disk from now on, if this machine turns out to allow that."""
+        """Start backing volumes with disks, if the host supports that."""
         async with self._turn:
             if not self.is_on:
                 name, root = self._spec.name, str(self._layout.root)
@@ -137,7 +137,7 @@ class PodDisks:
             raise NoTarget(f"{words} has another file system at {mounts[0]}: unmount it first")
 
     async def look_up(self, pod: PodInfo) -> Volumes | None:
-        """The volumes of a pod; None if it cannot start yet. Also raises what the API does."""
+        """Look up a pod's volumes, or return None if it cannot start yet. API errors propagate."""
         if pod.uid not in self._volumes:
             obj = pod.obj
             if "containers" not in obj["spec"]:  # as yet only its kubelet has told of it

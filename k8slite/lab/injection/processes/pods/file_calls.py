@@ -59,7 +59,7 @@ ASYNCHRONOUS: Final = {0: "read", 1: "write", 2: "fsync", 3: "fsync", 7: "read",
 
 
 class FileCall(NamedTuple):
-    """What a system call does to a file."""
+    """The operation that a syscall performs on a file."""
 
     operation: str
     file: File

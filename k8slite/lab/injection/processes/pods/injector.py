@@ -226,7 +226,7 @@ class _PodInjector:
         return aimed
 
     async def _check_outcome(self, part: Part[PodEffect], effect: Killed | Paused) -> list[str]:
-        """Refuse a fault now if what it does at its point is impossible. Raises NoTarget."""
+        """Check up front that the effect at a fault's crash point is possible. Raises NoTarget."""
         later = Part(part.id, effect, part.aimed.with_effect(effect), part.pods)
         return await self._mechanism(effect).check(later) if part.pods else []
 
@@ -256,7 +256,7 @@ class _PodInjector:
                 await self._add_effect(fault_id, effect.then, fault_id)
 
     async def _add_effect(self, fault_id: int, effect: Killed | Paused, seed: int) -> None:
-        """Give a fault of calls its second part, on the same pods, unless it has that already."""
+        """Add a syscall fault's follow-up effect on the same pods, if it is not there yet."""
         aimed = self._faults.get(fault_id)
         if aimed is None or len(aimed.parts) > 1:
             return

@@ -42,7 +42,7 @@ class _Wait(NamedTuple):
 
 
 class InterruptedWaits:
-    """Is told of the stops of threads. Its methods raise OSError if a thread was killed."""
+    """Tracks the waits that tracing interrupts. Methods raise OSError if a thread was killed."""
 
     def __init__(self) -> None:
         self._waits: dict[int, _Wait] = {}

@@ -30,7 +30,7 @@ class KnownPods:
         return PodInfo.of(pods.values(), self.nodes)
 
     def starts(self, pod: Obj, ips: Sequence[str]) -> PodInfo:
-        """Note the addresses of a pod. `pod` has little more than its name, labels and node."""
+        """Record a starting pod's IPs. `pod` has little more than its name, labels and node."""
         meta = pod["metadata"]
         told = {**pod, "status": {"podIPs": [{"ip": ip} for ip in ips]}}
         known = self._informer.get(f"{meta['namespace']}/{meta['name']}")

@@ -33,7 +33,7 @@ class _Saved:
 
 
 class Ledger:
-    """The active faults of pods, and what each has done, by their ids."""
+    """The active pod faults and their evidence, by fault ID."""
 
     def __init__(self, layout: Layout, counters: defaultdict[int, Counter[str]]) -> None:
         self._file = channel.state_file(layout)

@@ -50,7 +50,7 @@ class PodCluster:
         return ProcessTable(self.context.layout.nodes, self.context.spec.runtime)
 
     def admit(self, pod: PodInfo) -> None:
-        """Note that a container of this pod is about to start."""
+        """Record that a container of this pod is about to start."""
         now = trio.current_time()
         self._admitted = {u: t for u, t in self._admitted.items() if t[0] + START_SECONDS > now}
         self._admitted[pod.uid] = now, time.time()

@@ -144,7 +144,7 @@ def _opened(file: VolumeFile, flags: int) -> Iterator[int]:
 
 
 def _walk(stack: contextlib.ExitStack, volume: Path, names: Sequence[str]) -> int:
-    """A descriptor of what the names lead to, which is no link, and is on the volume's mount."""
+    """Open a path in a volume, without following symlinks or leaving the volume's mount."""
     stack.callback(os.close, fd := os.open(volume, ONLY_NAME | os.O_DIRECTORY))
     mount = _mount_of(fd)
     for name in names:
@@ -166,7 +166,7 @@ def _mount_of(fd: int) -> list[str]:
 
 
 def _extents(fd: int) -> list[tuple[int, int]]:
-    """The start and the end of each part of a file that is no hole."""
+    """List the start and end offsets of a file's data extents, skipping holes."""
     found, end = [], 0
     try:
         while True:

@@ -135,7 +135,7 @@ def _shims_of(runtime: Path) -> dict[str, list[tuple[str, str, int]]]:
 
 
 def send(number: signal.Signals, pids: Iterable[int]) -> None:
-    """Send a signal to those of the processes that still exist."""
+    """Send a signal to each process that still exists."""
     for pid in pids:
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.kill(pid, number)

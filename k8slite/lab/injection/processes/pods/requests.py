@@ -30,7 +30,7 @@ class Begun:
 
 @attrs.frozen
 class Begin(Request[Begun]):
-    """Injects the fault of a scenario's `step`. `addresses` has those of peers that are no pods."""
+    """A request to inject the fault in `step`. `addresses` lists the IPs of non-pod peers."""
 
     op = "begin"
     id: int

@@ -71,7 +71,7 @@ class ConnectionResets(PodMechanism[Resets]):
                 self.ledger.counters[part.id]["connections reset"] += count
 
     def _reset_from(self, pods: Sequence[PodInfo], is_hit: Callable[[Endpoint], bool]) -> int:
-        """Reset those connections of the pods whose remote end is hit. Returns their number."""
+        """Reset the pods' connections to the affected peers, and return how many were reset."""
         table, found = self.cluster.list_processes(), []
         for pod in pods:
             found += connections_of(pid for each in table.containers_of(pod) for pid in each.pids)

@@ -57,7 +57,7 @@ class PacketShaper:
         return False
 
     def _wait_for_tokens(self, size: int, now: float) -> float | None:
-        """How long until every bucket lets the packet pass; None if the queue is full."""
+        """Compute the delay until every token bucket admits a packet; None if the queue is full."""
         buckets = self._shaping.buckets
         if not buckets:
             return 0.0

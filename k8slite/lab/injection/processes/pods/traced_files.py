@@ -79,7 +79,7 @@ def by_descriptor(tid: int, fd: int) -> File | None:
 
 
 def by_path(tid: int, path: str, directory: int = AT_FDCWD, *, follows: bool = False) -> File:
-    """What a thread means by a path. `follows`: whether its last part may be a symbolic link."""
+    """Resolve a path as the thread sees it, following a final symlink if `follows` is set."""
     if own := OWN_DESCRIPTOR.fullmatch(path):
         directory, path = int(own[1]), own[2].lstrip("/")
     start = link_of(tid, directory)

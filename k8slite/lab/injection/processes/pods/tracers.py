@@ -32,7 +32,7 @@ Fields = Mapping[str, Any]
 
 @attrs.frozen
 class Answer:
-    """What a tracer has found. `clock_tracer.py` describes the fields."""
+    """A tracer's report. See `clock_tracer.py` for the fields."""
 
     measured: Mapping[str, int] = attrs.field(factory=dict)
     refused: Mapping[str, str] = attrs.field(factory=dict)
@@ -44,7 +44,7 @@ class Answer:
 
 @attrs.define
 class _Tracer:
-    """The tracer of a pod, with what it was last asked for and its answer."""
+    """A pod's tracer process, with the last request to it and its answer."""
 
     process: trio.Process
     socket: Path

@@ -63,7 +63,7 @@ class Point(enum.Flag):
 
 
 def points_of(hook: int, queue: int) -> Point:
-    """What a packet does that the rules of `rules_of` have queued."""
+    """Determine the direction of a packet that was queued by the rules from `rules_of`."""
     if hook == POSTROUTING:
         return Point.ARRIVES | Point.BETWEEN if queue == REQUESTS else Point.ARRIVES
     return Point.LEAVES if hook == PREROUTING else Point.BETWEEN
@@ -140,7 +140,7 @@ def rules_of(filters: Iterable[Filter], local: Collection[bytes]) -> dict[int, l
 
 
 class PacketVerdict(NamedTuple):
-    """What happens to a packet. `held_by` has the ids of the faults that delay it."""
+    """The decision on a packet. `held_by` has the IDs of the faults that delay it."""
 
     delay: float | None = 0.0
     """The seconds for which the packet is held; None if it is dropped."""

@@ -159,7 +159,7 @@ class Vdso:
             self._write(entry, jump)
 
     def restore(self) -> None:
-        """Undo `redirect`. No thread may be running. The code stays for those that are in it."""
+        """Undo `redirect` while all threads are stopped. The code stays for threads still in it."""
         for entry, jump in _jumps().items():
             self._write(entry, layout().image[entry : entry + len(jump)])
 

@@ -30,7 +30,7 @@ BTI_C, PACIASP, BRANCH, BRANCH_DISTANCE = 0xD503245F, 0xD503233F, 0x14000000, 0x
 
 
 def jump(image: bytes, entry: int, replacement: int) -> tuple[int, bytes]:
-    """Where to put which instruction, so that the function at `entry` runs its replacement.
+    """Return the offset and instruction that redirect the function at `entry` to `replacement`.
 
     With branch protection, a function must keep its first instruction, or else calling it is an
     error. If that one signs the return address, the replacement's first must undo it.
