@@ -32,7 +32,7 @@ def report(error: Exception, where: str) -> None:
 
 @contextmanager
 def recover(where: str) -> Iterator[None]:
-    """Report errors of the block, also those of its tasks, and go on after it."""
+    """Report and suppress recoverable errors raised in the block or in its tasks."""
     try:
         yield
     except* RECOVERABLE as errors:

@@ -171,7 +171,7 @@ class SimDisk:
         self._journal.append(changes)
 
     def append(self, inode: _Inode, data: bytes | bytearray | memoryview) -> None:
-        """Append to a file. A full disk takes what fits, and raises OSError (ENOSPC)."""
+        """Append to a file. If the disk fills up, write what fits and raise OSError (ENOSPC)."""
         room = min(self.limits) - self.used if self.limits else math.inf
         if len(data) > room:
             self.refused += 1
@@ -216,7 +216,7 @@ class SimDisk:
     # Faults
 
     def lose_power(self) -> None:
-        """Keep what is durable, and a random part of the rest."""
+        """Simulate power loss: keep all durable data and a random part of the unsynced data."""
         rng = self._rng
         kept = rng.randrange(len(self._journal) + 1) if self._journal else 0
         for changes in self._journal[:kept]:

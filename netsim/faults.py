@@ -51,7 +51,7 @@ class NetworkFaults(abc.ABC):
         ]
 
     def _networks(self, group: Group) -> list[str]:
-        """The hosts whose links a group uses: a further process uses those of its host."""
+        """List the hosts whose links a group uses. Extra processes share their host's links."""
         machines = self.fabric.machines
         names = (machines[n].network if n in machines else n for n in self._group(group))
         return list(dict.fromkeys(names))
@@ -126,7 +126,7 @@ class NetworkFaults(abc.ABC):
 
 
 class Faults(NetworkFaults):
-    """All faults of a World: those of networks and of disks."""
+    """The network and disk fault methods of a World."""
 
     hosts: dict[str, SimHost]
 

@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 
 class Surroundings(Protocol):
-    """What a host needs of its world."""
+    """The interface that a host needs from its World."""
 
     epoch: float
     hosts: dict[str, SimHost]
@@ -119,7 +119,7 @@ class SimHost:
     platter, platters = sim_disk, sim_disks  # their released names
 
     def neighbour(self, name: str) -> SimHost:
-        """Another host of the same world, by name. Raises KeyError."""
+        """Look up another host in the same world by name. Raises KeyError."""
         return self._world.hosts[name]
 
     @property

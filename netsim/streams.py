@@ -65,7 +65,7 @@ class _Pipe:
         self.writer: trio.lowlevel.Task | None = None
 
     def send(self, data: bytes) -> None:
-        """Send a segment (empty: end of file). It is delivered after those before it."""
+        """Send a segment for in-order delivery. An empty segment signals end of file."""
         now = self.fabric.now()
         at = now + self.link.transit(now, len(data))
         if self.link.lossy and self.queue:

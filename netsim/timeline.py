@@ -38,7 +38,7 @@ class Timeline:
         return self._heap[0][0] if self._heap else math.inf
 
     def run_due(self, now: float) -> None:
-        """Make all calls that are due, including those that they add for `now` or before."""
+        """Run all callbacks that are due, including any they schedule for `now` or earlier."""
         heap = self._heap
         while heap and heap[0][0] <= now:
             _, _, call, args = heapq.heappop(heap)

@@ -278,7 +278,7 @@ def _explained(world: World) -> Iterator[None]:
 
 
 class Outcome(NamedTuple, Generic[T]):
-    """What the scenario of a run has returned, and the hash of the run's trace."""
+    """A scenario's return value, and the hash of the run's trace."""
 
     result: T
     trace_hash: str

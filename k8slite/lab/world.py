@@ -40,7 +40,7 @@ class CannotInject(Exception):
 
 
 class Report(NamedTuple):
-    """What a component reported at a time of trio's clock. The event `log` is a line of its log."""
+    """An event reported by a component, timed by trio's clock. A `log` event is a log line."""
 
     time: float
     source: str
@@ -111,8 +111,10 @@ class Launcher(Protocol):
         ...
 
     async def start(self, network: PodNetwork, environment: Mapping[str, str]) -> trio.Process:
-        """A process with three pipes. Closing that of its standard error kills it and all that it
-        has started. Raises OSError."""
+        """Start a process with pipes for stdin, stdout and stderr.
+
+        Closing the stderr pipe kills the process and all its descendants. Raises OSError.
+        """
         ...
 
 

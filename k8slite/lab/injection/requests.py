@@ -54,7 +54,10 @@ class Injected(_Answer):
 
 @attrs.frozen
 class InjectFault(Request[Injected]):
-    """Begin a fault. With `replace`, it ends those of the same kind, target and owner."""
+    """A request to inject a fault.
+
+    With `replace`, existing faults of the same kind, target and owner end.
+    """
 
     op = "inject"
 
@@ -134,7 +137,7 @@ class FaultList(_Answer):
 
 @attrs.frozen
 class ListFaults(Request[FaultList]):
-    """List the active faults, and those that have ended `since` this time in seconds from 1970."""
+    """A request for the active faults, plus any that ended after the Unix time `since`."""
 
     op = "injected"
 
@@ -169,7 +172,7 @@ class Resumed(_Answer):
 
 @attrs.frozen
 class Resume(Request[Resumed]):
-    """End the faults that keep a target dead or paused, and start what waits for its restart."""
+    """A request to end the faults that keep a target down or paused, and restart it now."""
 
     op = "resume"
 
@@ -178,7 +181,7 @@ class Resume(Request[Resumed]):
 
 @attrs.frozen
 class DeleteMachine(Request[None]):
-    """Delete the machine of a node, as in a cloud. That is no fault, so `HealFaults` leaves it."""
+    """A request to delete a node's machine, as in a cloud. `HealFaults` does not undo this."""
 
     op = "delete-machine"
 

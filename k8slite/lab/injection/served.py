@@ -43,7 +43,7 @@ class Mechanism(Generic[C]):
         """Undo a fault, even if its targets are gone."""
 
     async def evidence(self, active: Active[C]) -> Evidence:
-        """What was observed until now. Called once more after `end`."""
+        """Return the evidence observed so far. This is called once more after `end`."""
         return SCRIPTED
 
     async def release(self, active: Active[C], components: Collection[C]) -> None:

@@ -45,7 +45,7 @@ class HistoryDoubted(NamedTuple):
 
 
 class LastError(NamedTuple):
-    """When a load ended, the latest operation of some kind through this pod had failed."""
+    """Records that a load's last operation of some kind through this pod failed."""
 
     t: float
     load: str

@@ -137,7 +137,7 @@ class Journal:
         return max((float(same[-1].t) for same in self._records.values()), default=0.0)
 
     def phase(self, name: str) -> float | None:
-        """When a phase began, or None if the run did not get there."""
+        """Return a phase's start time, or None if the run never reached it."""
         return next((phase.t for phase in self.of(Phase) if phase.name == name), None)
 
     @cached_property

@@ -37,7 +37,7 @@ _DUE: Final = attrgetter("t")
 
 
 class _Loss(NamedTuple):
-    """What is known of the end of a leader's time."""
+    """The known facts about how a leader lost its leadership."""
 
     leader: str
     since: float

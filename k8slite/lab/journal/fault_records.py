@@ -18,7 +18,7 @@ class FaultArmed(NamedTuple):
 
 
 class CallsTraced(NamedTuple):
-    """What a fault has seen of its pods' calls on files, from `t` to `end`."""
+    """Records the file syscalls that a fault observed in its pods, from `t` to `end`."""
 
     t: float
     end: float

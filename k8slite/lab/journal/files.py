@@ -24,7 +24,7 @@ LINE_MAX: Final = 64 << 20
 
 
 class JournalError(ValueError):
-    """A file is no journal that this version can read. The message is for the user."""
+    """Raised when a file is not a journal that this version can read. Shown to the user."""
 
 
 class JournalWriter:

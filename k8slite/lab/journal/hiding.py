@@ -51,7 +51,7 @@ class _Search(NamedTuple):
 
 
 class Passwords:
-    """The passwords of a run, which are those of the documents that it was given."""
+    """The passwords to redact in a run, collected from its input documents."""
 
     def __init__(self, *documents: Any) -> None:
         self._known: set[str] = set()
@@ -149,7 +149,7 @@ def _any_of(texts: Iterable[str], pattern: str) -> re.Pattern[str] | None:
 
 
 def _spellings(password: str) -> Iterator[str]:
-    """How programs print a password: as it is, quoted in some language, or in base64."""
+    """Yield the forms in which programs may print a password: plain, quoted or base64."""
     data = password.encode(errors="replace")
     yield from (password, quote(data), quote(data, safe=""), quote_plus(data))
     yield from (json.dumps(password)[1:-1], json.dumps(password, ensure_ascii=False)[1:-1])
@@ -158,7 +158,7 @@ def _spellings(password: str) -> Iterator[str]:
 
 
 def _within_base64(password: str) -> Iterator[str]:
-    """What a password becomes within a longer text in base64, at each of the three offsets."""
+    """Yield a password's base64 encoding at each of the three alignments within a longer text."""
     data = password.encode(errors="replace")
     for offset, first in enumerate((0, 2, 3)):
         yield base64.b64encode(bytes(offset) + data).decode()[first : (offset + len(data)) * 4 // 3]

@@ -26,7 +26,7 @@ LOGGED: Final = re.compile(
 
 
 class HistoryError(ValueError):
-    """A file is no history. The message is for the user."""
+    """Raised when a file is not a valid history. The message is shown to the user."""
 
 
 def text_of(data: bytes) -> str:

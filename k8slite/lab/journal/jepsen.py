@@ -81,7 +81,7 @@ def read_history(data: bytes, load: str) -> list[Call]:
 
 
 def history_lines(calls: Iterable[Call]) -> Iterator[str]:
-    """The JSON lines of a run's history. Their numbers are those that its calls have."""
+    """Yield a run's history as JSON lines, at the line numbers that its calls refer to."""
     for call, operation in _operations(calls):
         if call.key:
             key = json.loads(call.key)
@@ -128,7 +128,7 @@ def _operations(calls: Iterable[Call]) -> Iterator[tuple[Call, dict[str, Any]]]:
 
 
 def _completion(call: Call) -> Any:
-    """The value of a call's completion: its result, or as in Jepsen that of its invocation."""
+    """Return a completion's value: the call's result, or else its argument, as in Jepsen."""
     has_result = call.outcome == "ok" and (
         call.result is not None or call.f not in {*STORING, "cas"}
     )

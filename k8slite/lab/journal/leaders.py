@@ -75,7 +75,7 @@ def successions(states: Sequence[AppState]) -> Iterator[tuple[Tenure, Tenure]]:
 
 
 def first_write(journal: Journal, app: str, old: Tenure, new: Tenure, after: float) -> float | None:
-    """When a write that was sent `after` a time first succeeded under the new leader.
+    """Find when a write sent later than `after` first succeeded under the new leader.
 
     None if no load is aimed at the application, and infinity if none of its writes did.
     """

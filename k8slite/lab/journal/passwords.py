@@ -59,7 +59,7 @@ def is_password_name(name: object) -> bool:
 
 
 def _spans(text: str) -> list[tuple[int, int]]:
-    """Where the passwords of a text are, from left to right and without overlaps."""
+    """Find the non-overlapping spans of passwords in a text, from left to right."""
     matches = [match for place in PLACES for match in place.finditer(text)]
     for command in NEW_SECRET.finditer(text):
         matches += LITERAL.finditer(text, *command.span())
@@ -94,7 +94,7 @@ def _replace_in_words(words: Sequence[str], replace: Replace) -> list[str]:
 
 
 def replace_in_data(value: Any, replace: Replace, name: object = "") -> Any:
-    """A copy of a document with each password replaced. `name` is that of its field."""
+    """Copy a document with every password replaced. `name` is the field that holds `value`."""
     if isinstance(value, str):
         if is_password_name(name) and not NO_PASSWORD.fullmatch(value):
             return replace(value)

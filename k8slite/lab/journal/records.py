@@ -92,7 +92,7 @@ class Phase(NamedTuple):
 
 
 class Step(NamedTuple):
-    """A step that is no fault has ended, such as a wait, a manifest or a command."""
+    """Records the end of a step other than a fault, such as a wait, manifest or command."""
 
     t: float
     end: float

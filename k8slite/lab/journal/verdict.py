@@ -35,7 +35,7 @@ class Result(StrEnum):
 
 
 class Subject(StrEnum):
-    """What a check is about. Reports list the checks in this order."""
+    """The part of the system that a check covers. Reports list checks in this order."""
 
     APPLICATION = "application"
     CONTROL_PLANE = "controlPlane"
@@ -309,7 +309,7 @@ class Verdict:
         return {check.name: check for check in self.checks}[name]
 
     def to_json(self) -> dict[str, Any]:
-        """What `-o json` prints. Times are in seconds."""
+        """Build the output of `-o json`. Times are in seconds."""
         return {
             "name": self.name,
             "result": self.result.value,

@@ -38,7 +38,7 @@ class ManifestRefused(Exception):
 
 @attrs.define
 class ObjectClient:
-    """Changes objects. It retries while the API is away, so the caller limits the time."""
+    """Changes objects, retrying while the API is unavailable. Callers must set a timeout."""
 
     _client: Client
     created: list[Obj] = attrs.field(factory=list)
@@ -63,13 +63,13 @@ class ObjectClient:
         return applied
 
     async def delete(self, objects: Iterable[Obj]) -> None:
-        """Delete those that exist, without waiting until they are gone. Raises ManifestRefused."""
+        """Delete the objects that exist, without waiting for them. Raises ManifestRefused."""
         for obj in reversed(list(objects)):
             if obj["metadata"].get("name"):
                 await self._send(obj, _delete)
 
     async def delete_created(self) -> None:
-        """Delete what `apply` has created, and the claims that its StatefulSets have made.
+        """Delete the objects that `apply` created, along with their StatefulSets' claims.
 
         The next run would otherwise start on this one's data. Raises ManifestRefused.
         """

@@ -30,7 +30,7 @@ ALWAYS_CHANGING: Final = ("Lease", "Endpoints", "EndpointSlice", "Pod")
 
 
 class Ref(NamedTuple):
-    """What identifies an object, even if it is deleted and made again."""
+    """An object's identity, which stays the same if it is deleted and recreated."""
 
     kind: str
     namespace: str

@@ -28,7 +28,7 @@ RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
 
 
 class NotReplaceable(Exception):
-    """Kubernetes would not replace these pods. The message says why."""
+    """Raised when Kubernetes would not replace these pods. The message explains why."""
 
 
 class Replacer:

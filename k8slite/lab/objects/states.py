@@ -21,7 +21,7 @@ _MISSING: Final = object()
 
 
 def why_not_ready(obj: Obj) -> str:
-    """What an object still lacks, or "" if it is ready."""
+    """Explain why an object is not ready, or return "" if it is."""
     kind, spec, status = obj["kind"], obj.get("spec") or {}, obj.get("status") or {}
     if obj["apiVersion"] == "apps/v1" and kind != "ControllerRevision":
         if status.get("observedGeneration", 0) < obj["metadata"].get("generation", 0):
@@ -76,7 +76,7 @@ class Expectation:
     check: Callable[[Obj], object] | None = None
 
     def problem(self, obj: Obj) -> str:
-        """What does not hold; "" if all does."""
+        """Describe the first unmet expectation, or return "" if all are met."""
         holds, seen = condition_state(obj, self.condition) if self.condition else (True, "")
         if not holds:
             return seen

@@ -41,7 +41,7 @@ AXIS_RIGHT: Final = 610
 
 
 class Box(NamedTuple):
-    """Where a transaction is drawn."""
+    """The position and contents of a transaction's box in the diagram."""
 
     left: float
     width: float
@@ -65,7 +65,7 @@ class Box(NamedTuple):
 
 
 def card(journal: Journal, check: Check, anomaly: Anomaly, facts: Child, more: Child) -> Html:
-    """Build the section of a report for a violation. `facts` tell its time and its faults."""
+    """Build the report section for a violation. `facts` describes its time and faults."""
     sentences = [tag("li", f"{each.text}.") for each in anomaly.dependencies[:TOLD_MAX]]
     conclusion = f"{anomaly.conclusion[:1].upper()}{anomaly.conclusion[1:]}."
     why = [

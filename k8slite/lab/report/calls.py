@@ -24,7 +24,7 @@ PROOFS_MAX: Final = 6
 
 
 class Lanes:
-    """Adds lanes to `requests`, beside those of the loads."""
+    """Adds lanes for client calls to `requests`, alongside the loads' own lanes."""
 
     def __init__(self, requests: dict[str, Requests]) -> None:
         self._requests = requests
@@ -49,7 +49,7 @@ class Lanes:
         return None
 
     def mark(self, journal: Journal, checks: Iterable[Check]) -> list[dict[str, Any]]:
-        """Add the calls that checks have marked. Returns those that prove each first violation."""
+        """Add the calls that checks marked, and return the proof of each first violation."""
         marked = [check for check in checks if check.marks]
         calls = {(call.load, call.invoked): call for call in journal.of(Call)} if marked else {}
         proofs: list[dict[str, Any]] = []

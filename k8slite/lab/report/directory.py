@@ -35,7 +35,7 @@ BEGINNINGS_OF_EDITABLE: Final = {
 
 
 def report_files(directory: str | Path) -> OwnFiles:
-    """The files of a report, including those of releases that kept no list. Raises OSError."""
+    """Find a report's files, even if an older release left no list of them. Raises OSError."""
     return OwnFiles(directory, _recognized)
 
 

@@ -100,7 +100,7 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
 
 
 def _overview(checks: Sequence[Check]) -> Html:
-    """Sum up the checks in a row for each subject, beginning with those that did not pass."""
+    """Summarize the checks in one row per subject, with non-passing checks first."""
 
     def label(check: Check) -> str:
         limited = [each for each in check.measurements if each.limit is not None]

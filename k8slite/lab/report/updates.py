@@ -44,7 +44,7 @@ _UNUSED_FIELDS: Final = ("step", "details")
 
 
 def record_json(record: Record) -> dict[str, Any]:
-    """Encode a record as the journal does, without what no view shows."""
+    """Encode a record as the journal does, omitting data that no view displays."""
     return {
         name: value[:TEXT_LENGTH_MAX] if isinstance(value, str) else value
         for name, value in records.to_json(up_to_date(record)).items()

@@ -38,7 +38,7 @@ def questions(fault: Fault, seed: int) -> dict[AppPods, AppPods]:
 def aimed(
     fault: Fault, answers: Mapping[AppPods, Target], hit: Mapping[str, Sequence[str]]
 ) -> Aimed:
-    """Put in the `answers` to `questions`, and what the steps with these names have `hit`.
+    """Resolve a fault's targets from the `answers` to `questions` and what earlier steps `hit`.
 
     Raises CannotInject.
     """

@@ -42,7 +42,7 @@ class FirstStart:
 
     @property
     def healed(self) -> float | None:
-        """When the last of the faults that have struck has ended; None while there is none."""
+        """The time at which the last triggered fault was healed, or None if none has been."""
         return max((each.end for each in self.faults if each.healed.is_set()), default=None)
 
 
@@ -54,7 +54,7 @@ async def open_first_start(
     observers: Observers,
     journal: JournalWriter,
 ) -> AsyncIterator[FirstStart]:
-    """Arm those of the steps that have `start: first`, around a block with the setup.
+    """Arm the steps marked `start: first` for the duration of a block that runs the setup.
 
     If the application does not serve within `recoveryTimeout` after such a fault, that is recorded,
     and the block ends with NotReady.

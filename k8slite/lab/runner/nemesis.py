@@ -61,7 +61,7 @@ def started_record(t: float, id_: int, injection: Injection, name: str = "") -> 
 
 
 def evidence_record(t: float, id_: int, injection: Injection) -> FaultEvidence:
-    """The record of what was seen of a fault."""
+    """Build the journal record of a fault's evidence."""
     evidence = injection.evidence
     text = evidence.text or "no effect was seen"
     return FaultEvidence(
@@ -378,7 +378,7 @@ async def _without_apps(targets: list[AppPods]) -> list[Target]:
 
 
 def _key(injection: Injection) -> tuple[int, float]:
-    """What identifies a fault, even if its cluster is restarted and counts anew."""
+    """Build a key for a fault that stays unique even if a cluster restart resets the IDs."""
     return injection.id, injection.began
 
 

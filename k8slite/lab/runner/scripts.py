@@ -60,7 +60,7 @@ class Script:
 
     @property
     def evidence(self) -> Evidence:
-        """What its code has observed. Code that has failed proves nothing."""
+        """Return the evidence that the script observed. A script that failed proves nothing."""
         seen = list(dict.fromkeys(self._observed))
         if self._failure or not seen:
             return Evidence(False, self._failure or "its code did not call context.observe")

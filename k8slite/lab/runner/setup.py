@@ -48,7 +48,7 @@ class Setup:
     """The uids of the Jobs that are not the setup's, or were recorded as running."""
 
     async def carry_out(self) -> None:
-        """Go through the entries. Also raises Invalid if the API refuses a manifest.
+        """Run the setup entries in order. Also raises Invalid if the API rejects a manifest.
 
         Files are applied without waiting in between, since each may need a later one to get
         ready. A command runs when all that is above it is ready.

@@ -39,7 +39,7 @@ WAITS: Final[Mapping[type, str]] = {s.Wait: "sleep", s.WaitUntil: "wait"}
 
 
 def describe_step(step: s.Step) -> str:
-    """A step that is no fault, in a few words."""
+    """Briefly describe a step other than a fault."""
     match step:
         case s.Wait():
             return f"wait {duration_text(step.seconds)}"

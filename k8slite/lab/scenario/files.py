@@ -74,7 +74,7 @@ def find_file(name: str | Path) -> Path:
 def include_from(
     directory: Path, name: str, read: Callable[[Any], Any], parameters: Parameters | None = None
 ) -> list[Any]:
-    """What `read` makes of each manifest in a file or directory. Raises Invalid, BadFile."""
+    """Apply `read` to each manifest in a file or directory. Raises Invalid or BadFile."""
     path = directory / os.path.expanduser(name)
     if name.startswith(SHIPPED_PREFIX):
         paths = {SHIPPED_PREFIX + each.stem: each for each in _files_in(SHIPPED / "manifests")}

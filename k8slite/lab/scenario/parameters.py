@@ -50,7 +50,7 @@ def text_of(value: object) -> str:
 
 
 def _plain(value: Any) -> Any:
-    """The data for what was written. Unlike in YAML 1.1, `on`, `off`, `yes` and `no` are text."""
+    """Convert a value to plain data. Unlike in YAML 1.1, `on`, `off`, `yes` and `no` stay text."""
     if isinstance(value, Mapping):
         return {str(key): _plain(each) for key, each in value.items()}
     if isinstance(value, list | tuple):

@@ -154,7 +154,7 @@ class Action:
 
 
 class StopSteps(Exception):
-    """An `Action` raises this to skip all further steps. Checkers judge what was recorded."""
+    """Raised by an `Action` to skip the remaining steps. The journal is still checked."""
 
 
 @attrs.frozen

@@ -18,7 +18,7 @@ class LeaseViolation(AssertionError):
 
 @dataclass
 class LeaseLife:
-    """What a client knows of its lease. Times in seconds."""
+    """A client's observations of its lease. Times are in seconds."""
 
     lease: int
     ttl: float

@@ -121,7 +121,7 @@ class Pods:
         return f"!{phase}" not in self.phases and (not wanted or phase in wanted)
 
     def written(self) -> str | dict[str, Any]:
-        """The form in a scenario: text where that says everything, or else a mapping."""
+        """Return the target in scenario notation: a string if possible, or else a mapping."""
         if len(self.names) == 1 and self == Pods(names=self.names):
             return f"pod:{self.names[0]}"
         share = f":{self.count}" if self.count else f":{self.percent:g}%" if self.percent else ""
@@ -143,7 +143,7 @@ PODS: Final = record(Pods)
 
 @attrs.frozen
 class PodInfo:
-    """What selection needs to know of a pod."""
+    """The attributes of a pod that are needed to match it against a target."""
 
     namespace: str
     name: str

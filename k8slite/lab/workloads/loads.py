@@ -102,7 +102,7 @@ class Loads:
         return sender.recorded_until if sender else 0.0
 
     async def before_fault(self) -> None:
-        """Let each load make the state that the next fault should meet, such as a held lock."""
+        """Let each load prepare state for the next fault to hit, such as a held lock."""
         async with trio.open_nursery() as nursery:
             for each in self._running:
                 nursery.start_soon(each.before_fault)

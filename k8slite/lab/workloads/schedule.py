@@ -32,7 +32,7 @@ TIMEOUT: Final = "no answer in time"
 
 
 def due_times(rate: float, together: int = 1) -> Iterator[float]:
-    """When each request is due, in seconds from the start."""
+    """Generate each request's scheduled time, in seconds from the start."""
     together = max(together, math.ceil(rate / WAKEUPS_MAX))
     return (number // together * together / rate for number in itertools.count())
 
@@ -52,7 +52,7 @@ class _Queue:
     next_success: _Moment = attrs.field(factory=_Moment)
 
     async def take_turn(self, deadline: float) -> bool:
-        """Take a slot, unless none gets free before the deadline.
+        """Acquire a slot, or return False if none is free before the deadline.
 
         A request then gets its whole timeout. With only the rest of it, every request after a stall
         would be cut short and cost a new connection, and the load would prolong the stall.
@@ -133,7 +133,7 @@ class Sender:
         self._record(result, sent, began, success)
 
     def _record(self, op: Op, sent: float, began: float, success: _Moment) -> None:
-        """Journal a request. Its latency is that of its answer, or of a longer stall it met."""
+        """Record a request. Its latency is its response time, or a longer stall that it met."""
         end, queue = self._journal.now(), self._queues[op.process]
         if op.outcome == "ok":
             queue.next_success.t, queue.next_success = end, _Moment()

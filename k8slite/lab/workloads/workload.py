@@ -42,7 +42,7 @@ def concurrency_option(count: int) -> Any:
 
 
 class Failed(Exception):
-    """A request failed. `certain` says that it had no effect and never will."""
+    """Raised when a request fails. `certain` means that it had no effect and never will."""
 
     def __init__(self, reason: str, *, certain: bool = False) -> None:
         super().__init__(reason)
@@ -63,7 +63,7 @@ class NotSent(Exception):
 
 @attrs.frozen(kw_only=True)
 class Abilities:
-    """What a cluster offers to workloads. It is known before the cluster starts."""
+    """The features that a cluster offers to workloads, known before it starts."""
 
     simulated: bool
     services: bool

@@ -229,7 +229,7 @@ def _pin(fault: Fault, snapshot: Snapshot, rng: random.Random) -> Resolved:
 
 
 def _check(resolved: Resolved, cluster: SupervisorView) -> Resolved:
-    """Leave out what this cluster cannot break. Raises NoTarget if nothing remains."""
+    """Drop the targets that this cluster cannot break. Raises NoTarget if none remain."""
     hit, effect = resolved.hit, resolved.fault.effect
     if isinstance(effect, DiskPreparation | FileChange | Pressure | Traced):
         raise NoTarget(f"{resolved.fault.kind} hits only pods, not {hit.names[0]}")

@@ -150,7 +150,7 @@ class ApplicationObserver:
         return [_Workload(kind, obj, self._pods_of(obj)) for kind, obj in found]
 
     def _entries_about(self, workload: _Workload) -> Iterator[tuple[ObjectState, list[Obj]]]:
-        """The entries of `expect` on its readiness in the end, each with what it selects."""
+        """Yield the `expect` entries on a workload's final readiness, with their selections."""
         for entry in self._expect:
             if isinstance(entry, ObjectState) and entry.window == "after":
                 chosen = [e for e in (workload.obj, *workload.pods) if _selects(entry, e)]

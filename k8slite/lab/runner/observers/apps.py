@@ -110,7 +110,7 @@ class AppObserver:
             member.denied = asked
 
     async def _renew(self, members: Iterable[_Member]) -> None:
-        """Have these pods asked now, and wait until each has answered or counts as silent."""
+        """Query these pods now, and wait until each has answered or is considered silent."""
         now, members = self._journal.now(), list(members) if self.app.leader else []
         for member in members:
             member.wanted.set()
@@ -162,7 +162,7 @@ class AppObserver:
         return not problem, problem
 
     def has_failed_over(self) -> tuple[bool, str]:
-        """Whether another pod has taken over from the leader that a fault hit, and what is seen."""
+        """Return whether another pod has replaced the leader that was hit, and a description."""
         leaders = self._leaders()
         is_new = bool(leaders) and leaders[-1] is not self._deposed
         return is_new, self.problem() or f"{leaders[-1].pod.name} still leads"

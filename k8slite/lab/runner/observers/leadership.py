@@ -32,7 +32,7 @@ ENDED: Final = re.compile(rb"k8slite-exit-code ([0-9]+)\n")
 
 
 class Answer(NamedTuple):
-    """Whether a pod leads, or None if that is unknown, and what shows it."""
+    """Whether a pod is the leader (None if unknown), with the supporting observation."""
 
     leads: bool | None
     seen: str

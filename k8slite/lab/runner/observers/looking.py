@@ -34,7 +34,7 @@ HEADERS: Final = (("User-Agent", "k8slite-chaos"), ("Connection", "close"))
 
 
 class Look(NamedTuple):
-    """Whether a condition holds, and what was seen. Further lines of `seen` are details."""
+    """The result of probing a condition. `seen` has a summary line, followed by details."""
 
     ok: bool
     seen: str
@@ -118,7 +118,7 @@ async def _http(world: World, probe: HttpProbe) -> Look:
 async def _way_to(
     world: World, probe: HttpProbe
 ) -> tuple[Callable[[], Awaitable[trio.abc.Stream]], str, str]:
-    """How to connect, the Host header, and the path."""
+    """Resolve an HTTP probe to a connect function, a Host header and a path."""
     if probe.service:
         address, _, port = probe.service.partition(":")
         namespace, _, name = address.rpartition("/")

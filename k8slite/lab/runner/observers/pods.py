@@ -46,7 +46,7 @@ def containers_of(pod: Obj) -> list[Obj]:
 
 
 class PodObserver:
-    """Follows pods. `run` reads the logs of those that were hit or have crashed."""
+    """Watches pods. `run` reads the logs of pods that were hit by a fault or crashed."""
 
     def __init__(self, world: World, client: Client, journal: JournalWriter) -> None:
         self._world, self._client, self._journal = world, client, journal
@@ -151,7 +151,7 @@ class PodObserver:
             self._record_lines(key)
 
     async def _read_container(self, key: str, status: Obj, *, previous: bool) -> None:
-        """Read the logs of a container, and record the exits that its status tells of."""
+        """Read a container's logs, and record the exits reported in its status."""
         name = status["name"]
         states = (status.get(field, {}).get("terminated") for field in ("lastState", "state"))
         exits = [each for each in states if each and _identity(key, name, each) not in self._exits]
@@ -230,7 +230,7 @@ def _identity(key: str, container: str, ended: Obj) -> tuple[str, ...]:
 
 
 def _abridged(log: list[str]) -> list[str]:
-    """The last lines of a log with timestamps, after those with its error if these are earlier."""
+    """Shorten a timestamped log to its tail, keeping any earlier lines with a fatal error."""
     cut = len(log) - TAIL_LINES
     if cut <= 0:
         return log

@@ -28,7 +28,7 @@ REPEAT_SECONDS: Final = 1.0
 
 
 class Prober:
-    """Probes the conditions of `expect`. The run's records tell it which windows may be open."""
+    """Probes the `expect` conditions, using the run's records to track which windows are open."""
 
     def __init__(
         self,
@@ -83,7 +83,7 @@ class Prober:
                     nursery.start_soon(self._probe_until_it_holds, index)
 
     async def after_recovery(self) -> None:
-        """Make the probes that are made once, and repeat those that may have held too early."""
+        """Run the one-time probes, and repeat any whose earlier success may be stale."""
         earlier = self._journal.now() - REPEAT_SECONDS
         async with trio.open_nursery() as nursery:
             for index, condition in self._conditions.items():
@@ -133,7 +133,7 @@ class Prober:
                 await trio.sleep(WAIT_SECONDS)
 
     def _may_be_open(self, window: Window) -> bool:
-        """Whether a probe can count. Only the whole journal tells when a window has closed."""
+        """Whether a probe made now could count. A window's exact end is known only afterwards."""
         now = self._journal.now()
         if not isinstance(window, str):
             if window.fault:

@@ -57,7 +57,7 @@ class _Tail:
 
 @contextlib.contextmanager
 def file_reports(logs: Path) -> Iterator[Callable[[], list[Report]]]:
-    """A function that returns what was added to a cluster's logs since it was last called."""
+    """Create a function that returns the cluster's new log entries since its last call."""
     tails: dict[str, _Tail] = {}
 
     def find(*, from_end: bool) -> None:

@@ -49,7 +49,7 @@ class Reading(NamedTuple):
 
 
 class _Stage(Enum):
-    """How far the wait after the load has come. Each stage is content with less evidence."""
+    """The stage of the wait after a load. Later stages accept weaker evidence."""
 
     EARLY = auto()
     LATE = auto()
@@ -119,7 +119,7 @@ class Convergence:
         self._load_ended = math.inf
 
     def wrote(self, value: Any, pod: str, invoked: float, acknowledged: float = math.inf) -> None:
-        """Take note of a write that has or may have taken effect."""
+        """Record a write that has, or may have, taken effect."""
         certain = acknowledged if math.isfinite(acknowledged) else self._seen.get(value, math.inf)
         self._writes[value] = _Write(pod, invoked, certain)
         if math.isfinite(certain):
@@ -128,7 +128,7 @@ class Convergence:
                 self._markers.add(value)
 
     def saw(self, values: Values, t: float) -> None:
-        """Take note of values that a read has returned."""
+        """Record the values that a read returned."""
         for value in (values - self.expected) & self._writes.keys():
             self._writes[value] = self._writes[value]._replace(certain=t)
             self.expected.add(value)
@@ -169,11 +169,11 @@ class Convergence:
             self._progress.setdefault(key, _Progress(t, missing)).update(t, missing)
 
     def missing(self, pod: str | None = None) -> Values:
-        """The values that a pod lacked in the last reading; by default, those that all lacked."""
+        """Return the values missing from a pod's last read, or by default from every pod's."""
         return self._progress[pod].missing
 
     def lags(self) -> dict[str, int]:
-        """How many writes each pod lacked when it was last heard, if it lacked any."""
+        """Count the writes that each lagging pod was missing when it last answered."""
         return {pod: len(self.missing(pod)) for pod in sorted(self._heard) if self.missing(pod)}
 
     def silent(self, reading: Reading) -> set[str]:

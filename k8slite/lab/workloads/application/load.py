@@ -237,7 +237,7 @@ class Driver(w.LoadClient):
         return client
 
     def saw(self, client: Client, operation: Operation, answer: Answer) -> None:
-        """Take note of a call that has ended."""
+        """Observe a completed call. Subclasses may override this hook."""
 
     async def read_final_state(self) -> None:
         """Read the data that has survived, once the system has recovered. Raises Failed."""
@@ -255,7 +255,7 @@ class Driver(w.LoadClient):
         self.last_value = max([self.last_value, *numbers])
 
     async def call(self, client: Client, operation: Operation) -> tuple[Operation, Answer]:
-        """Do an operation of the history. No other may be in flight for this client."""
+        """Run and record an operation. The client must have no other operation in flight."""
         answer = await self.pool.call(client, operation)
         self._failures = 0 if answer.outcome == "ok" else self._failures + 1
         if not self._is_rejection(client, operation, answer):
@@ -291,7 +291,7 @@ class Driver(w.LoadClient):
     # The load
 
     def saw_record(self, record: Record) -> None:
-        """Take note of a record of the run. A subclass that overrides this calls it too."""
+        """Observe a journal record. Subclasses that override this must call `super()`."""
         if type(record) in (FaultStarted, FaultArmed):
             self.pool.is_strict = False
         elif type(record) is AppState and record.app == self.app:
@@ -330,7 +330,7 @@ class Driver(w.LoadClient):
         pool.place()
 
     async def warm_up(self) -> None:
-        """Start the programs once all pods have their addresses, which programs are told."""
+        """Start the client programs once every pod has an address to pass to them."""
         while not self.pool.clients:
             await trio.sleep(PODS_SECONDS / 2)
             with contextlib.suppress(*REQUEST_ERRORS):

@@ -62,7 +62,7 @@ class LockLoad(ApplicationLoad):
 
     @property
     def known_lease(self) -> float:
-        """The lease that the scenario states, or else that of a ready-made client, or else 0."""
+        """The lease duration from the scenario, or else from a built-in client, or else 0."""
         if self.lease or not self.client.use:
             return self.lease
         written = dict(self.client.env).get("CLIENT_LEASE", "")
@@ -73,7 +73,7 @@ class LockLoad(ApplicationLoad):
 
 
 class _Trial:
-    """Tracks faults, to tell for how long the lock must stay with its holder.
+    """Tracks faults to determine how long the current holder must keep the lock.
 
     A trial begins with a fault. It ends when the application refuses a rival although it is well
     again, since only then can it show that it has forgotten the holder.
@@ -186,11 +186,11 @@ class _LockDriver(Driver):
             self._expect_orphan()
 
     def _expect_orphan(self) -> None:
-        """Note that a client that is gone may have the lock, as after an unknown outcome."""
+        """Record that a departed client may hold the lock, as after an unknown outcome."""
         self._orphan_until = trio.current_time() + (2 * self.load.known_lease or ORPHAN_SECONDS)
 
     def _is_rejection(self, client: Client, operation: Operation, answer: Answer) -> bool:
-        """Whether an acquire was refused. During a long hold, only the error's text tells."""
+        """Whether an acquire was refused. During a long hold, this relies on the error text."""
         is_kept = self._is_held and self._trial.is_on
         if not (self._refusals and (is_kept or trio.current_time() < self._orphan_until)):
             return super()._is_rejection(client, operation, answer)

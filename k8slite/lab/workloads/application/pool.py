@@ -131,7 +131,7 @@ class Pool:
             client.pod = pod
 
     async def call(self, client: Client, operation: Operation) -> Answer:
-        """Have a client, whose turn the caller holds, do an operation of the history.
+        """Run and record an operation on a client. The caller must hold that client's turn.
 
         Raises NotSent and NotReady.
         """
@@ -194,7 +194,7 @@ class Pool:
             await trio.lowlevel.checkpoint()
 
     async def stop_outdated(self) -> None:
-        """Stop the early programs that have ended, or were told of other pods than there are."""
+        """Stop the pre-started programs that have exited or have an outdated list of pods."""
         for client in self.clients:
             is_outdated = client.early_among != list(self._networks.values())
             if client.early_among and client.program and (is_outdated or client.program.has_ended):

@@ -30,7 +30,7 @@ class Nonsense(ValueError):
 
 
 class Operation(NamedTuple):
-    """What a client is asked to do."""
+    """An operation for a client program to perform."""
 
     f: str
     value: Any = None
@@ -48,7 +48,7 @@ class Operation(NamedTuple):
 
 
 class Answer(NamedTuple):
-    """How an operation has ended."""
+    """A client program's answer to an operation."""
 
     outcome: Literal["ok", "fail", "info"]
     value: Any = None

@@ -61,7 +61,7 @@ class _QueueDriver(SettlingDriver):
         self._unknown_dequeues = 0
 
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
-        """Take out the messages of an earlier run."""
+        """Drain any messages left by an earlier run."""
         taken: set[int] = set()
         repeats, deadline = 0, trio.current_time() + stretched(FINAL_SECONDS)
         while (answer := (await self.pool.peek(client, DEQUEUE)).answer).value is not None:
@@ -88,7 +88,7 @@ class _QueueDriver(SettlingDriver):
             self._repeats = 0 if is_progress else self._repeats + 1
 
     async def settle(self) -> None:
-        """Dequeue beside every pod, until the queue is empty and nothing more is to be expected."""
+        """Dequeue through every pod until the queue is empty and no more messages are expected."""
         self._repeats, was_empty = 0, False
         # A dequeue with an unknown outcome could have taken a message, so as few as possible go to
         # clients that are refused anyway.

@@ -66,7 +66,7 @@ class _RegisterDriver(Driver):
         self._seen = 0
 
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
-        """Read a key, only to see whether the client can say that a key is absent."""
+        """Read a key, to check that the client can report a missing key."""
         return _read(0), (await self.pool.peek(client, _read(0))).answer
 
     async def try_out(self, client: Client) -> tuple[Operation, Answer]:

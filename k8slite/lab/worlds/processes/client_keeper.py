@@ -87,7 +87,7 @@ def _use_dns_of_pod(etc: Path) -> None:
 
 
 def _enter_image(wanted: dict[str, Any], etc: Path) -> None:
-    """Continue as the first process of a container, confined at least as that of a pod is."""
+    """Continue as PID 1 of a container that is confined at least as tightly as a pod's."""
     check(libc.unshare(CLONE_NEWPID | CLONE_NEWIPC), "make the namespaces")
     if child := os.fork():
         os._exit(_exit_code(os.waitpid(child, 0)[1]))
@@ -155,7 +155,7 @@ def _mount_proc(root: Path, masked: Sequence[str]) -> None:
 
 
 def _keep_capabilities(kept: Sequence[int]) -> None:
-    """Give up all other capabilities, also for the programs that this process executes."""
+    """Drop all capabilities except `kept`, for this process and any programs it executes."""
     for capability in range(64):
         if capability not in kept and libc.prctl(PR_CAPBSET_READ, capability, 0, 0, 0) == 1:
             check(libc.prctl(PR_CAPBSET_DROP, capability, 0, 0, 0), "drop capabilities")
@@ -218,7 +218,7 @@ def _exit_code(status: int) -> int:
 
 
 def _wait(client: int) -> int:
-    """The exit code of the client, or 0 if it is to be stopped."""
+    """Wait for the client and return its exit code, or 0 if asked to stop it first."""
     wakeups, waker = os.pipe2(os.O_NONBLOCK)
     signal.set_wakeup_fd(waker)
     for number in (signal.SIGCHLD, signal.SIGTERM, signal.SIGINT, signal.SIGHUP):

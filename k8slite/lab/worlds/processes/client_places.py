@@ -80,7 +80,7 @@ class ProcessLauncher:
         return 0
 
     def _by_cgroup(self, pod: PodInfo) -> tuple[int, int] | None:
-        """The oldest process in the pod's cgroup, which is that of its sandbox."""
+        """Find the pod's sandbox process, which is the oldest process in its cgroup."""
         statuses = pod.obj.get("status", {}).get("containerStatuses") or ()
         ids = [each.get("containerID", "").rpartition("/")[2] for each in statuses]
         words = [f"pod{pod.uid}", *(each for each in ids if len(each) == 64)]
@@ -132,7 +132,7 @@ async def open_launcher(
     image: str,
     directory: str,
 ) -> ProcessLauncher:
-    """A launcher of a client's command or image. `environment` is that of the user's commands."""
+    """Open a launcher for a client's command or image, with the user commands' `environment`."""
     spec, _ = layout.read()
     wanted: dict[str, Any]
     wanted = {"command": command, "directory": directory, "environment": {}, "layers": ()}

@@ -114,13 +114,13 @@ def wants_disks(scenario: Scenario) -> bool:
 
 
 def prepare_disks(scenario: Scenario, layout: Layout) -> None:
-    """Have new pods get disks for their volumes, if a step needs that. Raises WorldError."""
+    """Back new pods' volumes with disks, if any step needs that. Raises WorldError."""
     if wants_disks(scenario):
         switch_disks_on(layout)
 
 
 def switch_disks_on(layout: Layout) -> None:
-    """Have new pods get disks for their volumes, until the cluster stops. Raises WorldError."""
+    """Back new pods' volumes with disks until the cluster stops. Raises WorldError."""
     try:
         with contextlib.closing(RemoteFaults(layout.socket, owned=True)) as faults:
             faults.connect(disks=True)

@@ -221,7 +221,7 @@ async def _clear_world(cluster: _Cluster, footprint: Footprint, world: ProcessWo
 
 
 async def _damage(world: ProcessWorld) -> str:
-    """What faults have left behind, or "" if the cluster is healthy without any."""
+    """Describe any lasting damage from faults, or return "" if the cluster is healthy."""
     problem = "the cluster does not tell its status"
     with trio.move_on_after(stretched(HEALTHY_SECONDS)):
         for each in await world.faults(world.host.now()):

@@ -171,7 +171,7 @@ class ProcessWorld:
         return self._services[key]
 
     async def _from_nodes(self, address: Address, family: int) -> Connect:
-        """A function that connects to an address from the nodes in turn, skipping those hit."""
+        """Create a function that connects to `address` from each fault-free node in turn."""
         if self._node_sockets is None:
             rows = (await self.status())["components"].values()
             pids = {r["node"]: r["pid"] for r in rows if r["role"] == "kubelet" and r["pid"]}

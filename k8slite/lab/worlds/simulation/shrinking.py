@@ -40,7 +40,7 @@ def shrink(scenario: Scenario, seed: int, first_failing: FirstFailing) -> Scenar
 
 
 def removals(count: int) -> Iterator[range]:
-    """Which of so many faults to leave out: all, each half, each quarter, and so on."""
+    """Yield ranges of faults to try removing: all, each half, each quarter, and so on."""
     size = count
     while size:
         for start in reversed(range(0, count, size)):  # late faults are the least likely causes

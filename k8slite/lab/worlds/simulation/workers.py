@@ -28,7 +28,7 @@ class WorkerFailed(Exception):
 
 
 def cores() -> int:
-    """The number of processors that this process may use."""
+    """Return the number of CPUs that this process may use."""
     return len(os.sched_getaffinity(0))
 
 

@@ -114,7 +114,7 @@ class SimWorld:
         return self.cluster.faults_since(since)
 
     async def reach_service(self, namespace: str, name: str, port: str) -> Connect:
-        """A function that connects to a Service from the nodes in turn, skipping those hit."""
+        """Create a function that connects to a Service from each fault-free node in turn."""
         if (namespace, name, port) in self._services:
             return self._services[namespace, name, port]
         address = await service_address(self, namespace, name, port)
@@ -175,7 +175,7 @@ async def run_on(
 
 
 def warm_up() -> None:
-    """Start a small cluster once, so that forks inherit what is computed at first use."""
+    """Start a small cluster once, so that forked workers inherit lazily initialized state."""
 
     async def nothing(cluster: SimCluster) -> None:
         await cluster.find("controller-manager-leader")

@@ -138,7 +138,7 @@ class Vdso:
         return all(self._read(entry, len(jump)) == jump for entry, jump in _jumps().items())
 
     def unsafe_addresses(self) -> set[int]:
-        """Where no thread may go on after `redirect`: in the middle of the new jumps."""
+        """List the addresses inside the jumps from `redirect`, where no thread may resume."""
         return {self.address + at + n for at, jump in _jumps().items() for n in range(1, len(jump))}
 
     def offset(self) -> int:
