@@ -25,7 +25,7 @@ _all: WeakValueDictionary[int, Memo[Any, Any] | FifoCache[Any]] = WeakValueDicti
 
 
 def json_to_keep(value: Any) -> bytes:
-    """JSON that takes only its size. That of orjson keeps its whole buffer, of at least 4 KiB."""
+    """Encode compact JSON for caching, without retaining orjson's buffer of 4 KiB or more."""
     return bytes(memoryview(orjson.dumps(value)))
 
 
@@ -36,7 +36,7 @@ def forget_results() -> None:
 
 
 class Memo(dict[K, T]):
-    """Results by short keys. It is emptied when it is full, so that a hit costs only a lookup."""
+    """A cache for short keys. It is cleared when full, so a hit costs only a lookup."""
 
     def __init__(self, size: int) -> None:
         self._size = size
@@ -64,7 +64,7 @@ def memoised(function: Callable[[K], T]) -> Callable[[K], T]:
 
 
 class FifoCache(Generic[T]):
-    """Results by the JSON of their argument. If the cache is full, the oldest one is dropped."""
+    """A first-in, first-out cache of results, keyed by the JSON of the argument."""
 
     def __init__(self, size: int) -> None:
         self._size = size

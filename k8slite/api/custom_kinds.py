@@ -114,7 +114,7 @@ def custom_kinds(definition: Obj) -> Iterator[CustomKind]:
 
 
 def _form(schema: Any) -> str:
-    """Equal for schemas with the same fields."""
+    """Return a canonical string for comparing schemas, ignoring their descriptions."""
     if isinstance(schema, dict):
         kept = {k: v for k, v in schema.items() if k != "description" or isinstance(v, dict)}
         return f"{{{','.join(f'{k!r}:{_form(kept[k])}' for k in sorted(kept))}}}"

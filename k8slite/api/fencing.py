@@ -1,5 +1,4 @@
-"""The header by which leaders prove their leadership with each write, so that former leaders cannot
-write. Pure.
+"""The fencing header, which stops a former leader's writes from being accepted. Pure.
 
 The API server executes the write in one transaction with a check that the Lease is as claimed. So
 slow clocks, paused processes and delayed requests cannot lead to two active leaders. Other API

@@ -140,7 +140,7 @@ def format_time(epoch: float) -> str:
 
 @lru_cache(maxsize=256)
 def _format_seconds(epoch: int) -> str:
-    """Cached, since the same few times are formatted again and again."""
+    """Format whole seconds as RFC 3339. Cached, because the same few times recur."""
     return datetime.fromtimestamp(max(ZERO_TIME, min(epoch, LAST_TIME)), UTC).isoformat()[:19] + "Z"
 
 

@@ -92,7 +92,7 @@ class SelectorError(ValueError):
 
 
 def _check_count(terms: int) -> None:
-    """The selector of a watch is evaluated for every event."""
+    """Limit the number of terms, because a watch evaluates its selector for every event."""
     if terms > TERMS_MAX:
         raise SelectorError(f"a selector may have at most {TERMS_MAX} terms")
 
@@ -386,7 +386,7 @@ def value_at(value: Any, path: str) -> Any:
 
 
 def _aliases(path: str) -> tuple[str, ...]:
-    """Where else built-in kinds have a field. Events have other names in their two API groups."""
+    """Return a field's alternative paths, such as its names in the two Event API groups."""
     first, _, rest = path.partition(".")
     if first in ("involvedObject", "regarding"):
         return f"involvedObject.{rest}", f"regarding.{rest}"

@@ -165,8 +165,10 @@ def go_json(value: Any) -> str:
 
 
 class ApiError(Exception):
-    """An error response. `code`: the HTTP status. `reason`: that of the API. `retry_after`: seconds
-    or None. `continue_`: a token to continue an expired list.
+    """An error response from the Kubernetes API.
+
+    `code` is the HTTP status and `reason` is the Status reason. `retry_after` is in seconds, or
+    None. `continue_` is a token for continuing an expired list.
     """
 
     def __init__(
@@ -256,7 +258,7 @@ def not_found(kind: Kind, name: str) -> ApiError:
 
 
 def resource_not_found() -> ApiError:
-    """404 for an unknown resource in a served group."""
+    """Build the 404 error for an unknown resource in a served group."""
     return ApiError(404, "NotFound", "the server could not find the requested resource", {})
 
 
@@ -271,8 +273,10 @@ MODIFIED = (
 
 
 def conflict(kind: Kind, name: str, message: str = MODIFIED, *, subresource: str = "") -> ApiError:
-    """409. With `subresource`, the message has "pods/binding" as resource, as in some cases of
-    kube-apiserver.
+    """Build a 409 Conflict error.
+
+    With `subresource`, the message names it, as in "pods/binding". kube-apiserver does the same in
+    some cases.
     """
     resource, details = kind.resource, _resource_details(kind, name)
     if subresource:
@@ -291,8 +295,9 @@ def conflict_kind(kind: str, group: str, name: str, message: str) -> ApiError:
 
 
 def apply_conflict(causes: Sequence[tuple[str, str]]) -> ApiError:
-    """409 of server-side apply. `causes`: for each conflict the manager (`"one"` or `"one" using
-    v1`) and the field path.
+    """Build the 409 error for server-side apply conflicts.
+
+    `causes` gives each conflict's manager (`"one"` or `"one" using v1`) and field path.
     """
     rows = [
         {"reason": "FieldManagerConflict", "message": f"conflict with {manager}", "field": path}
@@ -314,7 +319,7 @@ def apply_conflict(causes: Sequence[tuple[str, str]]) -> ApiError:
 
 
 def invalid(kind: Kind, name: str, errors: Sequence[FieldError]) -> ApiError:
-    """422 with a cause for each invalid field."""
+    """Build a 422 Invalid error with a cause for each invalid field."""
     return invalid_kind(kind.kind, kind.group, name, errors)
 
 
@@ -322,7 +327,10 @@ REFUSAL_LENGTH_MAX = 1024 * 1024
 
 
 def _within_limit(errors: Sequence[FieldError]) -> Sequence[FieldError]:
-    """The first errors. Each error of a long list may show all of it, which would be gigabytes."""
+    """Truncate a list of errors to a bounded total length.
+
+    Each error about a long list may quote the whole list, which could add up to gigabytes.
+    """
     length = 0
     for count, error in enumerate(errors, 1):
         length += len(error.message())
@@ -357,7 +365,7 @@ def bad_request(message: str) -> ApiError:
 
 
 def forbidden(kind: Kind | None, name: str, message: str) -> ApiError:
-    """403: `pods "x" is forbidden: MESSAGE`; without a name `pods is forbidden: MESSAGE`."""
+    """Build a 403 error such as `pods "x" is forbidden: MESSAGE`. The name is optional."""
     if kind is None:
         return ApiError(403, "Forbidden", f"forbidden: {message}", {})
     text = f"{kind.resource} {quote(name)}" if name else kind.resource
@@ -373,7 +381,7 @@ def unauthorized() -> ApiError:
 def expired(
     message: str = "The resourceVersion for the provided list is too old.", continue_: str = ""
 ) -> ApiError:
-    """410 Expired: the client must list again."""
+    """Build a 410 Expired error, which tells the client to list again."""
     return ApiError(410, "Expired", message, continue_=continue_)
 
 
@@ -382,7 +390,7 @@ def too_old_resource_version(requested: int, oldest: int) -> ApiError:
 
 
 def too_large_resource_version(requested: int, current: int) -> ApiError:
-    """504 with the cause that client-go's reflector recognises."""
+    """Build the 504 error that client-go's reflector recognizes as a too large version."""
     message = f"Too large resource version: {requested}, current: {current}"
     return ApiError(
         504,
@@ -414,7 +422,7 @@ def internal(message: str) -> ApiError:
 
 
 def plain_internal(message: str) -> ApiError:
-    """500 without a reason, as kube-apiserver returns for untyped errors."""
+    """Build a 500 error without a reason, as kube-apiserver does for untyped errors."""
     return ApiError(500, "", message)
 
 
@@ -440,6 +448,6 @@ def not_acceptable(accepted: Sequence[str]) -> ApiError:
 
 
 def rejected_patch() -> ApiError:
-    """422 for a JSON patch with a failed test or a missing path."""
+    """Build the 422 error for a JSON patch with a failed test or a missing path."""
     message = "the server rejected our request due to an error in our request"
     return ApiError(422, "Invalid", message, {})

@@ -66,7 +66,10 @@ class Settings:
 
 
 def read_admission(text: str, directory: Path | None = None) -> Settings:
-    """Relative paths start at `directory`. If it is None, other files are not read."""
+    """Parse an AdmissionConfiguration.
+
+    Relative paths are resolved against `directory`. If it is None, referenced files are not read.
+    """
     document = read_document(text, "AdmissionConfiguration")
     settings: dict[str, Any] = {}
     for i, plugin in enumerate(document.get("plugins") or ()):

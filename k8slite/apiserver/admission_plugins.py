@@ -185,9 +185,9 @@ class Plugins:
         }
 
     def changing(self, resource: str) -> tuple[Hook, ...]:
-        """The hooks that may change objects of a resource, in order."""
+        """Return the mutating hooks for a resource, in order."""
         return self._changing.get(resource) or self._changing[EVERY]
 
     def refusing(self, resource: str) -> tuple[Hook, ...]:
-        """The hooks that may refuse them, in order."""
+        """Return the validating hooks for a resource, in order."""
         return self._refusing.get(resource) or self._refusing[EVERY]

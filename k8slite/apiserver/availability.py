@@ -1,4 +1,4 @@
-"""Knows whether the store answers this server, and what that means for requests.
+"""Tracks whether the store is reachable, and holds or rejects requests while it is not.
 
 The server checks the store periodically. While an answer is overdue, new writes are held back, so
 that they can still be refused with the certainty that nothing was changed. Waiting requests end in
@@ -113,7 +113,7 @@ class Availability:
         self._notify()
 
     async def _pause(self) -> None:
-        """Wait for the next check. Those of idle servers fall together, and share one quorum."""
+        """Wait for the next check. Idle servers align their checks to share one quorum read."""
         began = trio.current_time()
         self._usual_at = self._idle_at = began + stretched(self._period)
         if not is_starved():
@@ -150,7 +150,7 @@ class Availability:
                 self._end_requests()
 
     def set_rotation(self, in_rotation: bool) -> None:
-        """Follow the decision of the load balancer."""
+        """Record whether the load balancer has this server in rotation."""
         self.in_rotation = in_rotation
         if not in_rotation:
             self._end_requests()
@@ -174,7 +174,7 @@ class Availability:
         return bool(self._period) and (writes or self.silent_seconds > 0 or not self.in_rotation)
 
     async def guard(self, serve: Callable[[], Awaitable[T]], *, writes: bool) -> T:
-        """Serve a request, unless or until the store is given up.
+        """Serve a request, but fail it if the store is or becomes unavailable.
 
         Raises ApiError 503 if nothing was changed, and 504 for a write that may be applied.
         """

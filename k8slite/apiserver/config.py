@@ -27,7 +27,7 @@ MEGABYTE = 1024 * 1024
 
 @frozen
 class Rotation:
-    """Limits of audit log files; 0: none, except for the size, where it means 100 MB."""
+    """Audit log rotation limits. 0 means no limit, except for the size, where it means 100 MB."""
 
     age_days: int = 0
     backups: int = 0
@@ -77,7 +77,7 @@ class EtcdConfig:
 
 @frozen
 class ApiserverConfig:
-    """One of several API servers on the same store.
+    """The configuration of one API server. Several servers can share a store.
 
     `identity` names this server. It must be unique among running servers and the same after a
     restart. Times are in seconds; port ranges include both ends.

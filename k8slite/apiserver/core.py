@@ -1,4 +1,4 @@
-"""All parts of an API server: those of its handlers, and those of the pipeline around them."""
+"""Bundles the components that an API server's handlers and request pipeline use."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The flags of an API server that runs by itself, and the configuration that they mean."""
+"""Parses the command-line flags of a standalone API server into its configuration."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Forgets the past, so that memory follows the data: old revisions, and deleted definitions.
+"""Frees the memory held by old revisions and deleted CRDs.
 
 The store and the watch cache keep the history of one `compact_seconds`, and up to a fifth more.
 """
@@ -29,7 +29,7 @@ ROUNDS: Final = 5
 
 
 async def run_housekeeping(core: Core) -> None:
-    """Run forever."""
+    """Compact old revisions and drop unused caches periodically, until cancelled."""
     watch_cache = core.watch_cache
     definitions = watch_cache.cache(CUSTOM_RESOURCE_DEFINITIONS)
     revisions = deque([watch_cache.revision], maxlen=ROUNDS + 1)
@@ -51,7 +51,7 @@ async def run_housekeeping(core: Core) -> None:
 
 
 async def _compact(core: Core, revision: int) -> None:
-    """All servers do this. `Compacted` means that another one was faster, which is fine."""
+    """Compact the store. Every server does this, so a `Compacted` error is harmless."""
     try:
         with trio.move_on_after(core.config.store_seconds):
             await core.store.compact(revision)

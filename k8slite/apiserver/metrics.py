@@ -1,5 +1,7 @@
-"""What the API server counts, under kube-apiserver's names, so that existing dashboards and alerts
-work. For what is read from its state at each scrape, see `gauges`.
+"""The API server's counters and histograms.
+
+They use kube-apiserver's names, so existing dashboards and alerts work. See `gauges` for the values
+that are read at scrape time.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ _WEBHOOK = ("name", "operation", "type")
 
 
 class _Row(NamedTuple):
-    """Where requests are counted that have the same labels, except for the status code."""
+    """The metric series for requests whose labels differ only in the status code."""
 
     dry_run: str
     labels: tuple[str, ...]

@@ -125,7 +125,7 @@ class Pipeline:
         return answer
 
     async def serve_as(self, request: Request, user: User) -> Answer:
-        """Answer a request that the server makes itself: unauthorized, uncounted and unaudited."""
+        """Serve an internal request, skipping authorization, metrics and auditing."""
         try:
             answer = await self._serve(request, request_info(request), user)
         except* _ANSWERED as errors:
@@ -184,7 +184,7 @@ class Pipeline:
         return answer
 
     async def _new_kind(self, info: RequestInfo) -> Kind:
-        """A kind that has just been defined through another server. Raises ApiError 404."""
+        """Look up a kind that was just defined through another server. Raises ApiError 404."""
         await self._has_caught_up()
         kind = self._core.kinds.find(info.group, info.version, info.resource)
         if kind is None:

@@ -28,7 +28,7 @@ RESIGN_SECONDS = 1.0
 
 
 class Shutdown:
-    """The shutdown of one server. It happens once."""
+    """Coordinates a server's graceful shutdown, which happens at most once."""
 
     def __init__(self, core: Core, listeners: Sequence[Listener], membership: Membership) -> None:
         self._core = core

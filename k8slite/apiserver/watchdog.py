@@ -1,4 +1,4 @@
-"""Ends a request that keeps the server's only thread for too long, or takes too much memory.
+"""Aborts requests that block the server's only thread too long or use too much memory.
 
 Three megabytes can ask for a lot: a million items that each get a large default, or an error with a
 long path. Known cases have limits of their own; this is for the others. A timer of processor time

@@ -20,7 +20,7 @@ __all__ = ["Api", "ObjList"]
 
 
 class ObjList(NamedTuple):
-    """One page of a list. `continue_` is the argument for the next page, and "" on the last one."""
+    """One page of a list. `continue_` is the token for the next page, or "" on the last."""
 
     items: list[Obj]
     resource_version: str

@@ -45,7 +45,10 @@ class Dialler:
         return secure
 
     def _session(self, address: Address) -> ssl.SSLSession | None:
-        """Call it only once for each connection, as it copies certificates, which takes 1 ms."""
+        """Return the TLS session to resume.
+
+        Call it once per connection, as it takes about 1 ms to copy the certificates.
+        """
         stranger = self._strangers.get(address)
         session = stranger.session if stranger is not None else None
         if session is not None and session.has_ticket:  # received with the first response

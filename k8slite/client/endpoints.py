@@ -1,4 +1,4 @@
-"""Chooses the API server of a client, and leaves one that has gone silent.
+"""Chooses which API server a client uses, and fails over when one stops responding.
 
 A paused or unreachable server does not close its connections, and an idle watch looks the same as a
 dead one. So a client that waits for a silent server pings it, as HTTP/2 clients do. If the ping is
@@ -55,7 +55,7 @@ class _Server:
 
 
 class Endpoints:
-    """Equivalent API servers in the order in which they are tried. One that fails becomes the last.
+    """Interchangeable API servers in order of preference. A failed one moves to the end.
 
     `spare`: addresses at which further servers may appear. Errors do not mention them.
     """
@@ -106,7 +106,7 @@ class Endpoints:
                 await server.pinged.aclose()
 
     async def monitor(self, period: float, headers: Sequence[tuple[str, str]]) -> None:
-        """Run forever: check each server that has been awaited in silence for `period` seconds.
+        """Ping each server that has left a request unanswered for `period` seconds, forever.
 
         Changes in quick succession mean that all servers are slow, and each change adds load. So
         the period doubles with each further change, until there has been none for a while. A single
@@ -128,7 +128,7 @@ class Endpoints:
                         calm_at = trio.current_time() + CALM_PERIODS * period
 
     def _next_look(self, period: float, has_pinged: bool) -> float:
-        """When a server that is awaited may have been silent for too long.
+        """Return the next time to check for unresponsive servers.
 
         A client that only pings, or waits for nothing, takes all the time that it is allowed.
         """
@@ -141,7 +141,7 @@ class Endpoints:
     async def _check(
         self, server: _Server, period: float, headers: Sequence[tuple[str, str]]
     ) -> bool:
-        """Ping the server, and leave it if only another one answers. Returns True if it did."""
+        """Ping the server, and fail over if only another one responds. Returns whether it did."""
         asked_at = trio.current_time()
         replacement = None
         async with trio.open_nursery() as nursery:

@@ -215,7 +215,7 @@ class EventRecorder:
             self.dropped += 1
 
     async def run(self) -> None:
-        """Write events. Run forever.
+        """Write recorded events to the API server until cancelled.
 
         While new events keep coming, the component is busy with work that matters more, and they
         are written one at a time. Afterwards the backlog is written in concurrent batches.
@@ -265,7 +265,7 @@ class EventRecorder:
 async def open_event_recorder(
     api: Api, host: Host, component: str, node: str = ""
 ) -> AsyncIterator[EventRecorder]:
-    """A running recorder. Events that are still waiting at the end of the block are lost."""
+    """Run an event recorder. Events still queued at the end of the block are dropped."""
     recorder = EventRecorder(api, host, component, node)
     async with open_background() as nursery:
         nursery.start_soon(recorder.run, name=f"events {component}")

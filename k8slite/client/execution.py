@@ -55,12 +55,12 @@ class Execution:
         return started
 
     async def write(self, data: bytes) -> None:
-        """Write to its standard input, unless it has ended."""
+        """Write to the command's standard input, unless the command has exited."""
         if not self._has_ended:
             await self._send(events.BytesMessage(STDIN + data))
 
     async def read(self) -> bytes:
-        """The next part of its standard output and error; b"" when it has ended."""
+        """Read the next chunk of stdout and stderr. Returns b"" once the command has exited."""
         while not (self._output or self._has_ended):
             await self._receive()
         output, self._output = self._output, b""

@@ -247,7 +247,7 @@ class SharedInformers:
 
 @asynccontextmanager
 async def open_informers(api: Api, host: Host) -> AsyncIterator[SharedInformers]:
-    """Shared informers, which stop at the end of the block."""
+    """Open a set of shared informers, which stop at the end of the block."""
     async with open_background() as nursery:
         yield SharedInformers(api, host, nursery)
 
@@ -263,7 +263,7 @@ async def open_informer(
     fields: str = "",
     indexes: Mapping[str, Index] | None = None,
 ) -> AsyncIterator[Informer]:
-    """A running informer. Call `wait_synced` before you conclude that an object does not exist."""
+    """Run an informer. Call `wait_synced` before concluding that an object does not exist."""
     informer = Informer(api, kind, host, namespace, labels=labels, fields=fields, indexes=indexes)
     async with open_background() as nursery:
         nursery.start_soon(informer.run, name=f"informer {kind.resource}")

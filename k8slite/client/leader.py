@@ -78,7 +78,7 @@ class LeaderElectionConfig:
             )
 
     def lasting(self, times: int) -> LeaderElectionConfig:
-        """The same Lease, lasting so many times as long, but `LONG_LEASE_SECONDS` at most."""
+        """Return a copy with its durations multiplied, up to a lease of `LONG_LEASE_SECONDS`."""
         times = min(times, max(1, int(LONG_LEASE_SECONDS / self.lease_seconds)))
         return evolve(
             self,
@@ -126,7 +126,7 @@ class Decision(Enum):
 def decide(
     state: LeaderState, identity: str, lease: Obj | None, now: float, usual_seconds: float = inf
 ) -> Decision:
-    """What to do with the Lease (None: there is none), after `state.observe` (pure).
+    """Decide what to do with the Lease, which may be None. Call `state.observe` first (pure).
 
     A restarted leader takes its Lease back at once, unless that lasts longer than `usual_seconds`.
     It then waits like the standbys, so that a busy machine does not change who takes over.
@@ -237,7 +237,7 @@ class _Elector:
         self.state = state
 
     def _adapt(self) -> None:
-        """Choose the times of the next attempt. It may shorten the Lease although it fails."""
+        """Choose the timings of the next attempt, which may shorten the Lease even if it fails."""
         usual = self._usual
         starved = usual.lasting(round(stretched(usual.lease_seconds) / usual.lease_seconds))
         retry = usual.retry_seconds * starved.lease_seconds / usual.lease_seconds

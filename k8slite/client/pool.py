@@ -85,7 +85,7 @@ class Pool:
         return self._donor._give() if self._donor else None
 
     def _give(self) -> Connection | None:
-        """An older connection may lead to a server that has failed since."""
+        """Take a just-used idle connection, if any. An older one's server may have failed since."""
         since = trio.current_time() - JUST_USED_SECONDS
         if self._idle and self._idle[-1].heard_at > since and self._idle[-1].is_fresh():
             return self._idle.pop()

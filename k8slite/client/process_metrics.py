@@ -1,4 +1,4 @@
-"""The former place of `raftkv.base.process_metrics`."""
+"""A compatibility alias for `raftkv.base.process_metrics`."""
 
 from raftkv.base.process_metrics import process_text
 

@@ -67,7 +67,7 @@ class DirtyQueue(Generic[K]):
         return key
 
     def done(self, key: K) -> bool:
-        """A worker has finished the key; True if it must be handled again."""
+        """Mark a key as processed, and return whether it must be processed again."""
         self._processing.remove(key)
         if key not in self._dirty:
             return False
@@ -106,7 +106,7 @@ class DelayedKeys(Generic[K]):
 
 
 class RateLimiter(Generic[K]):
-    """Delays that double with each failure of a key, in seconds."""
+    """Per-key exponential backoff: the delay in seconds doubles with each failure."""
 
     def __init__(
         self,
@@ -197,7 +197,7 @@ class WorkQueue(Generic[K]):
         return ready
 
     def add_after(self, key: K, seconds: float) -> None:
-        """Add a key after so many seconds (0 or less: now)."""
+        """Add a key after a delay in seconds, or immediately if the delay is not positive."""
         if seconds <= 0:
             self.add(key)
         else:
@@ -220,7 +220,7 @@ class WorkQueue(Generic[K]):
         return self._limiter.failures(key)
 
     def forget(self, key: K) -> None:
-        """Handling the key succeeded: reset its back-off."""
+        """Reset a key's backoff after it has been processed successfully."""
         self._limiter.forget(key)
 
     async def get(self) -> K:
@@ -251,7 +251,7 @@ class WorkQueue(Generic[K]):
         self._free_at[key] = now + self._spacing
 
     def done(self, key: K) -> None:
-        """The key is handled; if it was added meanwhile, it is handled again."""
+        """Mark a key as processed. If it was added again in the meantime, it is requeued."""
         if self._observer is not None:
             now = trio.current_time()
             self._observer.done(now - self._since.pop(key, now))

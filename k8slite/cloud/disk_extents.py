@@ -1,4 +1,4 @@
-"""Tells where a file has data and which blocks it owns, without reading it."""
+"""Finds a file's data ranges and disk blocks without reading it."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Extent(NamedTuple):
 
 
 def data_ranges(fd: int, offset: int = 0) -> Iterator[range]:
-    """The parts of an open file that are no holes. This moves the file's position."""
+    """Return the ranges of an open file that are not holes. This moves the file position."""
     stop = offset
     while True:
         try:

@@ -1,4 +1,4 @@
-"""Gives files back a seeded part of what a power loss took, as a real disk may have kept it.
+"""Restores a seeded part of the unsynced data after a power loss, as a real disk might.
 
 What a program has not synced is mostly still in the page cache, where no disk sees it. So the files
 are copied before the loss, and compared afterwards. Only what a program wrote after its last sync
@@ -25,7 +25,7 @@ FS_IOC_GETVERSION: Final = 0x80087601
 
 
 class Inode(NamedTuple):
-    """What a name stands for. ext4 uses numbers again, but with another generation."""
+    """A file's identity. ext4 reuses inode numbers, but with a new generation."""
 
     kind: int
     number: int
@@ -83,7 +83,7 @@ def _files(inodes: dict[str, Inode]) -> dict[Inode, str]:
 
 
 def flushed_files(saved: Saved, image: int) -> set[Inode]:
-    """The files of which some block has reached the image. Ask before that is mounted again."""
+    """Return the files that have a block in the image. Call this before remounting it."""
 
     def has_data(extent: Extent) -> bool:
         found = next(data_ranges(image, extent.physical), None) if extent.physical else None
@@ -95,7 +95,7 @@ def flushed_files(saved: Saved, image: int) -> set[Inode]:
 def keep_part(
     directory: Path, saved: Saved, share: float, seed: str, flushed: Collection[Inode]
 ) -> int:
-    """Bring back a share of what the directory has lost. Returns the bytes that were kept."""
+    """Restore a fraction of the directory's lost data, and return the bytes restored."""
     former, present, kept = saved.inodes, inodes_in(directory), 0
     # ext4 commits changes of names in their order, which is not known here. So new names are kept
     # all together, and only if they were the only such changes.
@@ -143,7 +143,7 @@ def keep_sectors(
     rng: random.Random,
     data: Sequence[range] | None = None,
 ) -> int:
-    """Make a file more like what had been `written`, and return the bytes that this took.
+    """Restore some of a file's lost sectors from `written`, and return the bytes restored.
 
     Each overwritten sector is kept with the probability `share`. Of what was appended, a beginning
     is kept, whose mean length is that share. A file that was given a greater length has the old or

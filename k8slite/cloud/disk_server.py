@@ -63,7 +63,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def fail_writes(control: str, ranges: Sequence[range], seconds: float = 0.0) -> None:
-    """Make the disk with this control file refuse writes to these bytes, and to no others."""
+    """Make the disk with this control file fail writes to exactly these byte ranges."""
     setting = FAILING.pack(time.monotonic() + seconds, len(ranges))
     setting += b"".join(RANGE.pack(each.start, each.stop) for each in ranges)
     with contextlib.suppress(FileNotFoundError), open(control, "r+b") as file:
@@ -220,8 +220,10 @@ class Server:
         )
 
     def _flush(self) -> None:
-        """ext4 flushes before and after a commit block. Both belong to one sync of a program, so
-        only the first is delayed.
+        """Handle a flush request, applying any injected delay or hang.
+
+        ext4 flushes before and after a commit block. Both belong to one sync, so only the first is
+        delayed.
         """
         is_second, self._has_committed = self._has_committed, False
         began, (hangs, delay) = time.monotonic(), self._settings()
@@ -238,8 +240,10 @@ class Server:
 
 
 def leave_mounts() -> None:
-    """Give up all mounts. The last process of a mount namespace unmounts its file systems as it
-    exits, and this one would then wait for its own answers forever.
+    """Detach from all mounts.
+
+    The last process in a mount namespace unmounts its file systems on exit, and this one would
+    deadlock waiting for its own replies.
     """
     if _libc.unshare(CLONE_NEWNS) or _libc.mount(None, b"/", None, MS_REC | MS_PRIVATE, None):
         sys.exit(f"no mount namespace: {os.strerror(ctypes.get_errno())}")

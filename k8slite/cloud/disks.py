@@ -1,4 +1,4 @@
-"""Gives the directory of a volume a disk of its own, which can be slow, full or without power.
+"""Backs a volume with its own virtual disk, which can be slow, fill up or lose power.
 
     DIRECTORY  <-  ext4  <-  loop device  <-  FUSE  <-  disk_server.py  <-  image
 
@@ -96,7 +96,7 @@ def home_of(volumes: Path) -> Path:
 
 @attrs.frozen
 class Disk:
-    """The disk that a directory has, or can get. `home`: see `home_of`."""
+    """The virtual disk of a directory, which may not exist yet. `home` comes from `home_of`."""
 
     home: Path
     directory: Path
@@ -155,14 +155,14 @@ class Disk:
         return 0, 0
 
     def power_off(self, *, keeps: bool = False) -> None:
-        """Lose what was not synced, and end all waits for the disk.
+        """Simulate power loss: discard unsynced writes and abort all pending I/O.
 
         They fail, unless `power_cycle` is going to keep a part: that must read the files first.
         """
         self._control(IS_OFF, bytes([READABLE if keeps else OFF]))
 
     def power_cycle(self, keep: float = 0.0, seed: str = "") -> int:
-        """Mount the disk anew. No process may be using it.
+        """Remount the disk. No process may be using it.
 
         Of what was not synced, it keeps about the share `keep`, chosen by the seed. Returns the
         bytes that were kept.
@@ -220,7 +220,10 @@ class Disk:
             shutil.rmtree(self._file(""))
 
     def _create(self) -> None:
-        """The image gets its name when it has all files, so a crash loses nothing."""
+        """Create the disk image.
+
+        It is renamed into place once complete, so a crash loses nothing.
+        """
         if os.path.ismount(self.directory) or self.directory.is_symlink():
             raise OSError(f"{self.directory} is no plain directory")
         self.discard()
@@ -284,7 +287,7 @@ class Disk:
 
 
 def make_home(home: Path) -> None:
-    """Create the directory for disks, and try one. If that fails, nothing is left."""
+    """Create the directory for disks and test one disk, cleaning up if that fails."""
     trial = Disk(home, home.with_name(".trial"))
     try:
         home.mkdir(mode=0o700, parents=True)
@@ -308,7 +311,7 @@ def disks_in(home: Path) -> list[Disk]:
 
 
 def heal_all(home: Path) -> None:
-    """Call this before killing processes: one that waits for a hanging disk does not end."""
+    """Heal all disks. Call this before killing processes, which cannot exit while I/O hangs."""
     for disk in disks_in(home):
         disk.heal()
 
@@ -354,7 +357,7 @@ def _is_loop_mount(path: Path) -> bool:
 
 
 def _unmount(path: Path) -> None:
-    """Unmount a disk, if there is one. Raises OSError for a mount that is none."""
+    """Unmount a disk if there is one. Raises OSError if something else is mounted there."""
     while _is_loop_mount(path):
         checked(libc.umount2(os.fsencode(path), MNT_DETACH | UMOUNT_NOFOLLOW), f"unmount {path}")
     if os.path.ismount(path):
@@ -414,7 +417,7 @@ def _open_loop(file: int) -> int:
 
 
 def _loop_device(number: int) -> str:
-    """The path of a loop device. A container's /dev lacks those that are younger than it."""
+    """Return a loop device's path. A container's /dev lacks devices created after it started."""
     path = f"/dev/loop{number}"
     if not os.path.exists(path):
         major, minor = Path(f"/sys/block/loop{number}/dev").read_text().split(":")
@@ -433,8 +436,9 @@ def _opened(directory: Path) -> Iterator[int]:
 
 
 def _run(*command: str | Path, fds: tuple[int, ...] = ()) -> None:
-    """A server, which gets `fds`, is not marked as a process of the cluster, since it must outlive
-    those: they are killed before the disks are released.
+    """Run a command, or start a disk server if `fds` are given.
+
+    A server is not marked as a cluster process, because those are killed before disks are released.
     """
     done = subprocess.run(
         command,

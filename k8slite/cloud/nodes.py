@@ -132,7 +132,7 @@ def _ours(node: Obj) -> tuple[object, ...]:
 
 
 class NodeController:
-    """Uses one informer for all Nodes. `routes`: None without a network."""
+    """Reconciles Nodes with the cloud's machines. `routes` is None if there is no network."""
 
     def __init__(
         self,
@@ -153,12 +153,14 @@ class NodeController:
         nodes.add_handler(self._changed)
 
     def _changed(self, old: Obj | None, new: Obj | None) -> None:
-        """Ignores heartbeats: thousands of nodes send hundreds per second."""
+        """Schedule a sync if a node changed, ignoring heartbeats, which can be hundreds
+        a second.
+        """
         if old is None or new is None or _ours(old) != _ours(new):
             self._dirty.set()
 
     async def run(self) -> None:
-        """Run forever."""
+        """Reconcile nodes and routes until cancelled."""
         await self._nodes.wait_synced()
         while True:
             self._dirty = trio.Event()

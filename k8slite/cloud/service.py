@@ -86,7 +86,7 @@ def planned(service: Obj, address: str | None) -> tuple[Obj | None, Obj | None]:
 
 
 class ServiceController:
-    """Uses one informer for all Services."""
+    """Assigns load balancer addresses to Services."""
 
     def __init__(
         self, api: Api, provider: BalancerProvider, services: Informer, events: EventRecorder
@@ -102,7 +102,7 @@ class ServiceController:
         self._dirty.set()
 
     async def run(self) -> None:
-        """Run forever."""
+        """Reconcile the load balancers of Services until cancelled."""
         await self._services.wait_synced()
         while True:
             self._dirty = trio.Event()

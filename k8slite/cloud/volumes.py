@@ -20,7 +20,7 @@ VALID_NAME: Final = re.compile(r"[0-9a-z][0-9a-z-]*")
 
 @attrs.frozen
 class LocalVolumes:
-    """Implements `k8slite.controllers.volume_provider.VolumeProvider`.
+    """A `VolumeProvider` that keeps each volume in a local directory.
 
     A directory is filled and emptied under a hidden name, so one with the name of a volume is
     complete. Files are copied one by one: a copy of a volume in use is not of a single moment.

@@ -34,7 +34,7 @@ class Create:
 
 @frozen
 class Update:
-    """PUT of an object or one of its subresources, at the resourceVersion it carries."""
+    """Replace an object or subresource, conditional on the object's resourceVersion."""
 
     kind: Kind
     obj: Obj

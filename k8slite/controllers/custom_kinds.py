@@ -24,7 +24,7 @@ Removed = Callable[[Kind, bool], None]
 
 
 class CustomKinds:
-    """Follows the definitions. The callbacks are called for existing kinds and for each change."""
+    """Watches CRDs, and calls its callbacks for each existing kind and each change."""
 
     def __init__(
         self, context: Context, added: Added | None = None, removed: Removed | None = None

@@ -1,4 +1,4 @@
-"""Carries out the actions of a plan, in order or in waves, and reads objects past the caches."""
+"""Executes a plan's actions, in order or in batches, and reads objects without the caches."""
 
 from __future__ import annotations
 
@@ -34,8 +34,9 @@ async def carry_out(
 async def carry_out_together(
     api: Api, recorder: EventRecorder, actions: Sequence[Action], done: Done | None = None
 ) -> None:
-    """Carry out independent actions in waves of 1, 2, 4... A wave with a failure is the last one,
-    so a thousand creations that a quota forbids cost one request.
+    """Execute independent actions in slow-start batches of 1, 2, 4 and so on.
+
+    It stops after a batch with a failure, so a thousand creations over quota cost one request.
 
     Raises the first failure, one of REQUEST_ERRORS.
     """

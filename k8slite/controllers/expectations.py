@@ -1,4 +1,4 @@
-"""What a controller has just created or deleted, until its cache shows that (pure).
+"""Remembers a controller's creations and deletions until its cache shows them (pure).
 
 A controller that creates a pod and then plans from a cache without that pod would create another
 one. So it adds its own writes to what the cache shows, until the cache contains the object or is
@@ -36,7 +36,7 @@ class Expectations:
         self._deleted.setdefault(key, {})[object_uid] = None
 
     def forget(self, key: str) -> None:
-        """The owner no longer exists."""
+        """Drop the expectations of an owner that no longer exists."""
         self._created.pop(key, None)
         self._deleted.pop(key, None)
 

@@ -24,7 +24,7 @@ __all__ = ["Claims", "adoption", "claim", "controller_key", "controller_uid_inde
 
 
 class Claims(NamedTuple):
-    """Objects by what to do: owned already, orphans to adopt, objects to release."""
+    """An owner's objects, split into those it owns, should adopt, and should release."""
 
     owned: list[Obj]
     adopt: list[Obj]
@@ -32,7 +32,7 @@ class Claims(NamedTuple):
 
 
 def claim(owner: Obj, selector: LabelSelector, objects: Iterable[Obj]) -> Claims:
-    """Sort objects of the owner's namespace.
+    """Decide which objects in the owner's namespace to keep, adopt or release.
 
     Objects with another controller are ignored. Matching orphans are adopted, unless the orphan or
     the owner is terminating.

@@ -1,4 +1,4 @@
-"""What the provisioner and the snapshot controller need of a cloud (`k8slite.cloud.volumes`)."""
+"""The cloud interface for provisioning and snapshots. See `k8slite.cloud.volumes`."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class VolumeProvider(Protocol):
         ...
 
     async def create(self, name: str, copy_of: str = "") -> None:
-        """Create a volume completely or not at all, unless it exists. Raises OSError."""
+        """Create a volume atomically, unless it already exists. Raises OSError."""
         ...
 
     async def delete(self, name: str) -> None:

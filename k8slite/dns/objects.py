@@ -190,7 +190,7 @@ class Keeper:
             self._released_version = there["metadata"]["resourceVersion"]
 
     async def _hand_over(self) -> None:
-        """The add-on's pods are not on every node, so our traffic policy must go, too."""
+        """Drop our Local traffic policy for a DNS add-on, whose pods are not on every node."""
         there = await self._api.get(SERVICES, NAME, NAMESPACE)
         entries = there["metadata"].get("managedFields") or ()
         owners = {each.get("manager") for each in entries if _owns_policy(each)}

@@ -88,7 +88,7 @@ def refuses(message: dns.message.Message, code: dns.rcode.Rcode) -> bytes:
 
 
 def fails(question: Question) -> bytes:
-    """SERVFAIL: no name server could be reached."""
+    """Build a SERVFAIL response, for when no name server could be reached."""
     return refuses(question.message, dns.rcode.SERVFAIL)
 
 

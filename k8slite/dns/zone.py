@@ -49,8 +49,10 @@ class Record(NamedTuple):
 
 
 class Answer(NamedTuple):
-    """`exists` False: NXDOMAIN. `outside`: the external target of the last CNAME, which must be
-    resolved by the forwarder.
+    """The result of a zone lookup.
+
+    `exists` is False for NXDOMAIN. `outside` is the external target of the last CNAME, which the
+    forwarder must resolve.
     """
 
     exists: bool
@@ -263,7 +265,7 @@ def _make(service: Obj, slices: list[Obj], own: str) -> _Service:
 
 
 def _external(target: str, own: str) -> _Service:
-    """Invalid names and those that refer to themselves have no records."""
+    """Build an ExternalName Service's CNAME, unless its target is invalid or itself."""
     target = target.strip(".").lower()
     usable = target and target != own and all(0 < len(part) < 64 for part in target.split("."))
     return _Service({"": {"CNAME": [target + "."]} if usable else {}}, {})

@@ -22,7 +22,7 @@ DEFAULT_LISTEN = Address("127.0.0.1", 10250)
 
 @attrs.frozen
 class KubeletTimings:
-    """All in seconds."""
+    """The kubelet's intervals and timeouts, in seconds."""
 
     node_status: float = 10.0
     """The interval between checks of the node's state. The status is written if it has changed."""

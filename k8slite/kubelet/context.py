@@ -50,7 +50,7 @@ class Devices(Protocol):
 
 
 class NoDevices:
-    """Used without device plugins."""
+    """The `Devices` implementation for nodes without device plugins."""
 
     async def allocate(self, pod: Obj, container: Obj) -> Grant:
         return Grant()
@@ -83,7 +83,7 @@ class Storage(Protocol):
 
 
 class NoStorage:
-    """Used without CSI drivers."""
+    """The `Storage` implementation for nodes without CSI drivers."""
 
     async def mount(self, pod: Obj, source: Source, group: int | None) -> Path:
         text = f"driver name {source.driver} not found in the list of registered CSI drivers"
@@ -118,7 +118,7 @@ class Claims(Protocol):
 
 
 class NoClaims:
-    """Used with the fake runtime, which needs no devices."""
+    """The `Claims` implementation for the fake runtime, which needs no devices."""
 
     async def prepare(self, pod: Obj) -> None:
         return

@@ -54,7 +54,7 @@ class _Slices:
             await self.remove(f",spec.driver={driver}")
 
     async def remove(self, which: str = "") -> None:
-        """Retries until it succeeds."""
+        """Delete this node's matching ResourceSlices, retrying until that succeeds."""
         while True:
             try:
                 fields = f"spec.nodeName={self.node}{which}"

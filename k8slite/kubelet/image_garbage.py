@@ -18,7 +18,7 @@ log = logging.getLogger(__name__)
 async def collect_images(
     config: KubeletConfig, runtime: Runtime, tell: Callable[[str, str], None]
 ) -> None:
-    """Run forever. `tell`: records an event for the node, with reason and message."""
+    """Garbage-collect images periodically. `tell(reason, message)` records a node event."""
     while True:
         await trio.sleep(config.timings.image_garbage)
         try:

@@ -133,14 +133,14 @@ class Kubelet:
         return [each for each in await context.runtime.list_containers(uid) if each.id in ids]
 
     def forget_back_off(self, uid: str) -> None:
-        """Let the containers of a pod start at once, as if they had never ended before."""
+        """Reset the restart backoff of a pod's containers, so that they start immediately."""
         if worker := self._workers.get(uid):
             for container in all_containers(worker.pod):
                 self._context.backoff.forget(backoff_key(worker.pod, container))
             worker.wake()
 
     def on_pod(self, old: Obj | None, new: Obj | None) -> None:
-        """The informer handler."""
+        """Handle an informer event for one of the node's pods."""
         if old is not None and (new is None or new["metadata"]["uid"] != old["metadata"]["uid"]):
             worker = self._workers.get(old["metadata"]["uid"])
             if worker is not None:

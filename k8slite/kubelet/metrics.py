@@ -1,4 +1,4 @@
-"""What the kubelet counts, under the names of Kubernetes' kubelet, so that dashboards work.
+"""The kubelet's metrics, under their upstream names so that existing dashboards work.
 
 For what is read from its state at each scrape, see `stats.kubelet_metrics`.
 """

@@ -22,7 +22,7 @@ Callback = Callable[[], None]
 
 @attrs.frozen
 class NodePlugins:
-    """The defaults are those of a node without plugins."""
+    """A node's device, DRA and CSI plugins. The defaults describe a node without any."""
 
     devices: Devices = attrs.field(factory=NoDevices)
     claims: Claims = attrs.field(factory=NoClaims)

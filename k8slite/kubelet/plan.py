@@ -194,7 +194,10 @@ def plan(
 
 
 def _plan_new_life(draft: _Draft) -> bool:
-    """All containers are being restarted: first stop those that run. True while there are any."""
+    """Stop the running containers before a restart of the whole pod.
+
+    Returns True while any of them remain.
+    """
     if not draft.since:
         return False
     for container in (*init_containers(draft.pod), *containers(draft.pod)):
@@ -286,7 +289,7 @@ def _plan_leftovers(draft: _Draft) -> None:
 
 
 def _plan_ephemeral(draft: _Draft) -> None:
-    """Ephemeral containers are started once, independently of the others."""
+    """Start each ephemeral container once, independently of the other containers."""
     for container in ephemeral_containers(draft.pod):
         status = draft.observed.latest(container["name"])
         if status is None:
@@ -369,7 +372,7 @@ def is_outdated(container: Obj, status: ContainerStatus) -> bool:
 
 
 def _replace_created(draft: _Draft, container: Obj, status: ContainerStatus) -> None:
-    """The container was created but never started, since a kubelet died: create it again."""
+    """Recreate a container that was created but never started because a kubelet died."""
     draft.actions.append(RemoveContainer(status.id))
     _start(draft, container, None, attempt=status.attempt)
 

@@ -127,7 +127,7 @@ def make_status(pod: Obj, observed: Observed, facts: Facts) -> Obj:
 
 
 def _settled_phase(old: Obj) -> str:
-    """The phases Succeeded and Failed are final."""
+    """Return the old phase if it is final (Succeeded or Failed), or else ""."""
     phase: str = old.get("phase", "")
     return phase if phase in ("Succeeded", "Failed") else ""
 
@@ -253,7 +253,7 @@ def _unknown_end(saved: Obj, *, init: bool) -> Obj | None:
 
 
 def pod_phase(pod: Obj, inits: list[Obj], mains: list[Obj], *, ending: bool = False) -> str:
-    """Pending, Running, Succeeded or Failed (the kubelet's getPhase)."""
+    """Compute a pod's phase, like getPhase in the upstream kubelet."""
     failed_init = pending_init = 0
     for container, status in zip(init_containers(pod), inits, strict=True):
         state = status["state"]

@@ -113,7 +113,7 @@ class StatusManager:
             await entry.settled.wait()
 
     async def run(self) -> None:
-        """Send statuses. Run forever."""
+        """Send status updates to the API server until cancelled."""
         limit = trio.CapacityLimiter(self._patches_max)
         async with trio.open_nursery() as nursery:
             while True:

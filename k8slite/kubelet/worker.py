@@ -120,7 +120,7 @@ class PodWorker:
         self._wake.set()
 
     def update(self, pod: Obj) -> None:
-        """The pod has changed in the API."""
+        """Handle a new version of the pod from the API server."""
         before, self.pod = self.pod, pod
         self._context.statuses.seen(pod)
         if any(pod["metadata"].get(f) != before["metadata"].get(f) for f in SHOWN):
@@ -130,7 +130,7 @@ class PodWorker:
         self.wake()
 
     def removed(self) -> None:
-        """The pod is no longer in the API."""
+        """Handle the pod's removal from the API server."""
         self._removed = True
         if self._interrupt is not None:
             self._interrupt.cancel()
@@ -145,7 +145,7 @@ class PodWorker:
         self._restart.update(container_ids)
 
     def reject(self, reason: str, message: str) -> None:
-        """The pod may not run on this node; only before `run`."""
+        """Reject the pod because it may not run on this node. Call this only before `run`."""
         self._ending = _Ending(reason, f"Pod was rejected: {message}")
         self._context.event(self.pod, "Warning", reason, message)
         self._context.metrics.rejections.add(reason)
@@ -375,7 +375,7 @@ class PodWorker:
     # ------------------------------------------------------------ status
 
     def _health_changed(self) -> None:
-        """A probe has a new result, which also counts while containers stop or start."""
+        """Report a new probe result, even while containers are being stopped or started."""
         if self._acting and self._observed is not None:
             self._report(self._observed)
         self.wake()
@@ -431,7 +431,7 @@ class PodWorker:
     # ------------------------------------------------------------ termination
 
     async def _end(self) -> float | None:
-        """One round of termination: containers, sandbox, volumes, status, and the API object."""
+        """Advance termination: stop containers and sandbox, then volumes, status and API object."""
         assert self._probes is not None, "run has made it"
         self._probes.stop(ProbeKind.LIVENESS, ProbeKind.STARTUP)
         observed = await self._observe()

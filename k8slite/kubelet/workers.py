@@ -1,4 +1,4 @@
-"""The pod workers of a node. Most parts of the kubelet need no more of it than this."""
+"""The set of a node's pod workers, as the rest of the kubelet sees it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lets pods reach other machines, without a rule or route on this one.
+"""Gives pods egress to other machines, without adding rules or routes on the host.
 
 If slirp4netns is installed, it receives the packets that leave the cluster's network and opens
 ordinary sockets for them. So it works in a user namespace, and whatever the machine's firewall does
@@ -32,7 +32,7 @@ READY_SECONDS: Final = 5.0
 
 
 def egress_unavailable_reason() -> str:
-    """What is missing; "" if nothing."""
+    """Return why egress is unavailable, or "" if it is available."""
     if shutil.which(PROGRAM) is None:
         return f"{PROGRAM} is not installed"
     if not os.access(TUNNELS, os.R_OK | os.W_OK):

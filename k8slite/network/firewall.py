@@ -1,4 +1,4 @@
-"""Finds out whether the machine lets a cluster's connections in, and which command would.
+"""Detects whether the host's firewall blocks a cluster, and suggests a command to fix it.
 
 The machine's firewall is never changed: that is its administrator's decision.
 """

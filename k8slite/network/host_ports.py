@@ -58,7 +58,7 @@ def rules_for(pods: Mapping[str, Obj], *, six: bool) -> str:
 
 
 class HostPorts:
-    """Synchronous, to be called in a thread."""
+    """Maintains a node's hostPort rules. Its methods block, so call them in a thread."""
 
     def __init__(self, directory: Path | None, node_netns: str | None) -> None:
         self._file = None if directory is None else directory / "host-ports.json"

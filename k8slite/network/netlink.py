@@ -1,4 +1,4 @@
-"""Requests to the kernel about links, addresses, routes and flows, by pyroute2.
+"""Manages links, addresses, routes and conntrack flows over netlink, using pyroute2.
 
 pyroute2 has no types; this module adds them. Each handle must be closed by the thread that opened
 it, since pyroute2 opens another socket for each thread. Nothing here awaits: pyroute2's synchronous
@@ -147,7 +147,7 @@ class Rtnl:
             ]
 
     def add_address(self, name: str, address: str) -> None:
-        """`address` such as "10.244.1.1/24". It may already exist."""
+        """Add an address such as "10.244.1.1/24" to an interface, unless it already has it."""
         index = self.index(name)
         # Addresses are unique by construction, and duplicate address detection takes a second.
         more = {"flags": WITHOUT_ASKING} if ":" in address else {}
@@ -155,7 +155,7 @@ class Rtnl:
             self._kernel.addr("replace", index=index, address=address, **more)
 
     def delete_address(self, name: str, address: str) -> None:
-        """The address need not exist."""
+        """Remove an address from an interface, if it is present."""
         index = self.index(name)
         try:
             with _trying(f"take the address {address} from {name}"):
@@ -174,7 +174,7 @@ class Rtnl:
             }
 
     def delete_route(self, destination: str) -> None:
-        """The route need not exist."""
+        """Delete a route, if it exists."""
         try:
             with _trying(f"delete the route to {destination}"):
                 self._kernel.route("del", dst=destination)

@@ -330,7 +330,7 @@ def saved_switch_rules(cluster: str) -> str:
 
 
 def _restore(command: list[str], rules: str, netns: str) -> None:
-    """Runs in the current namespace. `netns` is only for error messages. Raises OSError."""
+    """Load rules in the current namespace. Raises OSError, naming `netns` in the message."""
     done = subprocess.run(command, input=rules, capture_output=True, text=True, check=False)
     if done.returncode:
         raise OSError(f"{command[0]} in {netns}: {done.stderr.strip()}")

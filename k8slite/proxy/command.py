@@ -13,7 +13,7 @@ __all__ = ["run_command"]
 
 
 async def run_command(command: Sequence[str], text: str) -> str:
-    """The program's output for this input. Raises WriteFailed with its error message."""
+    """Run a program on this input and return its output. Raises WriteFailed if it fails."""
     try:
         done = await trio.run_process(
             list(command),

@@ -85,7 +85,7 @@ def is_stale(fronts: Fronts, flow: Flow) -> bool:
 
 
 class FlowCleaner:
-    """Follows the table. Call `sync` after its rules are written. `enter` is for tests."""
+    """Deletes stale UDP flows. Call `sync` after the rules are written. `enter` is for tests."""
 
     def __init__(self, enter: Enter = nullcontext) -> None:
         self._enter = enter

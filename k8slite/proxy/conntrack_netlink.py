@@ -122,7 +122,7 @@ def _ends_of(data: bytes, at: int, end: int) -> _Ends | None:
 
 
 def _messages(data: bytes) -> Iterator[tuple[int, int, int]]:
-    """(type, start of the payload, end) of each message"""
+    """Iterate over netlink messages as (type, payload start, end)."""
     at = 0
     while at + 16 <= len(data):
         length, kind = unpack_from("=IH", data, at)
@@ -131,7 +131,7 @@ def _messages(data: bytes) -> Iterator[tuple[int, int, int]]:
 
 
 def _attributes(data: bytes, at: int, end: int) -> Iterator[tuple[int, int, int]]:
-    """(type, start of the value, end) of each attribute"""
+    """Iterate over netlink attributes as (type, value start, end)."""
     while at + 4 <= end:
         length, kind = unpack_from("=HH", data, at)
         yield kind & 0x3FFF, at + 4, at + length

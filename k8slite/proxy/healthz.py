@@ -38,7 +38,7 @@ def is_staying(node: Obj | None) -> bool:
 
 
 class OwnHealth:
-    """Follows the table, which the proxy passes on after its rules are written.
+    """Serves the proxy's own health checks, and is notified after each successful sync.
 
     `health_address`, `status_address`: where to listen after the first table. `node`: returns the
     proxy's own Node, if known.

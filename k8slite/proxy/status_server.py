@@ -18,7 +18,10 @@ def respond(status: int, body: bytes, kind: str = "application/json", *headers: 
 
 
 class AnsweringServer:
-    """`run` serves until `aclose`, which releases the port. `answer` maps a path to a response."""
+    """A small HTTP server for health and status endpoints.
+
+    `run` serves until `aclose`, which releases the port. `answer` maps a path to a response.
+    """
 
     def __init__(self, listener: Listener, answer: Callable[[str], Answer]) -> None:
         self._listener = listener

@@ -210,7 +210,7 @@ class TableBuilder:
         self._services, self._slices = new_services, new_slices
 
     def table(self) -> Table:
-        """What this node must forward."""
+        """Return the table of Service ports that this node must forward."""
         dirty, self._dirty = self._dirty, set()
         if not dirty:
             return self._table
@@ -273,7 +273,7 @@ def _same(one: Mapping[str, Obj], two: Mapping[str, Obj]) -> bool:
 def build_table(
     services: Iterable[Obj], slices: Iterable[Obj], node_name: str, zone: str = ""
 ) -> Table:
-    """The table, without a cache."""
+    """Build the table from scratch, without caching."""
     return TableBuilder(node_name, zone).build(services, slices)
 
 
@@ -287,7 +287,7 @@ def _is_ours(service: Obj) -> bool:
 
 
 def _cluster_ips(spec: dict[str, Any]) -> Iterator[str]:
-    """One for each IP family; none if the Service is headless."""
+    """Return a Service's cluster IPs, one per family. A headless Service has none."""
     for ip in spec.get("clusterIPs") or [spec.get("clusterIP") or ""]:
         if ip not in ("", "None"):
             yield ip

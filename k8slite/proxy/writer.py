@@ -14,7 +14,7 @@ class WriteFailed(Exception):
 
 
 class Writer(Protocol):
-    """Used by a single task."""
+    """Applies the proxy's table to the node. Only one task may use a writer."""
 
     async def sync(self, table: Table) -> list[str]:
         """Apply the table, changing only what differs from the last one.

@@ -62,7 +62,7 @@ class Binder:
         self._preparing: dict[str, trio.CancelScope] = {}
 
     def cancel(self, pod_uid: str) -> None:
-        """The pod was deleted, so cancel its preparation."""
+        """Cancel the binding preparation of a pod that was deleted."""
         scope = self._preparing.get(pod_uid)
         if scope is not None:
             scope.cancel()

@@ -173,7 +173,7 @@ class PostBind(Plugin, Protocol):
     """A plugin that is told of each binding."""
 
     def post_bind(self, pod: PodInfo, node_name: str) -> None:
-        """Take note that the pod has been bound to this node."""
+        """React to the pod having been bound to this node."""
 
 
 EXTENSION_POINTS: Final[dict[str, type]] = {

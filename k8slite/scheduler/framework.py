@@ -56,7 +56,7 @@ __all__ = [
 
 @frozen
 class Handle:
-    """What a plugin can use. Unit tests need only a snapshot."""
+    """The scheduler facilities available to a plugin. Unit tests need only a snapshot."""
 
     snapshot: Snapshot = field(factory=Snapshot)
     scheduler_name: str = "default-scheduler"

@@ -189,7 +189,7 @@ class Watchers:
             known.pod = new
 
     def _forget(self, pod: Obj) -> None:
-        """The pod was deleted or has finished."""
+        """Remove a deleted or finished pod from the queue and the snapshot."""
         self.leave_queue(uid(pod))
         known = self._snapshot.pod(uid(pod))
         if known is not None:

@@ -49,7 +49,7 @@ class Waiting:
 
 
 class SchedulingQueue:
-    """All `now` arguments are monotonic seconds."""
+    """The queue of pods that wait to be scheduled. `now` arguments are monotonic seconds."""
 
     def __init__(
         self,
@@ -166,7 +166,7 @@ class SchedulingQueue:
         self._forget_changes()
 
     def set_failed(self, pod_uid: str, now: float) -> None:
-        """The attempt failed with an error, such as a lost binding. Retry after the back-off."""
+        """Requeue a pod with backoff after an error, such as a failed binding."""
         waiting = self._out_of_hand(pod_uid, now)
         if waiting is not None:
             waiting.errors += 1
@@ -237,7 +237,7 @@ class SchedulingQueue:
         return False
 
     def _missed(self, waiting: Waiting) -> list[Change] | None:
-        """Changes while the pod was in hand; None if they are not all known."""
+        """Return the changes since the pod was popped, or None if some are no longer known."""
         start = waiting.seen - self._first_change
         return None if start < 0 else self._changes[start:]
 
@@ -259,7 +259,7 @@ class SchedulingQueue:
         return waiting
 
     def _leave(self, waiting: Waiting) -> None:
-        """Remove it from its present place."""
+        """Remove a pod from the subqueue that it is in."""
         if waiting.place == "in hand":
             self._in_hand -= 1
         group = self._parked.get(waiting.rejected_by)

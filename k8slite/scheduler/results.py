@@ -1,4 +1,4 @@
-"""What plugins and the scheduling cycle return or raise. Pure."""
+"""The results and exceptions of plugins and the scheduling cycle. Pure."""
 
 from __future__ import annotations
 

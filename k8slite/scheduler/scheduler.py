@@ -322,7 +322,7 @@ class _Term:
         self._nursery.start_soon(self._write_refusal, info, message, result)
 
     def _fail(self, attempt: _Attempt, message: str) -> None:
-        """An extender failed: try the pod again after its back-off."""
+        """Requeue a pod with backoff after an extender has failed."""
         self._queue.set_failed(attempt.info.uid, trio.current_time())
         self._count(attempt, "error")
         result = PostFilterResult(None)
@@ -337,7 +337,7 @@ class _Term:
         self._measures.attempt_seconds.observe(took, own, result)
 
     def _bound(self, info: PodInfo, node: str, error: Exception | None) -> None:
-        """A binding has succeeded or failed."""
+        """Handle the success or failure of a binding."""
         if error is None:
             self._scheduler.bound += 1
             message = f"Successfully assigned {info.key} to {node}"

@@ -39,7 +39,7 @@ class HangUp(Exception):
 
 
 class ByteStream:
-    """`receive()` returns data, empty at the end; `send(data)` writes."""
+    """A bidirectional byte stream over an upgraded HTTP connection."""
 
     def __init__(
         self,

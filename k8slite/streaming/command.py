@@ -56,7 +56,7 @@ class Wants(NamedTuple):
 
 
 class _Carrier(Protocol):
-    """The differences between WebSocket and SPDY."""
+    """The transport of an exec or attach session: WebSocket or SPDY."""
 
     async def begin(self, wants: Wants) -> None:
         """Confirm the start before there is any output. Raises HangUp."""
@@ -92,7 +92,7 @@ class Command:
         return await self.stdin.get()
 
     def refuse_stdin(self) -> None:
-        """The command no longer reads its input; discard it."""
+        """Discard further input, because the command no longer reads it."""
         self.stdin.refuse()
 
     async def write(self, name: str, data: bytes) -> None:
@@ -112,7 +112,7 @@ class Command:
             return
 
     def take_size(self, data: bytes) -> None:
-        """Data of the resize stream: consecutive JSON objects."""
+        """Parse data from the resize stream, which is a sequence of JSON objects."""
         self._size_text += data
         text = self._size_text.decode("utf-8", "replace").lstrip()
         while text:
@@ -131,7 +131,10 @@ class Command:
 
 
 class WebSocketCarrier:
-    """Each message is a channel number followed by data (or both in base64)."""
+    """Carries a command's streams over a WebSocket.
+
+    Each message is a channel number followed by data (or both in base64).
+    """
 
     def __init__(self, websocket: WebSocket, protocol: str) -> None:
         self._websocket = websocket

@@ -127,7 +127,10 @@ def _is_port(text: str) -> bool:
 
 
 def _request_id(stream: SpdyStream, kind: str) -> str:
-    """Old clients send no ID, but open the data stream right after its error stream."""
+    """Return the ID that pairs a data stream with its error stream.
+
+    Old clients send no ID, but open the data stream right after its error stream.
+    """
     given = stream.headers.get("requestid", "")
     return given or str(stream.stream_id - (2 if kind == "data" else 0))
 
@@ -264,7 +267,7 @@ class _Channels:
             await self._send(2 * index, data)
 
         async def nothing() -> None:
-            """Single channels cannot be closed with this protocol."""
+            """Do nothing, because this protocol cannot close a single channel."""
 
         try:
             await self._send(2 * index, number)

@@ -44,7 +44,7 @@ class SpdyStream:
             await self._session.write(self._session.writer.data(self.stream_id, piece))
 
     async def send_eof(self) -> None:
-        """End our direction. Raises HangUp."""
+        """Close the sending side of the stream. Raises HangUp."""
         if not self.is_sent:
             self.is_sent = True
             data = self._session.writer.data(self.stream_id, b"", fin=True)
@@ -65,8 +65,10 @@ class SpdyStream:
 
 
 class SpdySession:
-    """Usage: start `run` in a nursery, get streams with `accept`, or `open` them as the client, and
-    finally call `close`.
+    """One end of a SPDY connection.
+
+    Start `run` in a nursery, get streams with `accept` (or `open`, as the client), and finally call
+    `close`.
     """
 
     def __init__(self, stream: ByteStream, *, client: bool = False) -> None:

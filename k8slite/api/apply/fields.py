@@ -103,8 +103,9 @@ def _children(shape: Shape, value: Any, path: Path) -> list[tuple[Path, Any, Sha
 
 
 def fields_of_new(shape: Shape, value: Any, base: Any) -> Obj | None:
-    """FieldsV1 of what a new value adds to `base`; None for nothing. The same as `to_fields_v1` of
-    the added and modified paths of `compare`, but faster.
+    """Return the fields that a new value adds to `base` as FieldsV1, or None if it adds none.
+
+    This is a faster equivalent of `to_fields_v1` on the added and modified paths from `compare`.
     """
     if value == base:
         return None

@@ -1,4 +1,4 @@
-"""metadata.managedFields: which manager has set which field, updated on every write.
+"""Maintains metadata.managedFields, which records the manager that set each field.
 
 The rules are those of structured-merge-diff: an update takes ownership of what it changes. For
 apply see `server_side.py`.
@@ -92,7 +92,7 @@ Owners = dict[Owner, tuple[AbstractSet[Path], str]]
 
 
 def read_owners(o: Obj) -> Owners:
-    """owner -> (paths, time) of an object's managedFields."""
+    """Parse an object's managedFields into a map from owner to (paths, time)."""
     found: Owners = {}
     for entry in o["metadata"].get("managedFields") or ():
         fields = entry.get("fieldsV1") or {}
@@ -143,7 +143,7 @@ def without_owners(o: Obj) -> Obj:
 
 
 def empty_object(kind: Kind, o: Obj) -> Obj:
-    """What a Go object contains from the start. Only what `o` adds to that counts as new."""
+    """Return the Go zero value of an object, the baseline for deciding which fields are new."""
     type_ = type_of(kind)
     zero = {} if type_ is None else type_.zero()
     return {"metadata": {}, **{name: value for name, value in zero.items() if name in o}}
@@ -236,7 +236,7 @@ def _fields_of_new(shape: Shape, kind: Kind, new: Obj, subresource: str) -> Obj:
 
 
 def _own_all(shape: Shape, kind: Kind, new: Obj, manager: str, now: str, subresource: str) -> None:
-    """The creator owns all fields, except for those of the server."""
+    """Make the creator the owner of all fields that the server does not set."""
     fields = _fields_of_new(shape, kind, new, subresource)
     if not fields:
         write_entries(new, [])
@@ -255,8 +255,9 @@ def _own_all(shape: Shape, kind: Kind, new: Obj, manager: str, now: str, subreso
 
 
 def _renewed(entries: list[Obj], owner: Owner, taken: Paths, now: str) -> list[Obj]:
-    """The entries with a new time for this owner, if it alone already owns all these fields, as
-    with a renewed Lease. Otherwise none.
+    """Refresh only the owner's timestamp if it is already the sole owner of these fields.
+
+    This is the fast path for writes such as Lease renewals. Returns [] if it does not apply.
     """
     others, mine = [], None
     for entry in entries:
@@ -303,7 +304,7 @@ def ignored(kind: Kind, subresource: str, paths: Paths) -> Paths:
 
 
 def lose(owners: Owners, gone: Paths, elsewhere: Elsewhere) -> Owners:
-    """Remove fields from the owners. Those of versions that no longer exist lose all."""
+    """Remove fields from their owners. Owners whose API version is gone lose all fields."""
     left: Owners = {}
     for owner, (paths, time) in owners.items():
         there = elsewhere.get(owner.api_version, gone)

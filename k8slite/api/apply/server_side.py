@@ -259,7 +259,10 @@ def merge(shape: Shape, old: Any, new: Any) -> Any:
 
 
 def _merge_items(shape: Shape, old: list[Any], new: list[Any]) -> list[Any]:
-    """The items of `new` get their order in `new`. Others keep their places between them."""
+    """Merge two lists by their item keys.
+
+    The items of `new` get their order in `new`. Others keep their places between them.
+    """
     live = [(element_key(shape, item), item) for item in old]
     before = dict(live)
     given = {element_key(shape, item): item for item in new}

@@ -1,4 +1,4 @@
-"""The schema as server-side apply needs it: how values are merged.
+"""Describes how server-side apply merges each value of a schema.
 
 A `Shape` says whether a place in an object is atomic, a struct or map whose fields have their own
 owners, or a list whose items do. It comes from the built-in schema, from that of a custom resource
@@ -47,7 +47,7 @@ def key_values(keys: Keys, item: Obj) -> Obj:
 
 
 class Shape:
-    """The shape of one place. `kind` is one of the constants above."""
+    """How one value is merged. `kind` is one of the constants above."""
 
     __slots__ = ("keys", "kind")
 

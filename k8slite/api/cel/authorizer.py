@@ -18,7 +18,7 @@ __all__ = ["FUNCTIONS", "NoDecision"]
 
 
 class NoDecision(Exception):
-    """A request has not been decided yet. The text is the request, as JSON."""
+    """Raised when an authorization check has no result yet. The message is the check as JSON."""
 
 
 def _part(key: str, *, required: bool = False) -> Callable[..., str]:

@@ -25,7 +25,10 @@ EXCEEDED = "operation cancelled: actual cost limit exceeded"
 
 
 class Exceeded(Exception):
-    """A limit is reached. It is no ValueError, so that `||` and `&&` cannot discard it."""
+    """Raised when an evaluation exceeds a limit.
+
+    It is not a ValueError, so that `||` and `&&` cannot swallow it.
+    """
 
 
 @define

@@ -29,7 +29,7 @@ class Range(NamedTuple):
         return Range(min(self.least * other.least, MOST), min(self.most * other.most, MOST))
 
     def scaled(self, factor: float) -> Range:
-        """Rounded up."""
+        """Multiply both bounds by a factor, rounding up."""
         return Range(*(min(math.ceil(float(value) * factor), MOST) for value in self))
 
     def union(self, other: Range) -> Range:
@@ -247,7 +247,10 @@ def _sets(times: int) -> Callable[[Call], _Cost]:
 
 
 def _rearranged(call: Call) -> _Cost | None:
-    """A list of the same items. Here and for slices and ranges, the original estimates more."""
+    """Estimate the cost and size of a call that reorders a list.
+
+    Upstream's estimates are higher here, and for slices and ranges.
+    """
     return None if call.target is None else (call.target.size, call.target.size)
 
 

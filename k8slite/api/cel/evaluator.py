@@ -132,7 +132,7 @@ def _is_constant(expr: Any) -> bool:
 
 
 def _free(code: Code) -> Code:
-    """The code of a constant, which costs nothing and runs once."""
+    """Compile a constant expression, which is evaluated once and costs nothing."""
     known: list[Any] = []
 
     def run(account: Account) -> Any:
@@ -230,7 +230,10 @@ def _index(look_up: Callable[[Any, Any], Any], operand: Code, key: Code, refund:
 
 
 def _is_attribute(expr: Any) -> int:
-    """1 for a variable or a member of one. As a key or a branch, it costs that much less."""
+    """Return 1 for a variable or one of its members, and 0 otherwise.
+
+    This is the cost discount that it gets as a key or a branch.
+    """
     if expr.HasField("select_expr") or expr.call_expr.function in ("_[_]", "_[?_]", "_?._"):
         return _is_attribute(next(children(expr)))
     return int(expr.HasField("ident_expr") and expr.ident_expr.name not in _TYPE_NAMES)
@@ -272,7 +275,7 @@ def _call(expr: Any, operands: list[Code]) -> Code:
 def _applied(
     call: Callable[..., Any], cost: Callable[..., int] | None, operands: list[Code]
 ) -> Code:
-    """The cost is charged first, so that a call which is too expensive never runs."""
+    """Compile a function call. Its cost is charged first, so an over-budget call never runs."""
 
     def run(account: Account) -> Any:
         given = [operand(account) for operand in operands]
@@ -285,7 +288,7 @@ def _applied(
 
 
 def _logical(left: Code, right: Code, *, decisive: bool) -> Code:
-    """A decisive operand wins over an error of the other, on whichever side."""
+    """Compile `&&` or `||`. A decisive operand on either side overrides the other's error."""
     neutral = not decisive
 
     def run(account: Account) -> Any:

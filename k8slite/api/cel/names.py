@@ -17,7 +17,10 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_./-]*")
 
 
 def spellings(name: str) -> tuple[str, ...]:
-    """How expressions may refer to a property. Reserved words work with and without escaping."""
+    """Return the names by which expressions can refer to a property.
+
+    Reserved words work both escaped and unescaped.
+    """
     if _NAME.fullmatch(name) is None:
         return ()
     if name in RESERVED:
@@ -27,5 +30,8 @@ def spellings(name: str) -> tuple[str, ...]:
 
 
 def usual_spelling(spelt: str) -> str:
-    """The last of a property's spellings. With both, a value would double at each level."""
+    """Return a property's canonical name, which leaves reserved words unescaped.
+
+    Keeping both spellings would double a value's size at each level.
+    """
     return spelt[2:-2] if spelt[2:-2] in RESERVED and spelt == f"__{spelt[2:-2]}__" else spelt

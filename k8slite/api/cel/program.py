@@ -47,11 +47,11 @@ class CompileError(ValueError):
 
 
 class EvaluationError(Exception):
-    """The expression fails for this input, because of a missing key, a division by zero..."""
+    """Raised when an expression fails at run time, for example on a missing key."""
 
 
 class Undecided(EvaluationError):
-    """`authorizer` was asked something new. The text is the request, as JSON."""
+    """Raised when `authorizer` needs a new decision. The message is the request as JSON."""
 
 
 class Program:

@@ -62,7 +62,7 @@ class _Total:
 
 
 def _cardinalities(schema: Obj, path: str, times: int | None) -> Iterator[tuple[str, int | None]]:
-    """How often each place of a schema can occur in an object; None: unlimited."""
+    """Compute how often each subschema can occur in an object. None means unbounded."""
     yield path, times
     for name, inner in (schema.get("properties") or {}).items():
         if isinstance(inner, dict):

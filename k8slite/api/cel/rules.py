@@ -228,14 +228,14 @@ def counterparts(schema: Obj, new: list[Any], old: Any) -> list[Any]:
 
 
 def _identity(schema: Obj, item: Any) -> bytes:
-    """What distinguishes an item of a set or of a list map."""
+    """Return the key that identifies an item in a list of type set or map."""
     keys = schema.get("x-kubernetes-list-map-keys")
     own = [item.get(key) for key in keys] if keys and isinstance(item, dict) else item
     return orjson.dumps(own, option=orjson.OPT_SORT_KEYS)
 
 
 def is_same(schema: Any, new: Any, old: Any) -> bool:
-    """Equality that ignores the order of lists that are maps."""
+    """Compare two values, ignoring the order of lists of type map."""
     if new == old:
         return True
     if (

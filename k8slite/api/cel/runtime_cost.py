@@ -1,4 +1,4 @@
-"""What Kubernetes charges for a call with given arguments. Pure.
+"""Computes the runtime cost of a CEL function call as Kubernetes does. Pure.
 
 Where its amount is uncertain, this is lower, so that nothing is refused that Kubernetes accepts.
 Functions that are not listed cost 1.
@@ -22,7 +22,7 @@ def _size(value: Any) -> int:
 
 
 def _tenth(size: int) -> int:
-    """Reading a text costs one for every ten characters, rounded up."""
+    """Return the cost of scanning a string: one unit per ten characters, rounded up."""
     return (size + 9) // 10
 
 

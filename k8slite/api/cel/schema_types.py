@@ -91,7 +91,7 @@ _DIGITS = "abcdefghijklmnopqrstuvwxyz0123456789"
 
 
 def _spelt(number: int) -> str:
-    """A number as three characters."""
+    """Encode a number as three characters."""
     first, rest = divmod(number, len(_DIGITS) ** 2)
     return _DIGITS[first] + _DIGITS[rest // len(_DIGITS)] + _DIGITS[rest % len(_DIGITS)]
 

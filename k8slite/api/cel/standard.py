@@ -47,7 +47,7 @@ def unsigned(number: int) -> Uint:
 
 
 def _quotient(left: int, right: int) -> int:
-    """Rounded towards zero, as in Go."""
+    """Divide two integers, truncating towards zero as Go does."""
     if not right:
         raise ValueError("division by zero")
     return abs(left) // abs(right) * (1 if (left < 0) == (right < 0) else -1)
@@ -88,7 +88,10 @@ def _is_among(wanted: Any, items: list[Any]) -> bool:
 
 
 def _parser(name: str, pattern: str, convert: Callable[[str], Any]) -> Callable[[str], Any]:
-    """Python accepts more than Go: spaces, underscores and other digits."""
+    """Build a string conversion that is as strict as Go's.
+
+    Python alone would also accept spaces, underscores and non-ASCII digits.
+    """
     valid = re.compile(pattern, re.ASCII | re.IGNORECASE)
 
     def parse(text: str) -> Any:

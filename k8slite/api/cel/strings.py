@@ -170,7 +170,10 @@ def as_text(value: Any) -> str:
 
 
 def _charge_search(text: str, pattern: str) -> None:
-    """A search cannot be interrupted. Most take far fewer steps than they may."""
+    """Charge for a regex search in advance, because it cannot be interrupted.
+
+    Only part of the worst case is charged, since most searches take far fewer steps.
+    """
     steps = search_steps(pattern, text)
     if steps > STEPS_MAX:
         raise Exceeded

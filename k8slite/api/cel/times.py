@@ -62,7 +62,7 @@ def _not_convertible(name: str) -> str:
 
 
 def time_text(value: Timestamp | Duration) -> str:
-    """The result of `string`."""
+    """Format a timestamp or duration as CEL's `string()` does."""
     if isinstance(value, Duration):
         seconds, nanos = divmod(abs(value.nanos), SECOND)
         sign = "-" if value.nanos < 0 else ""

@@ -72,12 +72,15 @@ class Unordered(list[Any]):
         self.keys = keys
 
     def identity(self, item: Any) -> Any:
-        """What distinguishes an item from the others, as a hashable value."""
+        """Return a hashable key that identifies an item within the list."""
         is_keyed = self.keys and type(item) is dict
         return _frozen([item.get(key) for key in self.keys] if is_keyed else item)
 
     def merged(self, other: list[Any]) -> Unordered:
-        """Items of `other` replace those with the same identity, or are appended."""
+        """Merge another list into this one.
+
+        Items of `other` replace those with the same identity, or are appended.
+        """
         return Unordered({self.identity(item): item for item in self + other}.values(), self.keys)
 
 
@@ -152,7 +155,7 @@ def type_of(value: Any) -> Type:
 
 
 def equal(left: Any, right: Any) -> bool:
-    """CEL's equality: numbers compare by value, and booleans are not numbers."""
+    """Compare two values for CEL equality. Numbers compare by value; booleans are not numbers."""
     kind = type(left)
     if kind is dict:
         if type(right) is not dict or len(left) != len(right):
@@ -186,7 +189,7 @@ def is_less(left: Any, right: Any, or_equal: bool = False) -> bool:
 
 
 def weight(value: Any, limit: int) -> int:
-    """Roughly the memory of a value if none of its parts were shared, or more than `limit`."""
+    """Estimate a value's memory use as if no parts were shared, stopping beyond `limit`."""
     total, pending = 0, [value]
     while pending and total <= limit:
         part = pending.pop()

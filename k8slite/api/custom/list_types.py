@@ -15,7 +15,7 @@ _NO_OBJECT = "must be an object for an array of list-type map"
 
 
 def validate_list_types(schema: Any, value: Any, path: str = "") -> list[FieldError]:
-    """Each duplicate is reported once, at its second occurrence."""
+    """Check set and map lists for duplicates, reporting each once at its second occurrence."""
     errors: list[FieldError] = []
     if isinstance(value, list) and isinstance(schema, dict):
         match schema.get("x-kubernetes-list-type"):

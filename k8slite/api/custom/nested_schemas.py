@@ -21,7 +21,7 @@ _MAPS = ("properties", "definitions", "patternProperties", "dependencies")
 
 
 def normalise_schemas(definition: Obj) -> None:
-    """Modifies the definition in place. Raises WrongType or BadValue."""
+    """Normalize the nested schemas of a CRD in place. Raises WrongType or BadValue."""
     for version in (definition.get("spec") or {}).get("versions") or ():
         schema = (version.get("schema") or {}).get("openAPIV3Schema")
         if schema is not None:

@@ -132,7 +132,10 @@ def apply_schema_defaults(schema: Any, value: Any) -> None:
 
 
 def _lacking(schema: Any, value: Any) -> Iterator[tuple[Any, str | int, Any]]:
-    """Places that need a default, with that default. What the caller puts there is visited next."""
+    """Yield each location that needs a default, together with that default.
+
+    The value that the caller stores there is visited next.
+    """
     inner: list[tuple[Any, Any]] = []
     if isinstance(schema, dict) and isinstance(value, list):
         inner = [(i, schema.get("items")) for i in range(len(value))]

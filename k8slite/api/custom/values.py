@@ -22,7 +22,7 @@ __all__ = ["validate_value"]
 
 
 def validate_value(schema: Obj, value: Any) -> list[FieldError]:
-    """The errors of an object or of a value inside one, with relative paths."""
+    """Validate a value against its schema, and return errors with relative paths."""
     errors: list[FieldError] = []
     _validate(schema, value, "", errors)
     return errors
@@ -173,7 +173,10 @@ def _found(schema: Obj, value: Any, path: str) -> list[FieldError]:
 
 
 def _validate_combinations(schema: Obj, value: Any, path: str, errors: list[FieldError]) -> None:
-    """Errors of combinations have no field. If no alternative matches, errors of one are added."""
+    """Validate a value against combinators such as anyOf and oneOf.
+
+    These errors have no field path. If no alternative matches, one alternative's errors are added.
+    """
 
     def refuse(detail: str) -> None:
         errors.append(invalid_value("<nil>", "", f'"{path}" must {detail}'))

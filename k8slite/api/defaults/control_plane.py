@@ -1,4 +1,4 @@
-"""Defaults of what configures the control plane: RBAC, admission, fairness, extensions, Leases."""
+"""Defaults for RBAC, admission, flow control, API extension and Lease objects."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ def externally_accessible(service_spec: Obj) -> bool:
 
 
 def default_service(o: Obj) -> None:
-    """Addresses and node ports are allocated by the API server, not here."""
+    """Set a Service's defaults. The API server allocates IPs and node ports separately."""
     spec = o.setdefault("spec", {})
     spec.setdefault("sessionAffinity", "None")
     if spec["sessionAffinity"] == "None":
@@ -66,7 +66,7 @@ def default_secret(o: Obj) -> None:
 
 
 def default_namespace(o: Obj) -> None:
-    """Set the name label, and the finalizer `kubernetes`, which stands for the contents."""
+    """Set the name label, and the `kubernetes` finalizer that guards a namespace's contents."""
     labels = o["metadata"].setdefault("labels", {})
     if o["metadata"].get("name"):
         labels["kubernetes.io/metadata.name"] = o["metadata"]["name"]

@@ -196,7 +196,7 @@ def _default_projected(projected: Obj) -> None:
 
 
 def default_legacy_volume(volume: Obj) -> None:
-    """Older volume plugins, which pods and PersistentVolumes have in common."""
+    """Set defaults for the legacy volume plugins that pods and PersistentVolumes share."""
     if "iscsi" in volume:
         volume["iscsi"].setdefault("iscsiInterface", "default")
     if "rbd" in volume:

@@ -36,7 +36,7 @@ def default_resource_claim_template(o: Obj) -> None:
 
 
 def _device_requests(spec: Obj) -> None:
-    """The default is one device for each request."""
+    """Set defaults for a claim's device requests, including a count of one device."""
     for request in spec.setdefault("devices", {}).get("requests") or ():
         for wanted in (request.get("exactly"), *(request.get("firstAvailable") or ())):
             if wanted is None:

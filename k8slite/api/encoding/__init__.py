@@ -1,1 +1,1 @@
-"""Objects as bytes: JSON, YAML and protobuf, in the form that kube-apiserver gives them."""
+"""Encodes and decodes objects as JSON, YAML and protobuf, the way kube-apiserver does."""

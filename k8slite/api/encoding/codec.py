@@ -54,7 +54,7 @@ class Decoded(NamedTuple):
 
 
 def encode(value: Any) -> bytes:
-    """Compact JSON."""
+    """Encode a value as compact JSON."""
     return orjson.dumps(value)
 
 
@@ -346,7 +346,7 @@ def go_syntax_error(body: bytes, error: orjson.JSONDecodeError) -> str:
 
 
 def _expectation(valid: str) -> str:
-    """Where Go's scanner is after this valid beginning of a document."""
+    """Describe the state of Go's JSON scanner after this valid prefix of a document."""
     opened: list[str] = []
     before = last = ""
     for token in re.finditer(r'"(?:\\.|[^"\\])*+"?|[^\s{}\[\]:,"]+|\S', valid):

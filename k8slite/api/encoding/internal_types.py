@@ -96,7 +96,7 @@ _SHARED = ("hostNetwork", "hostPID", "hostIPC", "shareProcessNamespace", "hostUs
 
 
 def _with_shared_namespaces(spec: Obj) -> Obj:
-    """Host namespace fields are part of the security context there."""
+    """Copy the host namespace fields into the security context, where internal types keep them."""
     shared = {k: spec[k] for k in _SHARED if k in spec}
     return {**spec, "securityContext": {**(spec.get("securityContext") or {}), **shared}}
 

@@ -28,7 +28,10 @@ _CANONICAL_MICRO = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z")
 
 
 class WrongType(ValueError):
-    """Go could not decode a value. The path in the text grows from the leaf: see `go_path`."""
+    """Raised when a value has the wrong type for its field.
+
+    The path in the message is built outwards from the leaf. See `go_path`.
+    """
 
     def __init__(self, what: str, go_type: str) -> None:
         super().__init__(what)
@@ -137,7 +140,7 @@ def _struct(type_: Type, value: Obj, path: str, unknown: list[str] | None) -> Ob
 def _container(
     field: Field, shape: str, value: Any, path: str, unknown: list[str] | None
 ) -> list[Any] | dict[str, Any]:
-    """`value` as a list or map of the field's elements. `shape`: the remaining nesting."""
+    """Normalize a list or map of the field's elements. `shape` is the remaining nesting."""
     inner = shape[1:]
     if shape[0] == "[":
         if type(value) is not list:
@@ -268,7 +271,7 @@ def _time(value: Any) -> str | None:
 
 @memoised
 def _text_time(value: str) -> str | None:
-    """Cached, as objects created together have the same times."""
+    """Normalize a timestamp. Cached, because objects created together share timestamps."""
     if _CANONICAL_TIME.fullmatch(value):
         _parse(value, _RFC3339)
         return None if value == "0001-01-01T00:00:00Z" else value

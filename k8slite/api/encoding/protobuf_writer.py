@@ -1,4 +1,4 @@
-"""Encodes objects as Kubernetes' protobuf. See `protobuf.py` for the format."""
+"""Encodes objects in the Kubernetes protobuf format, which `protobuf_reader` describes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def encode(obj: Obj) -> bytes | None:
 
 
 def enveloped(api_version: str, kind: str, message: bytes) -> bytes:
-    """A message in its envelope."""
+    """Wrap a message in the Kubernetes protobuf envelope."""
     return b"".join((_opening(api_version, kind), varint(len(message)), message, _CLOSING))
 
 
@@ -49,7 +49,7 @@ def _opening(api_version: str, kind: str) -> bytes:
 
 
 def write_list(metadata: Obj, items: Iterable[bytes]) -> bytes:
-    """The message of a list, from those of its items."""
+    """Encode a list message from its already encoded items."""
     out, tag = [_metadata({"metadata": metadata}, "ListMeta", 1)], _tag(2)
     for item in items:
         out += tag, varint(len(item)), item
@@ -174,7 +174,7 @@ def _one(field: Field, number: int) -> _Write:
 
 
 def _any(field: Field, value: Any) -> bytes:
-    """Raw JSON, except for parts of schemas that have several types."""
+    """Encode a value as raw JSON, except for schema fields that allow several types."""
     part = schema_parts(field)
     if part is None:
         return bytes_field(1, orjson.dumps(value))

@@ -192,7 +192,7 @@ def compose_all(text: str) -> Iterator[tuple[Any, Callable[[], Any]]]:
 
 
 def dump(value: Any) -> str:
-    """Readable YAML, keys in the order given."""
+    """Format a value as readable YAML, preserving key order."""
     import yaml
 
     text: str = yaml.safe_dump(value, sort_keys=False, default_flow_style=False)

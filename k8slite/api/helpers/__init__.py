@@ -1,1 +1,1 @@
-"""What several components compute from objects: QoS, taints, affinity, quota."""
+"""Calculations that several components share: QoS, taints, affinity and quota."""

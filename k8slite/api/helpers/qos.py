@@ -11,8 +11,10 @@ _COUNTED = ("cpu", "memory")
 
 
 def qos_class(pod: Obj) -> str:
-    """Guaranteed: every container's cpu and memory limits equal its requests. BestEffort: none
-    set.
+    """Return a pod's QoS class.
+
+    It is Guaranteed if every container's CPU and memory limits equal its requests, BestEffort if
+    none are set, and Burstable otherwise.
     """
     spec = pod["spec"]
     level = spec.get("resources") or {}

@@ -71,7 +71,7 @@ def usage(kind: Kind, obj: Obj, now: float = 0.0) -> Amounts:
 
 
 def added(total: Amounts, more: Mapping[str, str]) -> Amounts:
-    """The sum, by name."""
+    """Add up resource amounts by name."""
     result = dict(total)
     for name, amount in more.items():
         result[name] = quantity.add(result[name], amount) if name in result else amount
@@ -79,7 +79,7 @@ def added(total: Amounts, more: Mapping[str, str]) -> Amounts:
 
 
 def grown(after: Mapping[str, str], before: Mapping[str, str]) -> Amounts:
-    """The increase of each amount. Others are omitted."""
+    """Return how much each amount has increased, omitting those that have not."""
     grew: Amounts = {}
     for name, amount in after.items():
         more = quantity.subtract(amount, before.get(name, "0"))
@@ -201,7 +201,7 @@ def _reaches_out(affinity: Obj) -> bool:
 
 
 def _of_pod(pod: Obj) -> Amounts:
-    """A finished pod only counts as an object."""
+    """Return a pod's quota usage. A finished pod counts only towards the object count."""
     if (pod.get("status") or {}).get("phase") in _TERMINAL:
         return {}
     taken: Amounts = {"pods": "1"}
@@ -217,8 +217,9 @@ def _of_pod(pod: Obj) -> Amounts:
 
 
 def given_up_at(pod: Obj) -> float:
-    """When a terminating pod stops counting, even if it still exists because its node may be lost:
-    one more grace period after its deletion time.
+    """Return when a terminating pod stops counting against quota.
+
+    That is one more grace period after its deletion time, since its node may never confirm.
     """
     metadata = pod["metadata"]
     grace = metadata.get("deletionGracePeriodSeconds")

@@ -26,7 +26,7 @@ _FIELDS = {
 
 
 def uncovered(held: Sequence[Obj], wanted: Sequence[Obj]) -> list[Obj]:
-    """What `wanted` grants and no rule in `held` does, as rules with a single verb and resource.
+    """Return the permissions in `wanted` that `held` lacks, one verb and resource per rule.
 
     A few kilobytes can name a billion combinations. The one after PIECES_MAX counts as uncovered.
     """

@@ -1,4 +1,4 @@
-"""Taints and tolerations: which pods a node keeps away."""
+"""Matches pod tolerations against node taints."""
 
 from __future__ import annotations
 

@@ -83,7 +83,7 @@ _OF_COLLECTIONS = ("list", "create", "deletecollection")
 
 
 def camel_case(group: str, version: str = "") -> str:
-    """Such as "CoreV1" or "RbacAuthorizationV1"."""
+    """Format a group and version in CamelCase, such as "CoreV1" or "RbacAuthorizationV1"."""
     parts = (group or "core").removesuffix(".k8s.io").replace("-", ".").split(".")
     return "".join(part[:1].upper() + part[1:] for part in (*parts, version))
 
@@ -94,7 +94,7 @@ def _tags(group: str, version: str) -> list[str]:
 
 
 def discovery_path(group: str, version: str, operation_id: str, answer: Obj) -> Obj:
-    """The item of a path that says which groups, versions or resources there are."""
+    """Build the OpenAPI path item for a discovery endpoint."""
     responses = _responses((200,), _MEDIA, answer)
     operation = {"tags": _tags(group, version), "operationId": operation_id}
     return {"get": {**operation, "responses": responses}}
@@ -110,7 +110,7 @@ class Resource:
         self._object = schemas.of_kind(kind, custom)
 
     def paths(self) -> dict[str, Obj]:
-        """The items by their path."""
+        """Return the kind's OpenAPI path items, keyed by path."""
         items: dict[str, dict[str, Obj]] = {}
         for path, method, operation in self._operations():
             items.setdefault(path, {})[method] = operation
@@ -207,7 +207,7 @@ class Resource:
 
 
 def _item(path: str, operations: dict[str, Obj]) -> Obj:
-    """Parameters that all operations of a path have are listed once, with those in the path."""
+    """Build a path item, listing path parameters and those common to all operations once."""
     first, *others = (each["parameters"] for each in operations.values())
     common = [each for each in first if all(each in theirs for theirs in others)]
     for operation in operations.values():

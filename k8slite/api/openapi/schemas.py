@@ -45,7 +45,7 @@ _UNTYPED = ".v1.JSON"
 
 
 def schema_name(kind: Kind) -> str:
-    """Such as "io.k8s.api.apps.v1.Deployment" or "org.example.v1.Thing"."""
+    """Return a kind's schema name, such as "io.k8s.api.apps.v1.Deployment"."""
     type_ = type_of(kind)
     if type_ is not None:
         return type_.open_api_name
@@ -64,7 +64,7 @@ class Schemas:
         self.by_name: dict[str, Obj] = {}
 
     def of_type(self, type_: Type) -> Obj:
-        """A built-in type, with those of its fields."""
+        """Add the schemas of a built-in type and its fields, and return a reference."""
         name = type_.open_api_name
         if name not in self.by_name:
             schema = self.by_name[name] = {}  # first, as a type may contain itself
@@ -86,14 +86,14 @@ class Schemas:
         return _reference(name)
 
     def of_meta(self, name: str) -> Obj:
-        """A type of meta/v1, such as Status."""
+        """Add the schema of a meta/v1 type such as Status, and return a reference."""
         return self.of_type(get_type(f"meta.v1.{name}"))
 
     def of_patch(self) -> Obj:
         return self._opaque(f"{_META}.Patch")
 
     def of_kind(self, kind: Kind, custom: Obj | None) -> Obj:
-        """The objects of a kind. `custom`: its openAPIV3Schema, unless it is built in."""
+        """Add a kind's schema and return a reference. `custom` is a CRD's openAPIV3Schema."""
         if custom is None:
             type_ = type_of(kind)
             assert type_ is not None, kind
@@ -108,7 +108,7 @@ class Schemas:
         return _reference(schema_name(kind))
 
     def of_list(self, kind: Kind) -> Obj:
-        """The lists of a kind that has been added."""
+        """Add the list schema of a kind that was already added, and return a reference."""
         item = schema_name(kind)
         name = item.removesuffix(kind.kind) + kind.list_kind
         described = describe(name)
@@ -203,7 +203,7 @@ def _described(schema: Obj, text: str | None) -> Obj:
 
 
 def _zero(field: Field) -> Any:
-    """What a field holds if it is left out. None for lists, maps, and what Go writes as text."""
+    """Return an omitted field's value, or None for lists, maps and types encoded as strings."""
     if field.shape:
         return None
     if field.code == "@":

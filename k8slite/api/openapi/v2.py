@@ -153,5 +153,5 @@ def _operation(operation: Obj) -> Obj:
 
 
 def _first(content: Obj) -> Obj:
-    """v2 has one schema for all media types."""
+    """Convert the first media type's schema, because v2 has one schema for all of them."""
     return {"schema": _schema(next(iter(content.values()))["schema"])}

@@ -71,7 +71,7 @@ def forget_documents() -> None:
 
 @PerDocument
 def _encode_part(document: bytes) -> Part:
-    """Each definition and path as an element of its containing message."""
+    """Encode each definition and path as an element of its containing message."""
     definitions, paths = part(document)
     return Part(
         {name: _definition(1, {name: orjson.loads(text)}) for name, text in definitions.items()},
@@ -215,7 +215,7 @@ _IN_QUERY: Table = {
 
 
 def _parameter(number: int, value: Obj) -> bytes:
-    """ParametersItem { Parameter { BodyParameter, or NonBodyParameter by its location } }"""
+    """Encode a ParametersItem, as a body or non-body parameter depending on its location."""
     if value["in"] == "body":
         parameter = bytes_field(1, _message(_BODY, value))
     elif value["in"] == "query":

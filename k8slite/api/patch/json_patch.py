@@ -21,13 +21,17 @@ _ROOT = object()
 
 
 class TestFailed(ApiError):
-    """An operation `test` failed."""
+    """Raised when a JSON patch `test` operation fails."""
 
     __test__ = False  # tells pytest that this is no test class
 
 
 def json_patch(obj: Obj, operations: Any) -> Obj:
-    """The patched copy. Raises ApiError (400 malformed, 413 too long, 422 does not apply)."""
+    """Apply a JSON patch and return the patched copy.
+
+    Raises ApiError 400 if the patch is malformed, 413 if it is too long, or 422 if it does not
+    apply.
+    """
     _check(operations)
     holder: dict[str, Any] = {"": copy(obj)}
     copied = 0
@@ -175,7 +179,7 @@ def _test(holder: Any, operation: Obj) -> None:
 
 
 def _same(a: Any, b: Any) -> bool:
-    """JSON equality: 1 and 1.0 are equal, 1 and true are not."""
+    """Compare JSON values, where 1 equals 1.0 but does not equal true."""
     if isinstance(a, bool) or isinstance(b, bool):
         return a is b
     if isinstance(a, dict) and isinstance(b, dict):

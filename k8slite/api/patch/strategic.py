@@ -28,7 +28,9 @@ _ORDER = "$setElementOrder/"
 
 
 def strategic_merge_patch(kind: Kind, obj: Obj, patch: Any) -> Obj:
-    """The patched object. `obj` is not modified, but unchanged parts are shared with it.
+    """Apply a strategic merge patch and return the result.
+
+    `obj` is not modified, but the result shares its unchanged parts.
 
     Raises ApiError (400 bad directive).
     """
@@ -43,7 +45,7 @@ def strategic_merge_patch(kind: Kind, obj: Obj, patch: Any) -> Obj:
 
 
 def _failed(message: str) -> ApiError:
-    """Most errors are untyped in the original and become a 500."""
+    """Build a plain 500 error, which is how upstream reports most patch failures."""
     return plain_internal(message)
 
 
@@ -158,7 +160,7 @@ def _merge_in_order(type_: Type | None, original: Obj, patch: Obj) -> None:
 
 
 def _check_order(key: str, changes: list[Any], order: list[Any]) -> None:
-    """Changed items must be in the order list, in the same order."""
+    """Check that the patched items appear in the order directive, and in the same order."""
     wanted = iter([_identity(key, item) for item in order])
     kept = [item for item in changes if not _is_marked(item)]
     if order and not all(_identity(key, item) in wanted for item in kept):

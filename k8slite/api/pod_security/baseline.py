@@ -201,7 +201,7 @@ def bad_seccomp(context: Obj) -> str:
 
 
 def seccomp(pod: Pod) -> Found | None:
-    """Seccomp must not be disabled."""
+    """Check that the pod does not disable seccomp."""
     who, kinds = setters(pod, bad_seccomp), quoted(values(pod, bad_seccomp))
     text = f"{who} must not set securityContext.seccompProfile.type to {kinds}"
     return Found("seccompProfile", text) if who else None

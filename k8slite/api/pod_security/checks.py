@@ -31,7 +31,7 @@ class Pod(NamedTuple):
 
     @staticmethod
     def of(metadata: Obj, spec: Obj, minor: int) -> Pod:
-        """Containers are in the order in which violations list them."""
+        """Wrap a pod spec, with its containers in the order in which violations list them."""
         fields = ("initContainers", "containers", "ephemeralContainers")
         return Pod(metadata, spec, [c for f in fields for c in spec.get(f) or ()], minor)
 
@@ -56,22 +56,22 @@ Check = Callable[[Pod], Found | None]
 
 
 def plural(one: str, things: Iterable[object], many: str = "") -> str:
-    """Singular or plural, by the number of things."""
+    """Choose the singular or plural word for a count."""
     return one if len(list(things)) == 1 else many or f"{one}s"
 
 
 def quoted(names: Iterable[str]) -> str:
-    """`"a", "b"`."""
+    """Format names as `"a", "b"`."""
     return ", ".join(f'"{name}"' for name in names)
 
 
 def containers(names: list[str]) -> str:
-    """`containers "a", "b"`."""
+    """Format container names as `containers "a", "b"`."""
     return f"{plural('container', names)} {quoted(names)}"
 
 
 def setters(pod: Pod, is_bad: Callable[[Obj], Any]) -> str:
-    """Who has a bad security context, such as `pod and container "a"`; "" if nobody."""
+    """Name the offending security contexts, as in `pod and container "a"`, or return ""."""
     named = ["pod"] if is_bad(pod.context()) else []
     bad = [name for name, context in pod.contexts() if is_bad(context)]
     return " and ".join([*named, containers(bad)] if bad else named)

@@ -28,7 +28,7 @@ class Policy(NamedTuple):
         return f"{self.level}:{self.version}"
 
     def is_stricter_than(self, other: Policy) -> bool:
-        """Compares only the levels."""
+        """Return whether this policy's level is stricter than another's, ignoring versions."""
         return _LEVELS.index(self.level) > _LEVELS.index(other.level)
 
 

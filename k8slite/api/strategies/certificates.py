@@ -12,7 +12,7 @@ _DECISIONS = ("Approved", "Denied")
 
 
 def prepare_decision(new: Obj, old: Obj, now: str) -> None:
-    """An update of /approval only changes conditions."""
+    """Prepare an update through /approval, which can change only the conditions."""
     conditions = (new.get("status") or {}).get("conditions")
     new["status"] = copy(old.get("status") or {})
     new["status"].pop("conditions", None)
@@ -22,7 +22,7 @@ def prepare_decision(new: Obj, old: Obj, now: str) -> None:
 
 
 def prepare_certificate(new: Obj, old: Obj, now: str) -> None:
-    """An update of /status keeps approvals and denials, if there are as many as before."""
+    """Prepare a /status update, restoring approvals and denials if their number is unchanged."""
     conditions, before = (_conditions(o) for o in (new, old))
     for type_ in _DECISIONS:
         places = [i for i, c in enumerate(conditions) if c.get("type") == type_]

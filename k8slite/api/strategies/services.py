@@ -48,7 +48,7 @@ def update_service(new: Obj, old: Obj) -> None:
 
 
 def _keep_addresses(spec: Obj, was: Obj) -> None:
-    """Clients that only know `clusterIP` may omit or change it."""
+    """Keep `clusterIP` and `clusterIPs` consistent for clients that know only the former."""
     ip, ips = was.get("clusterIP"), was.get("clusterIPs")
     if not spec.get("clusterIP") and ip:
         spec["clusterIP"] = ip

@@ -1,4 +1,4 @@
-"""Table rows for what configures the control plane: RBAC, admission, fairness, priorities."""
+"""Table rows for RBAC, admission, flow control and priority objects."""
 
 from __future__ import annotations
 

@@ -167,7 +167,7 @@ _BOTH = frozenset(
 
 
 def validate_create(kind: Kind, obj: Obj) -> list[FieldError]:
-    """Errors of a new object, in kube-apiserver's order."""
+    """Validate a new object, and return its errors in kube-apiserver's order."""
     errors = validate_object_meta(kind, obj)
     check = CREATE.get(kind.resource)
     if check is not None:

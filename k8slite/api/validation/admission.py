@@ -57,7 +57,10 @@ def _expression(
     *,
     patches: bool = False,
 ) -> None:
-    """`variables` include those that a policy has defined so far, as `variables.NAME`."""
+    """Validate a CEL expression.
+
+    `variables` include those that a policy has defined so far, as `variables.NAME`.
+    """
     compile_, text = compile_patch if patches else compile_expression, source.strip()
     try:
         program = compile_(text, tuple(each for each in variables if "." not in each), result)
@@ -326,7 +329,7 @@ def _patch(mutation: Obj, type_: str, known: tuple[str, ...], path: str, errors:
 
 
 def _mutable(match: Obj, path: str, errors: Errors) -> None:
-    """Mutating policies cannot match DELETE."""
+    """Check that a mutating policy does not match DELETE."""
     for rule in match.get("resourceRules") or ():
         for operation in rule.get("operations") or ():
             one_of(operation, _MUTABLE, f"{path}.resourceRules.operations", errors)

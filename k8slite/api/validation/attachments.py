@@ -60,7 +60,10 @@ def _topology_keys(keys: list[str], path: str, errors: Errors) -> None:
 
 
 def validate_csi_node_update(new: Obj, old: Obj) -> list[FieldError]:
-    """Drivers can be added and removed. Of an existing one, only the volume limit can change."""
+    """Validate a CSINode update.
+
+    Drivers can be added and removed. Of an existing one, only the volume limit can change.
+    """
     errors = validate_csi_node(new)
     now, was = ((o.get("spec") or {}).get("drivers") or [] for o in (new, old))
     for before in was:
@@ -123,7 +126,7 @@ _NOT_INLINE = ("claimRef", "capacity")
 
 
 def _inline_volume(spec: Obj, path: str, errors: Errors) -> None:
-    """The spec of an inline volume without a PersistentVolume."""
+    """Validate the spec of an inline volume, which has no PersistentVolume."""
     detail = "may not be specified in the context of inline volumes"
     errors += [forbidden_field(f"{path}.{f}", detail) for f in _NOT_INLINE if spec.get(f)]
     if spec.get("csi") is None:

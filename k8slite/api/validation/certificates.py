@@ -190,7 +190,7 @@ def _conditions(conditions: list[Obj], errors: Errors) -> None:
 
 
 def validate_certificate_request_update(new: Obj, old: Obj) -> list[FieldError]:
-    """Updates through the main path can neither approve nor issue."""
+    """Validate an update of the main resource, which can neither approve nor issue a request."""
     return _update(new, old, "")
 
 

@@ -31,7 +31,7 @@ def access_modes(modes: list[str] | None, path: str, errors: Errors) -> None:
 
 
 def claim_spec(spec: Obj, path: str, errors: Errors) -> None:
-    """The spec of a persistent volume claim, also as a template."""
+    """Validate the spec of a PersistentVolumeClaim or claim template."""
     access_modes(spec.get("accessModes"), f"{path}.accessModes", errors)
     if spec.get("selector"):
         label_selector(spec["selector"], f"{path}.selector", errors)

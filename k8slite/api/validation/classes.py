@@ -55,7 +55,7 @@ _PARAMETERS_MAX, _PARAMETERS_MAX_BYTES = 512, 256 * 1024
 
 
 def class_parameters(parameters: dict[str, str], errors: Errors) -> None:
-    """The parameters of a storage class."""
+    """Validate the parameters of a storage class."""
     if len(parameters) > _PARAMETERS_MAX:
         errors.append(too_long("parameters", _PARAMETERS_MAX))
         return

@@ -62,7 +62,7 @@ def required_one_of(value: Any, supported: Collection[str], path: str, errors: E
 def required_name(
     name: str | None, check: Callable[[str], Iterable[str]], path: str, errors: Errors
 ) -> None:
-    """A name that must be given. `check` returns what is wrong with its form."""
+    """Validate a required name. `check` returns its syntax errors."""
     if name:
         check_all(check(name), path, name, errors)
     else:
@@ -70,7 +70,7 @@ def required_name(
 
 
 def unique(value: T, seen: set[T], path: str, errors: Errors) -> None:
-    """A value that must not be in `seen`, to which it is added."""
+    """Add an error if the value is already in `seen`, then add it to `seen`."""
     if value in seen:
         errors.append(duplicate(path, value))
     seen.add(value)
@@ -92,7 +92,7 @@ _PATH = r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+"
 
 
 def domain_prefixed_path(text: str, path: str, errors: Errors) -> None:
-    """A domain-prefixed path such as `acme.io/foo`."""
+    """Validate a domain-prefixed path such as `acme.io/foo`."""
     if not text:
         errors.append(required(path))
         return
@@ -109,7 +109,7 @@ def domain_prefixed_path(text: str, path: str, errors: Errors) -> None:
 
 
 def label_selector(selector: Obj, path: str, errors: Errors) -> None:
-    """A LabelSelector object: its labels and expressions."""
+    """Validate the labels and expressions of a LabelSelector."""
     if selector.get("matchLabels"):
         validate_labels(selector["matchLabels"], f"{path}.matchLabels", errors)
     for i, expression in enumerate(selector.get("matchExpressions") or ()):
@@ -144,12 +144,12 @@ def int_or_percent(value: Any, path: str, errors: Errors) -> None:
 
 
 def percent_value(value: Any) -> int | None:
-    """50 for "50%"; None if the value is not a percentage."""
+    """Parse a percentage such as "50%" into 50, or return None for other values."""
     return int(value[:-1]) if isinstance(value, str) and names.is_percent(value) else None
 
 
 def is_zero(value: Any) -> bool:
-    """Text that is not a percentage counts as its number, or 0 if it has none."""
+    """Return whether an int-or-percent value is zero. Non-numeric text counts as zero."""
     percent = percent_value(value)
     if percent is None and isinstance(value, str):
         return not re.fullmatch(r"[+-]?0*[1-9][0-9]*", value)

@@ -70,7 +70,7 @@ _FEATURE = re.compile(r"([A-Z][A-Za-z0-9]*)(/[A-Za-z0-9]+)*")
 
 
 def _declared_features(o: Obj, errors: Errors) -> None:
-    """Declared features must be sorted and unique."""
+    """Check that a node's declared features are sorted and unique."""
     before = ""
     for i, name in enumerate((o.get("status") or {}).get("declaredFeatures") or ()):
         at = f"status.declaredFeatures[{i}]"
@@ -142,7 +142,7 @@ def validate_namespace(o: Obj) -> list[FieldError]:
 
 
 def validate_namespace_update(_new: Obj, _old: Obj) -> list[FieldError]:
-    """Finalizers are changed through a subresource."""
+    """Accept any Namespace update, since its finalizers change only through a subresource."""
     return []
 
 

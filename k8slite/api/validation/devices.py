@@ -331,7 +331,7 @@ def _pool(pool: Obj, errors: Errors) -> None:
 
 
 def _places(spec: Obj, fields: tuple[str, ...], path: str, errors: Errors) -> None:
-    """Exactly one field must specify the nodes of a slice or device."""
+    """Check that exactly one field selects the nodes of a slice or device."""
     given = []
     for field in fields:
         value, at = spec.get(field), f"{path}.{field}"
@@ -397,7 +397,7 @@ def _counter_sets(sets: list[Obj], name_field: str, path: str, errors: Errors) -
 
 
 def binding_conditions(device: Obj, path: str, errors: Errors) -> None:
-    """Conditions for success and for failure can only be used together."""
+    """Validate binding conditions and binding failure conditions, which require each other."""
 
     def check(type_: str, at: str, errors: Errors) -> None:
         check_all(names.check_qualified_name(type_), at, type_, errors)

@@ -1,4 +1,4 @@
-"""Disruption budgets."""
+"""Validates PodDisruptionBudgets."""
 
 from __future__ import annotations
 

@@ -35,7 +35,7 @@ def _get(o: Obj, field: str) -> Any:
 
 
 def validate_core_event(o: Obj, reporter: str = "reportingComponent") -> Errors:
-    """The rules of both groups. They are stricter for Events with an `eventTime`."""
+    """Apply the rules common to both Event groups, which are stricter with an `eventTime`."""
     errors: Errors = []
     space, own = _get(o, "involvedObject").get("namespace", ""), o["metadata"].get("namespace", "")
     timed = bool(o.get("eventTime"))

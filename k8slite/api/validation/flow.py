@@ -169,7 +169,7 @@ def _verbs(verbs: list[str], path: str, errors: Errors) -> None:
 
 
 def _alone(items: list[str], what: str, path: str, errors: Errors) -> None:
-    """ "*" must be the only item of its list."""
+    """Check that a list containing "*" has no other items."""
     if len(items) > 1 and "*" in items:
         detail = f"if '*' is present, must not specify other {what}"
         errors.append(invalid_value(path, items, detail))

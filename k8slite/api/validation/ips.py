@@ -26,7 +26,7 @@ _RANGE = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
 
 
 def parse_ip(text: str) -> IPv4Address | IPv6Address | None:
-    """IPv4 octets may have leading zeros, but are still decimal."""
+    """Parse an IP address, or return None. IPv4 octets with leading zeros are read as decimal."""
     if "%" in text:
         return None
     if ":" not in text:
@@ -43,7 +43,7 @@ def is_ip(text: str) -> bool:
 
 
 def family(text: str) -> int:
-    """4 or 6; 0 for an invalid address."""
+    """Return an address's IP version, 4 or 6, or 0 if the address is invalid."""
     parsed = parse_ip(text)
     return parsed.version if parsed is not None else 0
 
@@ -78,7 +78,7 @@ def check_ip(
 
 
 def check_ip_name(text: str) -> list[str]:
-    """Errors of an object's name that must be an IP address."""
+    """Validate an object name that must be an IP address."""
     errors: list[FieldError] = []
     check_ip(text, "", errors, canonical=True)
     return [error.detail for error in errors]
@@ -91,7 +91,7 @@ def check_range(
     kept: Container[str] = (),
     canonical: bool = False,
 ) -> IPv4Network | IPv6Network | None:
-    """The network, even if there are errors about its form; None if it is invalid."""
+    """Validate a CIDR. Returns the network if it can be parsed at all, or else None."""
     first, slash, length = value.partition("/")
     parsed = parse_ip(first)
     digits = length.isascii() and length.isdigit() and len(length) < 9

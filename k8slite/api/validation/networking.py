@@ -1,4 +1,4 @@
-"""Network policies, ingresses and their classes."""
+"""Validates NetworkPolicies, Ingresses and IngressClasses."""
 
 from __future__ import annotations
 
@@ -215,7 +215,7 @@ def _backend(backend: Obj, path: str, errors: Errors) -> None:
 
 
 def _reference(reference: Obj, path: str, errors: Errors) -> None:
-    """A reference to an object of any kind."""
+    """Validate a reference to an object of any kind."""
     group = reference.get("apiGroup")
     if group is not None:
         check_all(names.check_dns_subdomain(group), f"{path}.apiGroup", group, errors)

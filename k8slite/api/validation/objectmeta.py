@@ -44,15 +44,16 @@ def validate_object_meta(kind: Kind, o: Obj) -> list[FieldError]:
 
 
 def validate_kept_meta(kind: Kind, o: Obj) -> list[FieldError]:
-    """Errors of metadata in an update, without the name, which cannot change."""
+    """Validate metadata on update, skipping the name because it cannot change."""
     return validate_meta(o["metadata"], kind.namespaced, names.check_path_segment, "metadata")
 
 
 def validate_meta(
     metadata: Obj, namespaced: bool, check: names.Check, path: str, *, custom: bool = False
 ) -> list[FieldError]:
-    """Errors of an ObjectMeta. `check` validates the name. Finalizers of custom resources can have
-    any name.
+    """Validate an ObjectMeta, using `check` for the name.
+
+    Finalizers of custom resources can have any name.
     """
     errors: list[FieldError] = []
     prefix = metadata.get("generateName")

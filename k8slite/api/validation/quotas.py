@@ -1,4 +1,4 @@
-"""Resource quotas and limit ranges."""
+"""Validates ResourceQuotas and LimitRanges."""
 
 from __future__ import annotations
 
@@ -232,7 +232,7 @@ def _limit_order(item: Obj, path: str, errors: Errors) -> None:
 
 
 def _ratio(value: Obj, path: str, errors: Errors) -> None:
-    """The ratio of limit to request must be possible."""
+    """Check that `maxLimitRequestRatio` is at least 1 and attainable between min and max."""
     text = value.get("maxLimitRequestRatio")
     if text is None:
         return

@@ -1,4 +1,4 @@
-"""Roles and bindings."""
+"""Validates RBAC roles and bindings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Requests and limits, and the names of resources."""
+"""Validates resource names, requests and limits."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ def resource_requirements(
 
 
 def _pages(name: str, text: str, path: str, errors: Errors) -> None:
-    """Quantities of huge pages must be multiples of the page size."""
+    """Check that huge page quantities are multiples of the page size."""
     if not is_huge_page(name):
         return
     try:

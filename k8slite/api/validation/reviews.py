@@ -50,7 +50,7 @@ def validate_access_review(
 
 
 def _selector(selector: Obj, path: str, errors: Errors) -> None:
-    """Unknown operators are allowed: they may be those of a newer client."""
+    """Validate a review's selector, allowing unknown operators from newer clients."""
     raw, requirements = selector.get("rawSelector"), selector.get("requirements") or ()
     if raw and requirements:
         detail = "may not specified at the same time as requirements"

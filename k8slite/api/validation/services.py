@@ -1,4 +1,4 @@
-"""Services and endpoints."""
+"""Validates Services and Endpoints."""
 
 from __future__ import annotations
 
@@ -287,7 +287,10 @@ def validate_service_update(new: Obj, old: Obj) -> list[FieldError]:
 
 
 def _kept_ips(spec: Obj, was: Obj, errors: Errors) -> None:
-    """The primary IP cannot change. A secondary one can be added, and removed by the policy."""
+    """Validate an update to a Service's cluster IPs.
+
+    The primary IP cannot change. A secondary one can be added, and removed by the policy.
+    """
     at, now, before = "spec.clusterIPs", spec.get("clusterIPs") or [], was.get("clusterIPs") or []
     if before and not now:
         detail = "primary clusterIP can not be unset"

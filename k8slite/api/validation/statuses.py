@@ -35,7 +35,7 @@ Check = Callable[[Obj, Obj], list[FieldError]]
 
 
 def validate_status_update(kind: Kind, new: Obj, old: Obj) -> list[FieldError]:
-    """Errors of an update of the status."""
+    """Validate an update through /status, and return its errors."""
     errors = validate_meta_update(new, old)
     check = STATUS.get(kind.resource)
     return errors if check is None else errors + check(new, old)
@@ -241,7 +241,7 @@ def _size(text: str, path: str, errors: Errors) -> bool:
 
 
 def _claimed(name: str, path: str, errors: Errors) -> bool:
-    """Of native resources, a claim can only contain storage."""
+    """Validate a resource name in a claim's status. The only native one allowed is storage."""
     problems = names.check_qualified_name(name)
     check_all(problems, path, name, errors)
     native = "/" not in name or "kubernetes.io/" in name

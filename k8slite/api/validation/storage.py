@@ -1,4 +1,4 @@
-"""Persistent volumes and claims."""
+"""Validates PersistentVolumes and PersistentVolumeClaims."""
 
 from __future__ import annotations
 
@@ -63,7 +63,10 @@ def validate_claim_update(new: Obj, old: Obj) -> list[FieldError]:
 
 
 def _class_update(new: Obj, old: Obj, mine: Obj, theirs: Obj, errors: Errors) -> None:
-    """A claim without a class may get one, and an old annotation may become the field."""
+    """Validate a change to a claim's storage class.
+
+    A claim without a class may get one, and the legacy annotation may be moved to the field.
+    """
     noted, before = (
         (o["metadata"].get("annotations") or {}).get(_BETA_CLASS, "") for o in (new, old)
     )
@@ -80,7 +83,7 @@ def _class_update(new: Obj, old: Obj, mine: Obj, theirs: Obj, errors: Errors) ->
 
 
 def _size_update(new: Obj, old: Obj, errors: Errors) -> None:
-    """A claim may be reduced again, but not below its capacity."""
+    """Check that a claim's requested size is not reduced below its capacity."""
     after, before = (
         quantity.parse(
             (((o.get("spec") or {}).get("resources") or {}).get("requests") or {}).get(

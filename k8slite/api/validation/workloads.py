@@ -1,4 +1,4 @@
-"""Deployments, sets, jobs, autoscalers, disruption budgets."""
+"""Validates workloads such as Deployments, ReplicaSets and StatefulSets."""
 
 from __future__ import annotations
 
@@ -248,7 +248,9 @@ def validate_stateful_set(o: Obj) -> list[FieldError]:
 def _stateful_spec(
     spec: Obj, errors: Errors, *, is_new: bool = False, judges_template: bool = True
 ) -> None:
-    """An invalid service name and invalid claim templates may stay, since they are immutable. An
+    """Validate a StatefulSet spec.
+
+    An invalid service name and invalid claim templates may stay, since they are immutable. An
     invalid pod template may stay while other fields change.
     """
     management = spec.get("podManagementPolicy", "")

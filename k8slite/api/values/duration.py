@@ -21,7 +21,10 @@ _SECONDS: Final = {"w": 7 * 86400, "d": 86400, "h": 3600, "m": 60, "s": 1}
 
 
 def parse_leniently(text: str) -> int:
-    """Nanoseconds of a schema's format `duration`, which knows "2 days", too. Raises ValueError."""
+    """Parse the schema format `duration` into nanoseconds. Raises ValueError.
+
+    Unlike a Go duration, it also accepts forms such as "2 days".
+    """
     if not re.fullmatch(f"(?:{_SPOKEN.pattern})+", text):
         return parse_nanoseconds(text)
     parts = _SPOKEN.findall(text)
@@ -43,7 +46,7 @@ def format_duration(seconds: float) -> str:
 
 
 def human_duration(seconds: float) -> str:
-    """k8s.io/apimachinery/pkg/util/duration.HumanDuration."""
+    """Format a duration like HumanDuration in k8s.io/apimachinery/pkg/util/duration."""
     whole = int(seconds)
     if whole < -1:
         return "<invalid>"

@@ -71,7 +71,7 @@ def max_bytes(maximum: int) -> str:
 
 
 def check_dns_label(text: str) -> list[str]:
-    """RFC 1123 label, at most 63 characters: namespaces, containers, volumes."""
+    """Validate an RFC 1123 label (up to 63 characters), such as a namespace or container name."""
     errors = [max_length(63)] if len(text) > 63 else []
     if not _LABEL_RE.fullmatch(text):
         if _SUBDOMAIN_RE.fullmatch(text):
@@ -89,7 +89,7 @@ def check_dns_1035_label(text: str) -> list[str]:
 
 
 def check_dns_subdomain(text: str) -> list[str]:
-    """RFC 1123 subdomain, at most 253 characters: most objects' names."""
+    """Validate an RFC 1123 subdomain (up to 253 characters), the form of most object names."""
     errors = [max_length(253)] if len(text) > 253 else []
     if not _SUBDOMAIN_RE.fullmatch(text):
         errors.append(regex_error(SUBDOMAIN_MESSAGE, _SUBDOMAIN, "example.com"))
@@ -97,7 +97,7 @@ def check_dns_subdomain(text: str) -> list[str]:
 
 
 def check_search_domain(text: str) -> list[str]:
-    """A subdomain that may have underscores, like `_tcp.example.com`."""
+    """Validate a subdomain that may contain underscores, like `_tcp.example.com`."""
     errors = [max_length(253)] if len(text) > 253 else []
     if not re.fullmatch(_SEARCHED, text):
         message = SUBDOMAIN_MESSAGE.replace("'-' or", "'_', '-' or")
@@ -121,7 +121,7 @@ IP_MESSAGE = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
 
 
 def check_path_segment(text: str) -> list[str]:
-    """Names that must only be valid in a URL path: roles, bindings."""
+    """Validate a name that only has to be safe in a URL path, such as a role's."""
     if text in (".", ".."):
         return [f"may not be '{text}'"]
     return [f"may not contain '{c}'" for c in "/%" if c in text]
@@ -154,7 +154,7 @@ def _qualified(text: str) -> tuple[str, ...]:
 
 
 def check_qualified_name(text: str) -> list[str]:
-    """Keys of labels and annotations, and resource names: an optional DNS prefix, '/', a name."""
+    """Validate a name with an optional DNS prefix, such as a label key or a resource name."""
     return list(_qualified(text))
 
 
@@ -166,7 +166,7 @@ def check_label_value(text: str) -> list[str]:
 
 
 def check_env_var_name(text: str) -> list[str]:
-    """Since 1.34, all printable ASCII characters except for '=' are allowed."""
+    """Validate an environment variable name: since 1.34, any printable ASCII except '='."""
     if not text:
         return [
             "environment variable name must consist only of printable ASCII characters other"
@@ -181,7 +181,7 @@ def check_env_var_name(text: str) -> list[str]:
 
 
 def check_config_key(text: str) -> list[str]:
-    """Keys of ConfigMaps and Secrets, which become file names."""
+    """Validate a ConfigMap or Secret key, which must be usable as a file name."""
     errors = [max_length(253)] if len(text) > 253 else []
     if not _CONFIG_KEY_RE.fullmatch(text):
         message = "a valid config key must consist of alphanumeric characters, '-', '_' or '.'"
@@ -198,7 +198,7 @@ def check_port_number(port: int) -> list[str]:
 
 
 def check_port_name(text: str) -> list[str]:
-    """IANA service names: at most 15 characters."""
+    """Validate an IANA service name, which has at most 15 characters."""
     errors: list[str] = []
     if len(text) > 15:
         errors.append("must be no more than 15 characters")

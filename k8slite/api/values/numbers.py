@@ -14,7 +14,7 @@ _SHOWN_MAX: Final = 64
 
 
 class NotANumber(ValueError):
-    """The text is that of strconv.ParseInt."""
+    """Raised for an invalid integer, with the same message as strconv.ParseInt."""
 
 
 def parse_int(text: str) -> int:
@@ -37,5 +37,5 @@ def int_or_none(text: str) -> int | None:
 
 
 def is_count(text: str) -> bool:
-    """Whether it is only digits that `int` accepts, unlike "²" or five thousand of them."""
+    """Return whether the text is plain digits that `int` accepts, unlike "²" or 5,000 digits."""
     return text.isascii() and text.isdigit() and len(text) <= 19

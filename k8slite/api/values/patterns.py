@@ -1,4 +1,4 @@
-"""Regular expressions of users, in schemas and in CEL: Go's syntax, and linear time. Pure."""
+"""Runs user-supplied regular expressions with Go's syntax, in linear time. Pure."""
 
 from __future__ import annotations
 

@@ -38,7 +38,7 @@ class QuantityError(ValueError):
 
 @memoised
 def parse(text: str) -> Decimal:
-    """The exact value ("500m" -> Decimal("0.500")). Rounded up to a multiple of 1e-9."""
+    """Parse a quantity such as "500m" into a Decimal, rounded up to a multiple of 1e-9."""
     return _split(text)[0]
 
 
@@ -84,7 +84,7 @@ def subtract(a: str, b: str) -> str:
 
 
 def like(number: Decimal, text: str) -> str:
-    """Format a number like this text: 1.5 Gi as "1536Mi" for "1Gi"."""
+    """Format a number in the style of another quantity: 1.5 Gi like "1Gi" gives "1536Mi"."""
     return _format(number, _split(text)[1])
 
 

@@ -40,7 +40,7 @@ def address_warnings(text: str, path: str) -> Iterator[str]:
 
 
 def range_warnings(text: str, path: str) -> Iterator[str]:
-    """The same for a CIDR."""
+    """Warn about a CIDR that is not in canonical form."""
     try:
         usual = ipaddress.ip_network(text)
     except ValueError:

@@ -213,7 +213,9 @@ def _account(asked: Attributes, node: str) -> str:
 
 
 async def _audience(asked: Attributes) -> str:
-    """Tokens are only for audiences that the pod uses, or that the node was granted."""
+    """Check that a node requests a token only for an audience that its pod uses or that the node
+    was granted.
+    """
     call, spec = asked.call, (asked.new or {})["spec"]
     audience, *more = spec.get("audiences") or [""]
     if more:
@@ -230,7 +232,7 @@ async def _audience(asked: Attributes) -> str:
 
 
 def _audiences_of(asked: Attributes, pod: Obj) -> Iterator[str]:
-    """Those of its projected tokens, and those that the CSI drivers of its volumes ask for."""
+    """Return the audiences that a pod's projected tokens and CSI drivers ask for."""
 
     def spec_of(resource: str, name: str, namespace: str = "") -> Obj:
         entry = asked.call.context.watch_cache.cache(KIND[resource]).get(namespace, name)

@@ -15,7 +15,7 @@ NODE_SELECTOR = "scheduler.alpha.kubernetes.io/node-selector"
 
 
 async def always_pull(call: Call, new: Obj, old: Obj | None) -> None:
-    """AlwaysPullImages: the kubelet checks pull credentials even for cached images."""
+    """Force the pull policy Always, so that even cached images need credentials."""
     if call.info.subresource not in ("", "ephemeralcontainers"):
         return
     for kind in ("initContainers", "containers", "ephemeralContainers"):
@@ -27,7 +27,7 @@ async def always_pull(call: Call, new: Obj, old: Obj | None) -> None:
 
 
 async def tolerate_devices(call: Call, new: Obj, old: Obj | None) -> None:
-    """ExtendedResourceToleration: pods that request devices tolerate the taints of their nodes."""
+    """Let pods that request extended resources tolerate the matching node taints."""
     if call.info.subresource:
         return
     spec = new["spec"]

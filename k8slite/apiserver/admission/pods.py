@@ -174,7 +174,7 @@ async def one_default_priority(call: Call, new: Obj, old: Obj | None) -> None:
 
 
 async def default_tolerations(call: Call, new: Obj, old: Obj | None) -> None:
-    """DefaultTolerationSeconds: how long a pod stays on a node that is not ready or unreachable."""
+    """Add the default tolerations for not-ready and unreachable nodes."""
     spec = new.setdefault("spec", {})
     given = spec.get("tolerations") or []
     for taint in _TAINTS:

@@ -22,8 +22,11 @@ CONTAINERS = {
 
 
 async def allowed_secrets(call: Call, new: Obj, old: Obj | None) -> None:
-    """Mirror pods may use none. Pods of an account annotated with STRICT may only use those that
-    it lists. Raises ApiError 403."""
+    """Restrict which Secrets a pod may reference. Raises ApiError 403.
+
+    Mirror pods may use none. If a service account has the STRICT annotation, its pods may use only
+    the Secrets that it lists.
+    """
     if old is not None and call.info.subresource != "ephemeralcontainers":
         return
     if MIRROR in (new["metadata"].get("annotations") or {}):

@@ -1,4 +1,4 @@
-"""The taint of new nodes."""
+"""The TaintNodesByCondition admission plugin."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ __all__ = ["taint_new_node"]
 
 
 async def taint_new_node(call: Call, new: Obj, old: Obj | None) -> None:
-    """TaintNodesByCondition: keep pods away until a controller has seen that the node is ready."""
+    """Taint a new node, so that it gets no pods until a controller sees that it is ready."""
     if old is None:
         taints = new["spec"].setdefault("taints", [])
         if not any((t.get("key"), t.get("effect")) == (NOT_READY, "NoSchedule") for t in taints):

@@ -38,11 +38,11 @@ ATTEMPTS = 5
 
 
 class _Unavailable(Exception):
-    """Reason and message of the condition Available."""
+    """Raised with the reason and message for a false Available condition."""
 
 
 async def run_availability(core: Core) -> None:
-    """Run forever: check after relevant changes, and periodically."""
+    """Check the aggregated API servers periodically and after changes, until cancelled."""
     kinds = (API_SERVICES, SERVICES, ENDPOINT_SLICES)
     looked: dict[str, tuple[Hashable, float]] = {}
     await run_rounds(

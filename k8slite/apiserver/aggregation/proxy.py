@@ -31,7 +31,7 @@ _KEPT_BACK_PREFIXES = (b"impersonate-", b"x-remote-", b"sec-websocket-")
 
 
 async def pass_to_server(core: Core, request: Request, user: User, service: Service) -> Answer:
-    """The response of the server behind an APIService. It may be a stream or an upgrade."""
+    """Proxy a request to the server behind an APIService, including streams and upgrades."""
     if not service.is_available:
         return _unavailable("service unavailable")
     try:

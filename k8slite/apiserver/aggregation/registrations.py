@@ -32,7 +32,7 @@ _ITSELF = "apiregistration.k8s.io"
 
 
 async def register_built_in(context: Context) -> None:
-    """Create the missing ones for built-in kinds. Raises KvError."""
+    """Create any missing APIServices for built-in kinds. Raises KvError."""
     served = dict.fromkeys((kind.group, kind.version) for kind in KINDS)
     known = context.watch_cache.cache(API_SERVICES)
     writes = [
@@ -49,7 +49,7 @@ async def register_built_in(context: Context) -> None:
 
 
 async def run_registrations(context: Context) -> None:
-    """Run forever: follow the definitions."""
+    """Keep the APIServices of custom resources in sync with their CRDs, until cancelled."""
     kinds = (CUSTOM_RESOURCE_DEFINITIONS, API_SERVICES)
     await run_rounds(context, kinds, lambda: _round(context))
 

@@ -30,7 +30,7 @@ def old_name(path: Path, now: float) -> str:
 
 
 def too_many(path: Path, names: list[str], rotation: Rotation, now: float) -> list[str]:
-    """The old files to delete, of those in the same directory."""
+    """Select the rotated log files to delete from a directory's files."""
     pattern = re.compile(
         re.escape(path.stem) + r"-(\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3})" + re.escape(path.suffix)
     )

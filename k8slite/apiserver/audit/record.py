@@ -61,7 +61,7 @@ class Record:
             self._event["authenticationMetadata"] = {"impersonationConstraint": constraint}
 
     def name_object(self, name: str) -> None:
-        """Of a creation, whose path has no name."""
+        """Record the object's name for a create request, whose path does not contain it."""
         self._event["objectRef"]["name"] = name
 
     def decoded(self, obj: Obj) -> None:

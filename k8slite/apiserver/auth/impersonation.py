@@ -68,7 +68,7 @@ def _is_name_alone(wanted: User) -> bool:
 
 
 def _is_own_node(user: User, wanted: User) -> bool:
-    """Whether a pod's service account wants to act as the node of the pod."""
+    """Return whether a pod's service account is impersonating the pod's own node."""
     node = _node_of(wanted.name)
     own = user.extra.get(NODE_OF_POD)
     return bool(node and _account_of(user.name) and own == (node,) and _is_name_alone(wanted))
@@ -146,7 +146,7 @@ MODES: Final = (
 
 
 class Impersonator:
-    """Caches for recent users which mode allowed them, to try it first."""
+    """Authorizes impersonation, trying first the mode that last succeeded for each user."""
 
     def __init__(self, authorizer: Authorizer) -> None:
         self._authorizer = authorizer

@@ -31,7 +31,7 @@ NO_RELATION = "no relationship found between node '{}' and this object"
 
 
 class NodeAuthorizer:
-    """Decides for the group system:nodes. `rules` are those of the role system:node."""
+    """Authorizes requests from the group system:nodes. `rules` come from the role system:node."""
 
     def __init__(self, watch_cache: WatchCache, rules: Callable[[], Sequence[Rule]]) -> None:
         self._watch_cache = watch_cache
@@ -52,7 +52,7 @@ class NodeAuthorizer:
         }
 
     def decide(self, node: str, asked: Attributes) -> Decision:
-        """Decide, with the reason for a refusal."""
+        """Authorize a node's request, giving a reason if it is not allowed."""
         way = None if asked.path else self._ways.get((asked.group, asked.resource))
         if way is None:
             return Decision(any(rule.allows(asked) for rule in self._rules()))

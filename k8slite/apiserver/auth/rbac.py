@@ -32,7 +32,10 @@ _SERVICE_ACCOUNT = "system:serviceaccount:"
 
 
 class Attributes(NamedTuple):
-    """What a request wants to do. A non-resource request has `path` and no resource."""
+    """The attributes of a request to authorize.
+
+    Non-resource requests have `path` instead of a resource.
+    """
 
     verb: str
     group: str = ""
@@ -49,12 +52,15 @@ class Attributes(NamedTuple):
 
     @property
     def full_resource(self) -> str:
-        """`pods` or `pods/log`."""
+        """The resource with its subresource, such as `pods` or `pods/log`."""
         return f"{self.resource}/{self.subresource}" if self.subresource else self.resource
 
 
 class Decision(NamedTuple):
-    """`reason` appears in a SubjectAccessReview. Neither allowed nor `denied`: no opinion."""
+    """An authorization decision. If it is neither allowed nor denied, it means "no opinion".
+
+    `reason` appears in the SubjectAccessReview.
+    """
 
     allowed: bool
     reason: str = ""
@@ -118,7 +124,7 @@ class Rbac:
         self._revisions = [-1]
 
     def decide(self, user: User, asked: Attributes) -> Decision:
-        """Decide, with the binding as the reason."""
+        """Authorize a request, naming the binding that allows it as the reason."""
         self._refresh()
         verb, group, resource, subresource, namespace, name, path, *_ = asked
         # Objects that no rule names are all alike.

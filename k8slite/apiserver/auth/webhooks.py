@@ -158,7 +158,7 @@ class WebhookAuthorizer:
         self._kept: TtlCache[Decision] = TtlCache()
 
     async def decide(self, user: User, asked: Attributes) -> Decision:
-        """Allowed, denied, or no opinion."""
+        """Ask the webhook, which can allow the request, deny it or have no opinion."""
         settings, spec = self._settings, review_of(user, asked)
         try:
             if not all(each.evaluate({"request": spec}) is True for each in settings.conditions):

@@ -27,7 +27,7 @@ QUEUE_LENGTH = 50
 
 
 def flow_objects() -> Iterator[tuple[Kind, Obj]]:
-    """All of them, without uid and timestamps."""
+    """Return the default FlowSchemas and priority levels, without UIDs or timestamps."""
     yield LEVELS, _level("exempt", {"type": "Exempt", "exempt": _lends(0, shares=0)})
     reject = {**_lends(0, shares=5), "limitResponse": {"type": "Reject"}}
     yield LEVELS, _level("catch-all", {"type": "Limited", "limited": reject})
@@ -94,7 +94,7 @@ def _some(subjects: list[Obj], *rules: Obj) -> list[Obj]:
 
 
 def _schemas() -> Iterator[tuple[str, str, int, str, list[Any]]]:
-    """(name, level, precedence, distinguisher, rules)."""
+    """Return each default FlowSchema as (name, level, precedence, distinguisher, rules)."""
     probes = {"verbs": ["get"], "nonResourceURLs": ["/healthz", "/readyz", "/livez"]}
     leases = _on("coordination.k8s.io", ["leases"], _WRITES_LEASES, cluster=False)
     node_leases = _on("coordination.k8s.io", ["leases"], ["*"], cluster=False)

@@ -1,4 +1,4 @@
-"""Finds what older servers created under a name that belongs to an add-on."""
+"""Finds objects that older servers created under a name that belongs to an add-on."""
 
 from __future__ import annotations
 

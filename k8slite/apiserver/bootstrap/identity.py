@@ -76,7 +76,10 @@ class Membership:
             await trio.sleep(until_beat(self._core.host.now(), period))
 
     async def step(self) -> None:
-        """One round. Store failures are logged and retried in the next round."""
+        """Renew the Lease and update the endpoints once.
+
+        Store failures are logged, and retried in the next round.
+        """
         core = self._core
         if self._leaving:
             return

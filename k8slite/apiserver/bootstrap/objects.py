@@ -44,7 +44,7 @@ PRIORITIES = {"system-cluster-critical": 2_000_000_000, "system-node-critical": 
 
 
 def lasting_objects(context: Context) -> Iterator[tuple[Kind, Obj]]:
-    """Those that come back if somebody deletes them."""
+    """Yield the bootstrap objects that are recreated if they are deleted."""
     for name in NAMES:
         yield NAMESPACES, {"metadata": {"name": name}, "spec": {}}
     yield (
@@ -128,7 +128,7 @@ async def _ensure(context: Context, wanted: Iterable[tuple[Kind, Obj]], manager:
 
 
 async def _commit(context: Context, writes: list[Write]) -> None:
-    """Write all. Other servers may write some of them at the same time."""
+    """Write all the objects, tolerating other servers that write them concurrently."""
     while writes:
         try:
             await context.store.commit(writes)

@@ -21,7 +21,9 @@ OWN_SPEC = "exempt"
 
 
 def renewed(kind: Kind, found: Obj, wanted: Obj) -> Obj | None:
-    """`found` with what it lacks of `wanted` (with defaults); None if nothing is missing."""
+    """Return `found` with the missing parts of the defaulted `wanted` added, or None if it is
+    complete.
+    """
     new = copy(found)
     annotations = found["metadata"].get("annotations") or {}
     if kind in (FLOW_SCHEMAS, LEVELS):

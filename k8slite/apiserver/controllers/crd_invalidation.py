@@ -23,7 +23,7 @@ GRACE_SECONDS = 1.0
 
 
 async def end_former_watches(context: Context) -> None:
-    """Run forever."""
+    """Close custom resource watches whenever their CRD changes or is deleted."""
     definitions = context.watch_cache.cache(CUSTOM_RESOURCE_DEFINITIONS)
     known: dict[str, tuple[Any, ...]] = {}
 

@@ -38,7 +38,7 @@ def last_seen(event: Obj) -> float:
 
 
 async def expire_events(context: Context) -> None:
-    """Run forever."""
+    """Delete expired Events until cancelled."""
     life = context.config.event_seconds
     while True:
         await trio.sleep(life / CHECKS_PER_LIFE)

@@ -1,10 +1,12 @@
-"""Makes a user whose request has kept the server's only thread wait before the next one begins.
+"""Throttles users whose requests block the server's only thread for a long time.
 
-Seats limit how many requests wait for the store, but not how long they compute: a request that is
-refused after a second of validation never waits, so any number of them take one seat in turn. A
-leader needs a dozen turns of the event loop to renew its Lease, and each would last that long.
+Seats limit how many requests wait for the store, but not how much CPU they use. A request that is
+rejected after a second of validation never waits, so any number of them can take the same seat in
+turn. A leader needs a dozen event loop iterations to renew its Lease, and each would then take a
+second.
 
-Owns the users who rest, and their requests in line. Those hold seats, which limits their number.
+This module tracks the throttled users and their queued requests. Queued requests hold seats, which
+bounds their number.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ class CpuThrottle:
 
     @types.coroutine
     def run(self, user: str, request: Coroutine[Any, Any, T]) -> Generator[Any, Any, T]:
-        """Await a request when its user has rested, and time its steps.
+        """Wait until the user is no longer throttled, then run the request and time its steps.
 
         That is done by passing on what it exchanges with trio: an instrument would slow down every
         task of the server.
@@ -75,7 +77,7 @@ class CpuThrottle:
 
 
 async def _wait(rest: _Rest) -> None:
-    """The line moves by one request in each turn, since each may begin another rest."""
+    """Wait out a user's delay, one request at a time, since each may cause another delay."""
     async with rest.line:
         while trio.current_time() < rest.until:
             await trio.sleep_until(rest.until)

@@ -21,7 +21,11 @@ TOO_MANY = "Too many requests, please try again later."
 
 
 class Level:
-    """`seats` None: unlimited. `waiting_max`: the length of a flow's queue; 0: refuse at once."""
+    """A priority level, which shares its seats fairly between flows.
+
+    `seats` is None if unlimited. `waiting_max` is each flow's queue length, and 0 rejects requests
+    instead of queuing them.
+    """
 
     def __init__(self, name: str, seats: int | None, waiting_max: int) -> None:
         self.name = name
@@ -35,7 +39,7 @@ class Level:
 
     @property
     def flows(self) -> int:
-        """Those that wait."""
+        """The number of flows that have requests waiting."""
         return len(self._lines)
 
     def try_enter(self, width: int) -> bool:

@@ -19,7 +19,7 @@ GiveUp = Callable[[], bool]
 
 
 class Buffers:
-    """The buffers of one direction. Over the limit, the stalest are asked first."""
+    """Accounts for buffers in one direction. Over the limit, the stalest are reclaimed first."""
 
     def __init__(self) -> None:
         self._sizes: dict[GiveUp, int] = {}

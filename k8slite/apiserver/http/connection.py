@@ -239,7 +239,10 @@ class _Connection:
         return not self._paused
 
     def _refuse_upload(self) -> bool:
-        """Requests are read before they are authenticated, so anybody could fill the memory."""
+        """Reject an unfinished upload with 429 to free its buffer, and return whether that worked.
+
+        Bodies are read before authentication, so without this any client could exhaust memory.
+        """
         if self._parser.ready or not self._waiting:
             return False
         self._problem = BadRequest(429, "Too many large requests, please try again later.")
@@ -353,7 +356,10 @@ class _Connection:
             connections.busy(number)
 
     async def _send_large(self, request: Request, answer: Response, close: bool) -> None:
-        """Send without a copy of the whole. Raises BrokenResourceError for a slow client."""
+        """Send a large response without copying it.
+
+        Raises BrokenResourceError for a slow client.
+        """
         stalled_at = inf
 
         def give_up() -> bool:

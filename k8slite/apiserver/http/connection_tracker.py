@@ -119,13 +119,13 @@ class ConnectionTracker:
                     self._look_at = min(self._look_at, ends_at)
 
     def busy(self, number: int) -> None:
-        """The connection has a complete request, so it is not waiting any more."""
+        """Mark a connection as busy because a complete request has arrived."""
         self._idle.discard(number)
         if self._quiet.pop(number, None) is None:
             self._leaving -= 1
 
     def endless(self, more: int) -> None:
-        """Change the number of responses without an end, such as exec or followed logs."""
+        """Adjust the count of long-running responses, such as exec sessions and followed logs."""
         self._endless += more
         self._look()
 
@@ -134,7 +134,7 @@ class ConnectionTracker:
             self._empty.set()
 
     async def drain(self, grace_seconds: float = 0.0) -> None:
-        """Close idle connections and wait until only endless responses are left.
+        """Close idle connections, and wait until only long-running responses remain.
 
         A client that has just connected, is sending, or reuses the connection of a watch that ends
         now, could not tell whether its request was executed. So it gets `grace_seconds` for it.

@@ -238,7 +238,7 @@ Handler = Callable[[Request], Awaitable[Response | StreamResponse | UpgradeRespo
 
 
 def chunk(data: bytes) -> bytes:
-    """One HTTP/1.1 chunk."""
+    """Encode data as one HTTP/1.1 chunk."""
     return b"%x\r\n%b\r\n" % (len(data), data)
 
 

@@ -1,4 +1,4 @@
-"""Makes the API server's requests from the data of a connection. Pure."""
+"""Parses a connection's bytes into API server requests. Pure."""
 
 from __future__ import annotations
 

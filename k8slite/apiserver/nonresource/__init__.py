@@ -1,1 +1,1 @@
-"""What is served at non-resource URLs: discovery, OpenAPI, version and health."""
+"""Handlers for non-resource URLs: discovery, OpenAPI, version and health."""

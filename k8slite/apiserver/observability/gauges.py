@@ -37,7 +37,7 @@ _OF_LEVELS: dict[str, Callable[[Level], int]] = {
 
 
 def add_gauges(core: Core) -> None:
-    """Register them with the server's metrics."""
+    """Register the gauges with the server's metrics."""
     gauge, caches, metrics = core.metrics.registry.gauge, core.watch_cache.caches, core.metrics
     gauge("kubernetes_build_info", tuple(_BUILD), lambda: {tuple(_BUILD.values()): 1})
     gauge("apiserver_store_revision", (), lambda: {(): core.watch_cache.revision})

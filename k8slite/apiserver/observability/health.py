@@ -83,7 +83,7 @@ def _checks(core: Core, name: str) -> dict[str, bool]:
 
 
 def observe_health(core: Core) -> None:
-    """Record all checks in the metrics. Here no kubelet probes the server, which would do that."""
+    """Record all health checks in the metrics, since no kubelet probe triggers them here."""
     for path in HEALTH_PATHS:
         for check, good in _checks(core, path[1:]).items():
             core.metrics.observe_health(path[1:], check, good=good)

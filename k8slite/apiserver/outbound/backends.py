@@ -88,7 +88,7 @@ def refusal_words(answer: Response) -> str:
 
 
 class Place(NamedTuple):
-    """Where a request goes, and how both sides identify themselves. `url` is for messages."""
+    """The address and TLS identities of a backend. `url` is used in messages."""
 
     address: Address
     server_name: str
@@ -108,7 +108,7 @@ class Place(NamedTuple):
 
 
 def place_at(url: str, ca: str) -> Place:
-    """The place of a URL as it is written. Raises ValueError."""
+    """Parse a URL into a backend location without normalizing it. Raises ValueError."""
     parts = urlsplit(url)
     if parts.scheme != "https" or not parts.hostname:
         raise ValueError(f"must be an https URL: {url!r}")
@@ -128,7 +128,7 @@ def place_of_webhook(url: str, ca: str) -> Place:
 
 
 def place_of_service(service: Obj, ca: str, endpoint: Endpoint) -> Place:
-    """The place of a webhook that names a Service, at one of its endpoints."""
+    """Return the location of a Service-backed webhook at one of the Service's endpoints."""
     name = f"{service.get('name', '')}.{service.get('namespace', '')}.svc"
     host, path = f"{name}:{service.get('port') or 443}", webhook_path(service.get("path") or "")
     return Place(endpoint.address, name, host, path, f"https://{host}{path}", ca, endpoint.pod)

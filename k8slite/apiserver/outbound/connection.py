@@ -24,7 +24,10 @@ Header = tuple[bytes, bytes]
 
 
 class Backend:
-    """Created by `open_backend`. Call `request` once, then read the body, or use `byte_stream`."""
+    """A single-request connection to a backend, created by `open_backend`.
+
+    Call `request` once, then read the body or use `byte_stream`.
+    """
 
     def __init__(self, stream: trio.abc.Stream, address: Address) -> None:
         self.address = address

@@ -33,7 +33,7 @@ LOOPBACK: Final = "127.0.0.1"
 
 
 def local_place(directory: str, config: Obj, ca: str) -> Place | None:
-    """The place of a webhook's clientConfig, if a local process serves it."""
+    """Return the location of the local process that serves a webhook, if there is one."""
     for process in _processes(directory) if directory else ():
         proxy = Proxy(Address(LOOPBACK, process["proxy"])) if process["proxy"] else None
         if service := config.get("service"):

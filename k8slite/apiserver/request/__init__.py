@@ -1,1 +1,1 @@
-"""A request, from its path, options and headers to the format of its response."""
+"""Parses request paths, options and headers, and negotiates response formats."""

@@ -75,7 +75,7 @@ class KubeletStats(Protocol):
 
 @define(eq=False)
 class Context:
-    """What the handlers of resources share."""
+    """The server components that all resource handlers share."""
 
     config: ApiserverConfig
     host: Host

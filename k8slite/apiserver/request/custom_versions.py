@@ -58,7 +58,7 @@ _KEPT = ("labels", "annotations")
 
 
 class _ConversionError(Exception):
-    """The text follows `conversion webhook for KIND`."""
+    """Raised when a conversion fails. The message is appended to `conversion webhook for KIND`."""
 
 
 def is_outdated(kind: Kind, entry: Entry) -> bool:
@@ -95,7 +95,7 @@ async def prepare(context: Context, kind: Kind, entries: Iterable[Entry]) -> Non
 
 
 def with_current_schema(context: Context, kind: Kind, entries: Iterable[Entry]) -> Iterable[Entry]:
-    """The entries. Those older than their definition are adapted to its schema in place."""
+    """Return the entries, adapting in place any that predate their CRD's current schema."""
     custom = context.kinds.custom(kind) if is_custom(kind) else None
     if custom is None:
         return entries

@@ -1,4 +1,4 @@
-"""What clients are told about errors of the store and of the server itself."""
+"""Translates store errors and internal errors into API errors for clients."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ class TooCostly(Exception):
 
 
 def as_api_error(error: Exception, where: str) -> ApiError:
-    """Of a group, the first error counts. An unforeseen one is logged."""
+    """Convert an exception to an ApiError, and log it if it is unexpected.
+
+    For an exception group, the first exception is used.
+    """
     match error:
         case ExceptionGroup():
             return as_api_error(error.exceptions[0], where)

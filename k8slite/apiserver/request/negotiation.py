@@ -213,7 +213,7 @@ def message(kind: Kind, entry: Entry) -> bytes:
 
 
 def _packed(item: Obj) -> orjson.Fragment:
-    """An item of a list, encoded at once: thousands of decoded ones cost much memory and time."""
+    """Encode a list item immediately, since holding thousands of decoded items is expensive."""
     return orjson.Fragment(orjson.dumps(item))
 
 
@@ -357,5 +357,8 @@ async def aside(size: int, work: Callable[[], T]) -> T:
 
 
 def _has_too_many_lines(body: bytes) -> bool:
-    """A line can take a kilobyte while it is made. Such responses remain compact JSON."""
+    """Return whether a response is too large to reformat, and must stay compact JSON.
+
+    Formatting can take a kilobyte of memory per line.
+    """
     return sum(map(body.count, (b",", b"[", b"{"))) > LINES_MAX

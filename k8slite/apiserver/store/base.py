@@ -35,7 +35,7 @@ ANY = -1
 
 
 class Sealed(bytes):
-    """Takes the place of a value that cannot be decrypted; its bytes are the reason."""
+    """A placeholder for a value that cannot be decrypted. Its bytes hold the reason."""
 
     @property
     def why(self) -> str:
@@ -51,8 +51,10 @@ class Item(NamedTuple):
 
 
 class Write(NamedTuple):
-    """One key of a commit. `value` None deletes it. `expected` 0: it must not exist; ANY: no
-    condition."""
+    """A write to one key in a commit. A `value` of None deletes the key.
+
+    `expected` is the revision that the key must have: 0 if it must not exist, or ANY for no check.
+    """
 
     key: bytes
     value: bytes | None
@@ -67,7 +69,7 @@ class Unchanged(NamedTuple):
 
 
 class Page(NamedTuple):
-    """Some pairs in key order, as they were at `revision`. `remaining`: how many follow."""
+    """A page of items in key order, as of `revision`. `remaining` counts the items after it."""
 
     items: list[Item]
     revision: int
@@ -106,7 +108,7 @@ class Watch(Protocol):
     def __aiter__(self) -> AsyncIterator[Batch]: ...
 
     async def request_progress(self) -> None:
-        """Ask for an early batch, empty if need be, that tells how far this watch is."""
+        """Ask for a prompt batch, possibly empty, that reports the watch's current revision."""
         ...
 
 

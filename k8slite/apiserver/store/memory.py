@@ -107,7 +107,7 @@ class MemoryStore:
 
 
 class _MemoryWatch:
-    """A position in the machine's history. It is no queue, so unread events cost nothing."""
+    """A cursor into the store's history. It queues nothing, so unread events cost no memory."""
 
     def __init__(self, machine: Machine, prefix: bytes, start_revision: int) -> None:
         machine.store.events(start_revision, start_revision)  # raises Compacted

@@ -33,7 +33,7 @@ RETRY_SECONDS = 30.0
 
 @asynccontextmanager
 async def open_raftkv_store(config: StoreConfig, host: Host) -> AsyncIterator[RaftkvStore]:
-    """Connects on the first request, so the store need not be running yet."""
+    """Open a store on raftkv. It connects on first use, so raftkv need not be running yet."""
     async with open_client(
         config.endpoints,
         host.net,

@@ -1,1 +1,1 @@
-"""What differs between kinds when objects are written: one strategy for each."""
+"""Strategies, which hold the kind-specific rules for writing objects."""

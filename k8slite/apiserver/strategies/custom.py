@@ -83,7 +83,7 @@ class CustomStrategy(Strategy):
         ]
 
     def validate_status(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:
-        """kube-apiserver checks the status alone, so the paths in its texts begin below it."""
+        """Validate a status update. As upstream, paths in the messages are relative to `status`."""
         return [
             error._replace(detail=error.detail.removeprefix("status."))
             for error in self.validate_update(call, new, old)
@@ -91,7 +91,7 @@ class CustomStrategy(Strategy):
 
 
 class DefinitionStrategy(Strategy):
-    """A definition is removed after all of its custom resources."""
+    """The strategy for CRDs, which are removed only after all of their custom resources."""
 
     unconditional_update = False
     deletion_finalizers = (CLEANUP,)

@@ -13,7 +13,7 @@ _IMMORTAL = frozenset(("default", "kube-system", "kube-public"))
 
 
 class NamespaceStrategy(Strategy):
-    """A namespace is removed only when spec.finalizers is empty, too."""
+    """The strategy for Namespaces, which are removed only once spec.finalizers is empty too."""
 
     def is_finished(self, obj: Obj) -> bool:
         return not (obj.get("spec") or {}).get("finalizers")

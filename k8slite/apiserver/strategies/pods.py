@@ -15,7 +15,7 @@ DONE = ("Succeeded", "Failed")
 
 
 class PodStrategy(Strategy):
-    """A pod on a node is removed by its kubelet, after its grace period."""
+    """The strategy for pods. A scheduled pod is removed by its kubelet after its grace period."""
 
     def validate_part(self, call: Call, part: str, new: Obj, old: Obj) -> list[FieldError]:
         check = validate_ephemeral_update if part == "ephemeralcontainers" else validate_resize

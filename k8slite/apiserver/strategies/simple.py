@@ -17,13 +17,13 @@ __all__ = ["CertificateStrategy", "ConfirmedStrategy", "StatefulSetStrategy"]
 
 
 class ConfirmedStrategy(Strategy):
-    """Updates must contain a resourceVersion."""
+    """The strategy for kinds whose updates must include a resourceVersion."""
 
     unconditional_update = False
 
 
 class CertificateStrategy(Strategy):
-    """The spec's user fields are always those of the user who creates the request."""
+    """The strategy for CertificateSigningRequests, which records their creator in the spec."""
 
     def prepare_create(self, call: Call, obj: Obj) -> None:
         super().prepare_create(call, obj)

@@ -1,4 +1,4 @@
-"""What differs between kinds when objects are written: one small Strategy for each such kind.
+"""The base Strategy, which subclasses extend with kind-specific rules for writes.
 
 A Strategy says which parts of an object a write through the main path or through /status may
 change, what else must be written in the same commit, and how the object is deleted. `writes` and
@@ -41,19 +41,19 @@ class Strategy:
         apply_defaults(call.kind, obj)
 
     def validate_create(self, call: Call, obj: Obj) -> list[FieldError]:
-        """Errors of a new object."""
+        """Validate a new object, and return its errors."""
         return validate_create(call.kind, obj)
 
     def validate_update(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:
-        """Errors of a change through the main path."""
+        """Validate an update of the main resource, and return its errors."""
         return validate_update(call.kind, new, old)
 
     def validate_status(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:
-        """Errors of a change through /status."""
+        """Validate an update through /status, and return its errors."""
         return validate_status_update(call.kind, new, old)
 
     def validate_part(self, call: Call, part: str, new: Obj, old: Obj) -> list[FieldError]:
-        """Errors of a change through another subresource."""
+        """Validate an update through any other subresource, and return its errors."""
         return self.validate_update(call, new, old)
 
     def prepare_create(self, call: Call, obj: Obj) -> None:

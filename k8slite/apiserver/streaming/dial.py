@@ -54,7 +54,7 @@ CONNECT_SECONDS = 10.0
 
 
 async def open_backend(call: Call, address: Address, tls: ssl.SSLContext | None) -> Backend:
-    """Connect. Raises ApiError 503 with the reason."""
+    """Connect to a backend. Raises ApiError 503 with the reason if that fails."""
     stream: trio.abc.Stream | None = None
     try:
         with trio.fail_after(CONNECT_SECONDS):

@@ -132,7 +132,7 @@ def _relaying(
 def copying(
     backend: Backend, turner: LinkRewriter | None = None
 ) -> Callable[[Writer], Awaitable[None]]:
-    """Returns a function that sends the backend's body as it arrives, and closes the connection."""
+    """Return a function that streams the backend's body and then closes the connection."""
 
     async def run(writer: Writer) -> None:
         try:

@@ -30,7 +30,7 @@ REST_SECONDS_MAX = 0.025
 
 
 class Dispatchable(Protocol):
-    """An item of the Waker's queue."""
+    """An item in the Dispatcher's queue."""
 
     rests_until: float
     """Set by the Waker, which serves the item no sooner."""
@@ -61,7 +61,7 @@ class Dispatcher:
             self._news.set()
 
     async def run(self) -> None:
-        """Run forever."""
+        """Deliver queued events in rounds until cancelled."""
         while True:
             if self._line:
                 with trio.move_on_at(min(told.rests_until for told in self._line)):
@@ -93,7 +93,7 @@ class Dispatcher:
 
 
 async def _give_way() -> None:
-    """Let a request that has arrived pass through all its tasks, up to its wait for the store."""
+    """Yield to the event loop long enough for a new request to reach the store."""
     begun = now = trio.current_time()
     for _ in range(TASKS_PER_REQUEST):
         before = now

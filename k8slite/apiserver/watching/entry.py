@@ -72,7 +72,7 @@ class Entry:
 
     @property
     def scopes(self) -> tuple[str, str, str]:
-        """What a watch names to see it: its key, its namespace with a slash, or "" for all."""
+        """The watch scopes that include this entry: its key, "NAMESPACE/", and "" for all."""
         return self.key, f"{self.namespace}/", ""
 
     @property
@@ -91,7 +91,7 @@ class Entry:
             self.body, self._obj, self._selected, self.stored = self.stored, None, _NOTHING, b""
 
     def shrink(self) -> None:
-        """Drop what can be made again from the bytes, because only the history needs it now."""
+        """Drop the cached decoded data of an entry that is now only part of the history."""
         self._obj, self.message = None, b""
 
     def parsed(self) -> dict[str, Any]:
@@ -127,7 +127,7 @@ class Entry:
 
 @lru_cache(maxsize=4)
 def _decoded(body: bytes) -> dict[str, Any]:
-    """Cached, as the selectors of all watchers look at an event one after the other."""
+    """Decode a body. Cached, because every watcher's selector examines the same event."""
     obj: dict[str, Any] = orjson.loads(b"{" + body)
     return obj
 

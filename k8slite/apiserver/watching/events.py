@@ -89,7 +89,7 @@ def seen_as(chosen: Filter | None, event: Event) -> str | None:
 
 
 class Interest(NamedTuple):
-    """What a watcher wants to see. Watchers with equal interests get the same bytes.
+    """The events that a watcher asked for. Watchers with equal interests get the same bytes.
 
     `scope`: one of an entry's `scopes`. `form`: whatever determines the encoding.
     """

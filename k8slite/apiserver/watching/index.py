@@ -29,7 +29,7 @@ class _Cache(Protocol):
 
 
 class Index(Generic[Term, Value]):
-    """`describe` returns the terms under which an object is found, each with a value."""
+    """A secondary index on a cache. `describe` maps an object to its index terms and values."""
 
     def __init__(self, cache: _Cache, describe: Callable[[Entry], Mapping[Term, Value]]) -> None:
         self._cache = cache

@@ -23,7 +23,7 @@ BACKLOG_BYTES_MAX = 32 * 1024 * 1024
 
 
 class Connection(NamedTuple):
-    """The way to a watcher's client."""
+    """The connection to a watcher's client."""
 
     frame: Callable[[list[Pair]], bytes]
     """Encodes events in the form that the client requested."""

@@ -1,4 +1,4 @@
-"""A copy of everything the store has under /registry, as bytes, and how fresh it is.
+"""The watch cache: an in-memory copy of everything under /registry in the store.
 
 One watch of the store serves all resources, so a single revision says how fresh the whole copy is.
 (kube-apiserver has one watch for each resource, and needs progress requests for each.)
@@ -39,7 +39,7 @@ LAG_SECONDS = 2.0  # the maximum lag behind the store before the watch is restar
 
 
 class _Fresh:
-    """One question for the current revision, shared by the reads that wait for it."""
+    """One query for the store's current revision, shared by the reads that wait for it."""
 
     __slots__ = ("answered", "done", "error", "revision")
 
@@ -51,7 +51,7 @@ class _Fresh:
 
 
 class WatchCache:
-    """The copy. Only its task `run` changes the objects in the caches."""
+    """An in-memory copy of the store. Only its `run` task changes the cached objects."""
 
     def __init__(self, store: Store, *, history_events: int, store_seconds: float) -> None:
         self.revision = 0

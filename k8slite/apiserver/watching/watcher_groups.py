@@ -72,7 +72,7 @@ class WatcherGroup:
             self._dispatcher.add(self)
 
     def offer_bookmark(self, revision: int, members: Iterable[Subscription]) -> None:
-        """Offer it to these members after their events. Later members may have seen more."""
+        """Queue a bookmark for these members only, since later ones may have seen newer events."""
         self._bookmarks |= dict.fromkeys(members, revision)
         self._dispatcher.add(self)
 
@@ -102,7 +102,7 @@ class _Parcel:
         self._framed: list[tuple[int, bytes]] = []
 
     def deliver(self, member: Subscription) -> None:
-        """Write as many as the socket accepts, and queue the others."""
+        """Write as many events as the socket accepts, and queue the rest."""
         events, connection, sent = self._events, member.idle, 0
         if connection is not None and member.after < events[0][1].revision:
             for count, framed in self._framed or self._frame(connection):
@@ -139,7 +139,7 @@ class WatcherGroups:
 
     @contextmanager
     def joined(self, interest: Interest, member: Subscription) -> Iterator[WatcherGroup]:
-        """Within the context, the subscription gets all new events of this interest."""
+        """Subscribe to all new events of this interest for the duration of the block."""
         group = self._all.get(interest) or self._add(interest)
         group.join(member)
         try:

@@ -54,7 +54,7 @@ def _encoded(data: bytes) -> str:
 
 
 async def run_bootstrap_signer(context: Context) -> None:
-    """Run until cancelled."""
+    """Keep the signatures in the cluster-info ConfigMap up to date, until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("bootstrap-signer")
     secrets, config_maps = context.informer(SECRETS), context.informer(CONFIG_MAPS)

@@ -32,7 +32,7 @@ def expires_in(secret: Obj, now: float) -> float | None:
 
 
 async def run_token_cleaner(context: Context) -> None:
-    """Run until cancelled."""
+    """Delete bootstrap tokens as they expire, until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("token-cleaner")
     secrets = context.informer(SECRETS)

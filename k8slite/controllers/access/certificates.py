@@ -66,7 +66,7 @@ def parsed(request: Obj) -> x509.CertificateSigningRequest | None:
 
 
 def _names(csr: x509.CertificateSigningRequest) -> tuple[str, list[str]]:
-    """(common name, organisations)"""
+    """Return the subject's common name and organizations."""
 
     def texts(oid: x509.ObjectIdentifier) -> list[str]:
         return [str(attribute.value) for attribute in csr.subject.get_attributes_for_oid(oid)]
@@ -273,7 +273,7 @@ def _end_of(certificate: str) -> float:
 
 
 async def run_approving_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Approve eligible kubelet CertificateSigningRequests until cancelled."""
     recorder = context.recorder("certificate-approver")
 
     async def reconcile(request: Obj) -> float | None:
@@ -317,7 +317,7 @@ async def _allowed(context: Context, request: Obj, subresource: str) -> bool:
 
 
 async def run_signing_controller(context: Context) -> None:
-    """Run until cancelled. Returns at once without a CA key."""
+    """Sign approved requests until cancelled. Returns immediately if there is no CA key."""
     signing = context.signing
     if signing is None:
         return
@@ -333,7 +333,7 @@ async def run_signing_controller(context: Context) -> None:
 
 
 async def run_cleaning_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Delete old CertificateSigningRequests until cancelled."""
     recorder = context.recorder("csrcleaner")
 
     async def reconcile(request: Obj) -> float | None:

@@ -32,7 +32,7 @@ def plan(role: Obj, roles: Iterable[Obj]) -> list[Action]:
 
 
 async def run_clusterrole_aggregation_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Keep the rules of aggregated ClusterRoles up to date, until cancelled."""
     queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
     recorder = context.recorder("clusterrole-aggregation-controller")
     roles = context.informer(CLUSTER_ROLES)

@@ -78,7 +78,7 @@ def mounted_secrets(pods: Iterable[Obj]) -> dict[str, None]:
 
 
 async def run_legacy_token_cleaner(context: Context) -> None:
-    """Run until cancelled."""
+    """Clean up unused legacy service account tokens until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("legacy-service-account-token-cleaner")
     secrets = context.informers.of(SECRETS, trim=without_data)
@@ -90,7 +90,7 @@ async def run_legacy_token_cleaner(context: Context) -> None:
             queue.add(meta.key(new))
 
     async def tracked_since() -> float | None:
-        """Since when API servers record the use of tokens; None: they do not."""
+        """Return when the API servers began tracking token use, or None if they do not."""
         tracking = await find(context.api, CONFIG_MAPS, "kube-system", TRACKING)
         if tracking is None:
             return None

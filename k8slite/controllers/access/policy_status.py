@@ -35,7 +35,7 @@ def plan(policy: Obj, definitions: Collection[Obj] = ()) -> list[Action]:
 
 
 async def run_policy_status_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Keep the status of ValidatingAdmissionPolicies up to date, until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("validatingadmissionpolicy-status-controller")
     policies = context.informer(POLICIES)

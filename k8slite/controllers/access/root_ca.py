@@ -39,7 +39,7 @@ def plan(space: Obj | None, config_map: Obj | None, root_ca: str) -> list[Action
 
 
 async def run_root_ca_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Publish the root CA ConfigMap in every namespace, until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("root-ca-certificate-publisher")
     spaces = context.informer(NAMESPACES)

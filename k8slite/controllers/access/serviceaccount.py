@@ -40,7 +40,7 @@ def plan(space: Obj | None, existing: Sequence[str]) -> list[Action]:
 
 
 async def run_serviceaccount_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Ensure that every namespace has its default ServiceAccount, until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("serviceaccount-controller")
     spaces = context.informer(NAMESPACES)

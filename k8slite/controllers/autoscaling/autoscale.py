@@ -41,7 +41,7 @@ CUSTOM_VERSIONS = ("v1beta2", "v1beta1")
 
 
 async def run_autoscale_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Reconcile HorizontalPodAutoscalers until cancelled."""
     queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.autoscaler_period)
     recorder = context.recorder("horizontal-pod-autoscaler")
     autoscalers = context.informer(HORIZONTAL_POD_AUTOSCALERS)

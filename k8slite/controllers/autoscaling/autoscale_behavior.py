@@ -31,7 +31,7 @@ class Limited(NamedTuple):
 
 @define
 class Memory:
-    """Times are wall-clock seconds."""
+    """An autoscaler's recent recommendations and scaling events, with wall-clock times."""
 
     recommendations: list[tuple[float, int]] = field(factory=list)
     changes: list[tuple[float, int]] = field(factory=list)

@@ -56,7 +56,11 @@ class Target:
 
 @define
 class Decision:
-    """`replicas` None: do not scale. `notes`: events as (type, reason, message)."""
+    """An autoscaler's decision.
+
+    `replicas` is None if the target should not be scaled. `notes` holds events as (type, reason,
+    message).
+    """
 
     replicas: int | None
     status: Obj
@@ -213,7 +217,7 @@ def _recommend(
 def _one(
     metric: Obj, reading: Measured, target: Target, tolerance: Tolerance, now: float
 ) -> tuple[int, Obj]:
-    """(replicas, the entry in currentMetrics)."""
+    """Evaluate one metric, and return its replica count and its currentMetrics entry."""
     current, kind = target.spec_replicas, metric["type"]
     field_name = kind[0].lower() + kind[1:]
     source = source_of(metric)
@@ -264,5 +268,5 @@ def _average(
 
 
 def milli(number: int) -> str:
-    """Thousandths as a quantity."""
+    """Format a number of thousandths as a quantity."""
     return quantity.canonical(f"{number}m")

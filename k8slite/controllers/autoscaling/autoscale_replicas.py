@@ -134,7 +134,10 @@ def utilization_replicas(
     tolerance: Tolerance,
     now: float,
 ) -> tuple[int, int, int]:
-    """(replicas, utilization in percent, average in thousandths). Raises MetricsMissing."""
+    """Calculate replicas for a utilization target. Raises MetricsMissing.
+
+    Returns (replicas, utilization in percent, average in thousandths).
+    """
     groups = group_pods(pods, readings, resource, now)
     requests = {name(pod): pod_request(pod, resource, container) for pod in pods}
     usage = {own: readings[own].milli for own in groups.ready}

@@ -38,7 +38,10 @@ class CronError(ValueError):
 
 @frozen
 class Cron:
-    """Sorted values of each field; `any_day` and `any_weekday`: the field is "*" or "?"."""
+    """A parsed cron schedule, with the sorted values of each field.
+
+    `any_day` and `any_weekday` are true if that field is "*" or "?".
+    """
 
     minutes: tuple[int, ...]
     hours: tuple[int, ...]
@@ -83,7 +86,7 @@ class Cron:
 
 @frozen
 class Every:
-    """Due every `seconds`, counted from the previous time."""
+    """An `@every` schedule, which is due `seconds` after the previous run."""
 
     seconds: int
 

@@ -235,7 +235,7 @@ def zone_of(cron_job: Obj) -> tzinfo | None:
 
 
 async def run_cronjob_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Reconcile CronJobs until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("cronjob-controller")
     cron_jobs = context.informer(CRON_JOBS)

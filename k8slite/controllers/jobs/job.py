@@ -18,7 +18,7 @@ __all__ = ["run_job_controller"]
 
 
 async def run_job_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Reconcile Jobs until cancelled."""
     recorder = context.recorder("job-controller")
     fleet = PodFleet(context, JOBS, recorder, finalizer=TRACKING)
     backoffs: dict[str, Backoff] = {}

@@ -25,8 +25,10 @@ class Backoff:
     seen: frozenset[str] = frozenset()
 
     def after(self, job: Obj, pods: Sequence[Obj]) -> Backoff:
-        """Add newly finished pods. Pods that the Job itself deleted are no failures; their
-        finalizer was removed before.
+        """Account for newly finished pods.
+
+        Pods that the Job itself deleted do not count as failures; their finalizer was removed
+        first.
         """
         ended = [
             p

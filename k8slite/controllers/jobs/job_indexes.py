@@ -24,7 +24,7 @@ class Indexes:
     """A set of indexes. It is kept as ranges, since "0-2000000000" is a valid text."""
 
     def __init__(self, text: str | None = None, below: int = 2**31) -> None:
-        """Indexes from `below` on are left out, since `completions` can be lowered."""
+        """Create the set, dropping indexes of `below` or more, since `completions` can shrink."""
         self._bounds: list[int] = []
         """Start and stop of each range, ascending."""
         for part in filter(None, (text or "").split(",")):
@@ -45,7 +45,7 @@ class Indexes:
         self._add(index, index + 1)
 
     def absent(self, below: int) -> Iterator[int]:
-        """The other indexes, ascending."""
+        """Iterate over the indexes that are not in the set, in ascending order."""
         stops = [*(start for start in self._bounds[::2] if start < below), below]
         gaps = map(range, [0, *self._bounds[1::2]], stops)
         return chain.from_iterable(gaps)

@@ -48,8 +48,10 @@ End = tuple[bool, str, str]
 
 
 class JobPlan(NamedTuple):
-    """The status to write first (None: unchanged), then finalizers to remove, then pods to create
-    or delete (only one of both), events as (type, reason, message), and when to plan again.
+    """The actions of one Job sync.
+
+    The status is written first, unless it is None. Then finalizers are removed, and pods are either
+    created or deleted. The plan also has events as (type, reason, message), and when to sync again.
     """
 
     status: Obj | None

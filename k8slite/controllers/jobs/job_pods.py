@@ -1,4 +1,4 @@
-"""Which pods a running Job creates or deletes (pure)."""
+"""Decides which pods a running Job creates or deletes (pure)."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ def expires_in(job: Obj, now: float) -> float | None:
 
 
 async def run_ttl_after_finished_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Delete finished Jobs when their TTL expires, until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("ttl-after-finished-controller")
     jobs = context.informer(JOBS)

@@ -58,7 +58,7 @@ def eviction_due(claim: Obj, taints: Taints) -> float:
 
 
 async def run_device_taint_controller(context: Context) -> None:
-    """Run until cancelled. The queue contains keys of claims."""
+    """Evict pods that use tainted devices, until cancelled. The queue holds claim keys."""
     queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
     recorder = context.recorder("device-taint-eviction")
     claims, slices = context.informer(CLAIMS), context.informer(SLICES)

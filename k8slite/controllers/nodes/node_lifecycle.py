@@ -66,7 +66,7 @@ def plan_pod_not_ready(pod: Obj, now: str) -> list[Action]:
 
 
 async def run_node_lifecycle_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Monitor node heartbeats and update conditions and taints, until cancelled."""
     controller = _Controller(context)
     for informer in (controller.nodes, controller.leases, controller.pods):
         await informer.wait_synced()

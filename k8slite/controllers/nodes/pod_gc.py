@@ -83,7 +83,7 @@ def _remove(pod: Obj, why: str | None, now: float) -> list[Action]:
 
 
 async def run_pod_gc_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Garbage-collect pods until cancelled."""
     recorder = context.recorder("pod-garbage-collector")
     nodes = context.informer(NODES)
     pods = context.informer(PODS)

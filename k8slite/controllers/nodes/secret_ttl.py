@@ -45,7 +45,7 @@ def next_step(step: int, nodes: int) -> int:
 
 
 async def run_secret_ttl_controller(context: Context) -> None:
-    """Run until cancelled. Each node gets a new value only when it next changes."""
+    """Maintain the nodes' TTL annotation. A node gets a new value only when it next changes."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("ttl-controller")
     nodes = context.informer(NODES)

@@ -90,7 +90,7 @@ def plan(pod: Obj, taints: Sequence[Obj], now: float) -> tuple[list[Action], flo
 
 
 async def run_taint_eviction_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Evict pods that do not tolerate their node's NoExecute taints, until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("taint-eviction-controller")
     nodes = context.informer(NODES)

@@ -55,7 +55,7 @@ COLLECTED_KINDS = _collected_kinds()
 
 
 async def run_garbage_collector(context: Context) -> None:
-    """Run until cancelled."""
+    """Delete objects whose owners are gone, until cancelled."""
     if context.timings.collector_delay:
         await trio.sleep(context.timings.collector_delay)
     collector = _Collector(context)
@@ -67,7 +67,7 @@ async def run_garbage_collector(context: Context) -> None:
 
 
 class _Collector:
-    """The queue contains uids."""
+    """The garbage collector's state. Its work queue holds object UIDs."""
 
     def __init__(self, context: Context) -> None:
         self.queue: WorkQueue[str] = WorkQueue()

@@ -123,7 +123,7 @@ def _condition(of_type: str, trouble: str, fine: tuple[str, str], reason: str = 
 
 
 async def run_namespace_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Empty and finalize terminating namespaces until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("namespace-controller")
     spaces = context.informer(NAMESPACES)

@@ -52,7 +52,7 @@ class Node:
 
     @property
     def waits_for_dependents(self) -> bool:
-        """Whether it is being deleted in the foreground, so after its dependents."""
+        """Whether the object is in foreground deletion, and so waits for its dependents."""
         return self.deleting and FOREGROUND in self.finalizers
 
     @property

@@ -60,7 +60,7 @@ def counted_kinds(quota: Obj, custom: Iterable[Kind] = ()) -> list[Kind]:
 
 
 async def run_quota_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Keep the usage of ResourceQuotas up to date, until cancelled."""
     await _Counting(context).run()
 
 
@@ -121,7 +121,7 @@ class _Counting:
         return informer
 
     def _on_kind(self, kind: Kind) -> None:
-        """A quota may have been created before a kind that it limits."""
+        """Enqueue the quotas that limit a new kind, since they may have been created before it."""
         for quota in self._quotas.list():
             if kind in counted_kinds(quota, (kind,)):
                 self._queue.add(key(quota))

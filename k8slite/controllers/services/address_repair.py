@@ -111,7 +111,7 @@ def clean(address: Obj, service: Find, now: float) -> tuple[list[Action], float 
 
 
 async def run_address_repair_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Keep IPAddress objects consistent with the Services' cluster IPs, until cancelled."""
     queue: WorkQueue[tuple[str, str]] = WorkQueue()
     recorder = context.recorder("ipallocator-repair-controller")
     services, ranges = context.informer(SERVICES), context.informer(SERVICE_CIDRS)

@@ -117,7 +117,7 @@ def plan(service: Obj, pods: Iterable[Obj], current: Obj | None, now: float) -> 
 
 
 async def run_endpoints_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Reconcile the Endpoints of Services until cancelled."""
     loop = ServiceLoop(context, ENDPOINTS)
     recorder = context.recorder("endpoint-controller")
     ended: dict[str, None] = {}
@@ -148,7 +148,7 @@ async def run_endpoints_controller(context: Context) -> None:
 
 
 def _ip(service: Obj, pod: Obj) -> str:
-    """Of the service's first family; "" for a pod that has no such address."""
+    """Return the pod's address in the Service's primary IP family, or "" if it has none."""
     spec = service["spec"]
     own = spec.get("clusterIP") if spec.get("clusterIP") != "None" else ""
     families = spec.get("ipFamilies") or [family_of(own or pod_address(pod))]

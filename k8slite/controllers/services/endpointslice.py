@@ -271,7 +271,7 @@ def _ports_in(one: Obj) -> tuple[Port, ...]:
 
 
 async def run_endpointslice_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Reconcile the EndpointSlices of Services until cancelled."""
     loop = ServiceLoop(context, ENDPOINT_SLICES, SERVICE_NAME)
     recorder = context.recorder("endpoint-slice-controller")
     expectations = Expectations()

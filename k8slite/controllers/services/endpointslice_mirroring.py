@@ -148,7 +148,7 @@ def _slice(endpoints: Obj, family: str, found: list[Obj], ports: list[Obj]) -> O
 
 
 async def run_endpointslice_mirroring_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Mirror manually created Endpoints to EndpointSlices until cancelled."""
     queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
     recorder = context.recorder("endpointslice-mirroring-controller")
     endpoints = context.informer(ENDPOINTS)

@@ -82,13 +82,13 @@ def _told(cidr: Obj, condition: Obj, now: float) -> list[Action]:
 
 
 async def run_service_cidr_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Reconcile ServiceCIDRs until cancelled."""
     queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
     recorder = context.recorder("service-cidr-controller")
     cidrs, addresses = context.informer(SERVICE_CIDRS), context.informer(ADDRESSES)
 
     def on_cidr(old: Obj | None, new: Obj | None) -> None:
-        """A new range may allow the deletion of another one that contains the same addresses."""
+        """Enqueue all ServiceCIDRs, since a new range may free an overlapping one for deletion."""
         for each in cidrs.list():
             queue.add(key(each))
 

@@ -54,7 +54,7 @@ def plan(pod: Obj, claim_named: Callable[[str], Obj | None]) -> list[Action]:
 
 
 async def run_ephemeral_volume_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Create the claims for pods' ephemeral volumes until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("ephemeral_volume")
     pods = context.informer(PODS)

@@ -154,12 +154,12 @@ def plan_reservations(pod: Obj, claim_named: Lookup) -> list[Action]:
 
 
 async def run_resource_claim_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Create and release the ResourceClaims of pods until cancelled."""
     await _Controller(context).run()
 
 
 class _Controller:
-    """The queue contains ("pod", key) and ("claim", key)."""
+    """Reconciles pods and ResourceClaims, queued as ("pod", key) and ("claim", key)."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -201,7 +201,7 @@ class _Controller:
                 self._queue.add(("pod", key(pod)))
 
     def _on_template(self, old: Obj | None, new: Obj | None) -> None:
-        """Pods may be waiting for this template."""
+        """Enqueue the pods that may be waiting for a new template."""
         if old is None and new is not None:
             for pod in self._pods.list():
                 same = namespace(pod) == namespace(new)
@@ -225,7 +225,7 @@ class _Controller:
             await self._release(claim)
 
     async def _release(self, claim: Obj) -> None:
-        """Take the claim from pods that are done with it."""
+        """Remove the reservations of pods that no longer need the claim."""
         users: dict[str, Obj | None] = {}
         for user in (claim.get("status") or {}).get("reservedFor") or ():
             if user.get("resource") == "pods":

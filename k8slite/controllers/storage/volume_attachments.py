@@ -111,7 +111,7 @@ def plan_node(
     is_elsewhere: Callable[[Obj], bool],
     now: float,
 ) -> tuple[list[Action], float | None]:
-    """What to attach to and detach from a node, and when to check again.
+    """Plan which volumes to attach to and detach from a node, and when to check again.
 
     `attachments`: our own ones for the node. `attachable`: whether a driver needs attachments.
     `is_elsewhere`: whether another node has exclusive use of a volume.
@@ -166,7 +166,7 @@ def new_attachment(volume: Obj, node: str) -> Obj:
 
 
 def seconds_until_lost(node: Obj, now: float) -> float:
-    """Until volumes are detached without the kubelet's consent; infinity for a ready node."""
+    """Return the seconds until volumes are force-detached, or infinity for a ready node."""
     taints = (node.get("spec") or {}).get("taints") or ()
     if any(taint["key"] == OUT_OF_SERVICE for taint in taints):
         return 0.0
@@ -177,12 +177,12 @@ def seconds_until_lost(node: Obj, now: float) -> float:
 
 
 async def run_attach_detach_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Attach and detach CSI volumes until cancelled."""
     await _Controller(context).run()
 
 
 class _Controller:
-    """The queue contains the names of nodes."""
+    """Reconciles the VolumeAttachments of each node. Its work queue holds node names."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -240,7 +240,7 @@ class _Controller:
                 self._recorder.event(pod, *event)
 
     def _on_claim(self, old: Obj | None, new: Obj | None) -> None:
-        """The claim may have been bound after its pod was scheduled."""
+        """Recheck a bound claim's pods, which may have been scheduled before it was bound."""
         if new is None or not new["spec"].get("volumeName"):
             return
         for pod in self._pods.list():

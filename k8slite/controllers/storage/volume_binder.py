@@ -256,12 +256,12 @@ def free_index(volume: Obj) -> list[str]:
 
 
 async def run_volume_binder(context: Context) -> None:
-    """Run until cancelled."""
+    """Bind PersistentVolumeClaims to PersistentVolumes until cancelled."""
     await _Binder(context).run()
 
 
 class _Binder:
-    """The queue contains ("claim", key) and ("volume", name)."""
+    """Reconciles claims and volumes, queued as ("claim", key) and ("volume", name)."""
 
     def __init__(self, context: Context) -> None:
         self._context = context

@@ -34,7 +34,7 @@ def plan(claim: Obj, volume: Obj | None, storage_class: Obj | None) -> list[Acti
 
 
 async def run_volume_expander(context: Context) -> None:
-    """Run until cancelled."""
+    """Report claims that wait for an external resizer, until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("volume_expand")
     claims = context.informer(PERSISTENT_VOLUME_CLAIMS)

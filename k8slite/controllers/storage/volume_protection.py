@@ -71,7 +71,7 @@ def in_use(claim: Obj, pods: Iterable[Obj]) -> bool:
 
 
 async def run_claim_protection(context: Context) -> None:
-    """Run until cancelled."""
+    """Protect claims that pods use from deletion, until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("pvc-protection-controller")
     claims = context.informer(PERSISTENT_VOLUME_CLAIMS)
@@ -102,7 +102,7 @@ async def run_claim_protection(context: Context) -> None:
 
 
 async def run_volume_protection(context: Context) -> None:
-    """Run until cancelled."""
+    """Protect bound volumes from deletion, until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("pv-protection-controller")
     volumes = context.informer(PERSISTENT_VOLUMES)
@@ -135,7 +135,7 @@ async def run_attributes_protection(context: Context) -> None:
     ]
 
     def on_user(old: Obj | None, new: Obj | None) -> None:
-        """The class may have lost its last user."""
+        """Enqueue the classes that an object used, since it may have been their last user."""
         for own in attributes_index(old) if old is not None else ():
             queue.add(own)
 

@@ -155,7 +155,7 @@ def plan_expand(claim: Obj, volume: Obj | None, storage_class: Obj | None) -> li
 
 
 async def run_local_provisioner(context: Context) -> None:
-    """Run until cancelled. Returns at once without a provider of volumes."""
+    """Provision volumes until cancelled. Returns immediately if there is no volume provider."""
     provider = context.volumes
     if provider is None:
         return

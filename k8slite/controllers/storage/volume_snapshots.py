@@ -128,7 +128,10 @@ def _reference(snapshot: Obj) -> Obj:
 
 
 def _belongs(content: Obj, snapshot: Obj) -> bool:
-    """Both must name each other, or anybody could restore the snapshots of other namespaces."""
+    """Return whether a snapshot and its content refer to each other.
+
+    Without this check, a user could restore snapshots from other namespaces.
+    """
     reference = content["spec"]["volumeSnapshotRef"]
     return (
         name(content) == _content_name(snapshot)
@@ -186,7 +189,7 @@ async def content_of(api: Api, snapshot: Obj) -> Obj | None:
 
 
 async def run_local_snapshotter(context: Context) -> None:
-    """Run until cancelled. Returns at once without a provider of volumes."""
+    """Take snapshots until cancelled. Returns immediately if there is no volume provider."""
     if context.volumes is not None:
         await _Snapshotter(context, context.volumes).run()
 

@@ -284,7 +284,7 @@ def status_of(daemon_set: Obj, pods: Sequence[Obj], nodes: Sequence[Obj], now: f
 
 
 async def run_daemonset_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Reconcile DaemonSets until cancelled."""
     recorder = context.recorder("daemonset-controller")
     fleet = PodFleet(context, DAEMON_SETS, recorder)
     nodes = context.informer(NODES)

@@ -110,7 +110,7 @@ class _Step:
         pause_conditions(self._deployment, self.status, now)
 
     def roll(self) -> None:
-        """One step of a rolling update: scale up the newest ReplicaSet, else scale down others."""
+        """Advance a rolling update: scale up the newest ReplicaSet, or else scale down old ones."""
         self.adopt_revision() if self._new is not None else self._create_new()
         if self._stop or self._new is None:
             return
@@ -242,7 +242,7 @@ def _has_progress(status: Obj) -> bool:
 
 
 async def run_deployment_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Reconcile Deployments until cancelled."""
     controller = _Controller(context)
     await controller.wait_synced()
     await context.run_workers("deployment", controller.queue, controller.reconcile)
@@ -283,7 +283,7 @@ class _Controller:
                     self.queue.add(meta.key(deployment))
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
-        """A Recreate continues when the last old pod has ended."""
+        """Enqueue a terminated pod's Deployment, since a Recreate waits for the last old pod."""
         gone = old is not None and (new is None or (is_terminal(new) and not is_terminal(old)))
         if not gone or old is None:
             return

@@ -166,7 +166,7 @@ def _spared(budget: Obj, pods: Sequence[Obj], now: float) -> list[Action]:
 
 
 def _expectation(budget: Obj, pods: Sequence[Obj], scale_of: Scale) -> tuple[int, int]:
-    """(expected pods, required healthy pods)."""
+    """Return the number of expected pods and the number that must be healthy."""
     spec = budget["spec"]
     most, least = spec.get("maxUnavailable"), spec.get("minAvailable")
     if not needs_sizes(budget):
@@ -178,7 +178,7 @@ def _expectation(budget: Obj, pods: Sequence[Obj], scale_of: Scale) -> tuple[int
 
 
 async def run_disruption_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Keep the status of PodDisruptionBudgets up to date, until cancelled."""
     await _Controller(context).run()
 
 

@@ -78,7 +78,7 @@ class PodFleet:
         await self.pods.wait_synced()
 
     def forget(self, where: str) -> None:
-        """The owner with this key was deleted."""
+        """Drop all state about an owner that was deleted."""
         self._expectations.forget(where)
         self._doubtful.pop(where, None)
 
@@ -106,8 +106,9 @@ class PodFleet:
         return self._expectations.applied(where, pods)
 
     async def change(self, where: str, owner: Obj, actions: Sequence[Action]) -> None:
-        """Create or delete pods (only one of both), with events. If the namespace is terminating,
-        nothing is created, without an error.
+        """Either create or delete pods, and record events.
+
+        Creation is silently skipped in a terminating namespace.
 
         Raises ApiError or ClientError. Earlier successes are remembered.
         """

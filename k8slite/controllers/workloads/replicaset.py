@@ -64,7 +64,7 @@ def plan(
     now: float,
     kind: Kind = REPLICA_SETS,
 ) -> Plan:
-    """How to reach the requested number of active pods.
+    """Plan which pods to create or delete to reach the desired replica count.
 
     `pods`: those of this set. `related`: also those of its siblings. `now`: wall-clock seconds.
     """
@@ -127,12 +127,12 @@ def _waits(replica_set: Obj, active: Sequence[Obj], now: float) -> list[float]:
 
 
 async def run_replicaset_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Reconcile ReplicaSets until cancelled."""
     await _run(context, REPLICA_SETS, "replicaset-controller")
 
 
 async def run_replication_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Reconcile ReplicationControllers until cancelled."""
     await _run(context, REPLICATION_CONTROLLERS, "replication-controller")
 
 

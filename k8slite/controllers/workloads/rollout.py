@@ -45,7 +45,7 @@ def total(replica_sets: Iterable[Obj]) -> int:
 
 
 def by_age(replica_sets: Iterable[Obj]) -> list[Obj]:
-    """Oldest first."""
+    """Sort ReplicaSets from oldest to newest."""
     return sorted(replica_sets, key=lambda o: (o["metadata"].get("creationTimestamp"), name(o)))
 
 
@@ -55,12 +55,12 @@ def is_rolling(deployment: Obj) -> bool:
 
 
 def max_surge(deployment: Obj) -> int:
-    """Pods allowed above the size; 0 for Recreate."""
+    """Return how many pods may exist above the desired count, which is 0 for Recreate."""
     return _fence_posts(deployment)[0]
 
 
 def max_unavailable(deployment: Obj) -> int:
-    """Pods that may be missing from the size; 0 for Recreate."""
+    """Return how many of the desired pods may be unavailable, which is 0 for Recreate."""
     return _fence_posts(deployment)[1]
 
 
@@ -77,7 +77,7 @@ def _fence_posts(deployment: Obj) -> tuple[int, int]:
 
 
 def pod_count(value: int | str, size: int, rounding: type[int] | object = math.ceil) -> int:
-    """A number of pods, or a percentage of `size`, as a number."""
+    """Resolve an integer, or a percentage of `size`, to a number of pods."""
     if isinstance(value, int):
         return value
     percent = int(value.removesuffix("%"))

@@ -47,7 +47,7 @@ def plan(pod: Obj, now: float) -> tuple[list[Action], float | None]:
 
 
 async def run_stale_disruptions(context: Context) -> None:
-    """Run until cancelled."""
+    """Reset stale DisruptionTarget conditions until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("controllermanager")
     pods = context.informer(PODS)

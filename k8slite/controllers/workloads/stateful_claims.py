@@ -30,7 +30,7 @@ RETAIN, DELETE = "Retain", "Delete"
 
 
 def _policy(stateful_set: Obj) -> tuple[str, str]:
-    """(whenScaled, whenDeleted)"""
+    """Return the claim retention policy as (whenScaled, whenDeleted)."""
     policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy") or {}
     return policy.get("whenScaled") or RETAIN, policy.get("whenDeleted") or RETAIN
 

@@ -21,7 +21,7 @@ __all__ = ["run_statefulset_controller"]
 
 
 async def run_statefulset_controller(context: Context) -> None:
-    """Run until cancelled."""
+    """Reconcile StatefulSets until cancelled."""
     await _Controller(context).run()
 
 
@@ -72,7 +72,7 @@ class _Controller:
                 self._recorder.event(stateful_set, "Normal", "SuccessfulCreate", message)
 
     def _creatable(self, stateful_set: Obj, actions: Sequence[Action]) -> list[Action]:
-        """Creations of pods whose claims are not being deleted. The others wait for that."""
+        """Return the pod creations that need not wait for a claim to finish being deleted."""
         left: list[Action] = []
         for action in actions:
             assert isinstance(action, Create)

@@ -75,7 +75,7 @@ class PodVolumes:
         """The wall-clock time of the last update; 0 before the first one."""
 
     def expire(self) -> None:
-        """Let `are_due` be true."""
+        """Mark the volumes as due for a refresh."""
         self.made_at = min(self.made_at, 1.0)
 
     def are_due(self) -> bool:
@@ -157,7 +157,10 @@ class PodVolumes:
         return self._context.paths.own(path), False
 
     def _is_alone(self, pod: Obj, claim: str) -> bool:
-        """Does no other pod here use the volume yet? Who does may have files of another group."""
+        """Return whether no other running pod on this node uses the claim.
+
+        Such a pod may have files that belong to another group.
+        """
         return bool(claim) and not any(
             claim_name(other, volume) == claim
             for other in self._context.pods()
@@ -356,7 +359,7 @@ class PodVolumes:
 
 
 def _with_pods(logs: Mount, paths: Paths) -> Mount:
-    """The mount of the pods' logs at `pods` in a mount of /var/log."""
+    """Return the mount that puts the pod logs at `pods` inside a mount of /var/log."""
     inner = f"{logs.container_path.rstrip('/')}/pods"
     return attrs.evolve(logs, host_path=str(paths.logs), container_path=inner)
 

@@ -32,7 +32,10 @@ Pods often wait for them for a while, and tools take other reasons for a failure
 
 
 class PodSetup:
-    """`retry_delay` returns the growing delay after each failure of the sandbox."""
+    """Prepares one pod's volumes and sandbox, and starts its containers.
+
+    `retry_delay` returns the growing delay after each failure of the sandbox.
+    """
 
     def __init__(
         self, context: Context, volumes: PodVolumes, retry_delay: Callable[[], float]

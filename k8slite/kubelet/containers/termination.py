@@ -88,9 +88,7 @@ async def _pre_stop(
 
 
 async def give_back(context: Context, pod_uid: str) -> None:
-    """Undo what drivers have done for a pod without running containers: claims and CSI volumes.
-    Raises ConfigFailure, OSError.
-    """
+    """Release a stopped pod's ResourceClaims and CSI volumes. Raises ConfigFailure or OSError."""
     await context.claims.unprepare(pod_uid)
     await context.storage.unmount(pod_uid)
 

@@ -43,7 +43,7 @@ class Ledger:
         }
 
     def lost(self, resource: str) -> None:
-        """The plugin has disconnected: its devices cannot be allocated, but remain known."""
+        """Mark a disconnected plugin's devices as unhealthy, so that they cannot be allocated."""
         self.devices[resource] = dict.fromkeys(self.devices.get(resource, ()), False)
 
     def health(self, pod: str, container: str) -> list[Obj]:

@@ -48,7 +48,10 @@ class _Plugin:
 
 
 class DeviceManager:
-    """Created by `open_device_manager`. `changed`: called when devices have changed."""
+    """Registers device plugins and allocates their devices.
+
+    Created by `open_device_manager`. It calls `changed` whenever the devices change.
+    """
 
     def __init__(
         self,

@@ -75,7 +75,7 @@ class Gpus:
         return visible + Grant(devices=tuple(devices), mounts=tuple(mounts))
 
     def _driver_files(self) -> Iterator[tuple[str, Path]]:
-        """The driver's libraries have its version in their names; links lead to them."""
+        """Find the driver's files, including its versioned libraries and the links to them."""
         version = re.search(r"\s(\d+(?:\.\d+)+)\s", _text(self.root / DRIVER / "version"))
         places = (self.root / each for each in LIBRARY_DIRECTORIES)
         directory = next((each for each in places if (each / "libcuda.so.1").exists()), None)

@@ -68,14 +68,14 @@ class EvictionManager:
         return self._pressure.conditions(self.host.now())
 
     async def run(self) -> None:
-        """Run forever."""
+        """Check the eviction thresholds periodically until cancelled."""
         while True:
             await self.check()
             timings = self.config.timings
             await trio.sleep(timings.pause(timings.eviction, self.host.now()))
 
     async def check(self) -> None:
-        """Check once, and act if necessary."""
+        """Check resource usage once, and evict pods if necessary."""
         await self._end_greedy()
         observations = observe(await self.machine())
         found = self._met(observations)

@@ -52,7 +52,7 @@ class Verdict(NamedTuple):
 
 
 def is_critical(pod: Obj) -> bool:
-    """Static pods and pods with system priority are never evicted."""
+    """Return whether a pod is exempt from eviction: it is static or has system priority."""
     if is_static(pod) or is_mirror(pod):
         return True
     return (pod["spec"].get("priority") or 0) >= CRITICAL_PRIORITY
@@ -99,7 +99,7 @@ def verdict(pod: Obj, used: Using, threshold: Threshold, seen: Observation) -> V
 
 
 def _text(resource: str, amount: int) -> str:
-    """Memory and disk sizes are formatted in Ki."""
+    """Format a resource amount, using Ki for memory and disk sizes."""
     if resource in ("memory", "ephemeral-storage"):
         return canonical(f"{max(0, amount) // 1024}Ki")
     return str(max(0, amount))

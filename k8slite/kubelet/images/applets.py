@@ -40,7 +40,7 @@ def httpd(arguments: list[str]) -> int:
 
 
 def sleep(arguments: list[str]) -> int:
-    """`sleep N[smhd]... | infinity`"""
+    """Wait for the given time: `sleep N[smhd]... | infinity`."""
     units = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
     if arguments == ["infinity"]:
         while True:
@@ -54,7 +54,7 @@ def sleep(arguments: list[str]) -> int:
 
 
 def wget(arguments: list[str]) -> int:
-    """`wget [-q] [-O FILE|-] [-T SECONDS] URL`"""
+    """Download a URL: `wget [-q] [-O FILE|-] [-T SECONDS] URL`."""
     options, rest = getopt.gnu_getopt(arguments, "qSO:T:t:", ["spider", "timeout="])
     chosen = dict(options)
     url = rest[0] if "://" in rest[0] else f"http://{rest[0]}"

@@ -132,7 +132,7 @@ class Archive:
             raise BadArchive(f"{self._path}: {name} is not JSON: {error}") from None
 
     def images(self) -> list[ImageSource]:
-        """Each image once. Of an image for several platforms, the one for this host."""
+        """Return each image once, choosing this host's variant of a multi-platform image."""
         try:
             found = self._all_images()
             linux = [image for image in found if (image.config.get("os") or "linux") == "linux"]

@@ -73,7 +73,7 @@ class Recipe:
 
 @attrs.frozen(kw_only=True)
 class _Collected:
-    """The programs and included files of a recipe, as far as a build that is cached needs them."""
+    """The facts about a recipe's programs and included files that a cached build needs."""
 
     fingerprint: str
     """Of their layer; "" if it must not be cached."""
@@ -117,7 +117,7 @@ def build(
 
 
 class _Builder:
-    """One build. It takes from the cache what it can, and adds to it what it had to make."""
+    """Runs one build, reusing cached results and caching new ones."""
 
     def __init__(
         self,
@@ -146,7 +146,7 @@ class _Builder:
         )
 
     def recall(self) -> _Collected | None:
-        """What `collect` found last time, if nothing has changed that it looked at."""
+        """Return the cached result of `collect`, if none of its inputs have changed."""
         noted = self._cache and self._cache.get(self._collection_key())
         if not noted or fingerprint(noted["inputs"], self._began) != noted["state"]:
             return None

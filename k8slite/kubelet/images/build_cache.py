@@ -37,13 +37,13 @@ ABANDONED_SECONDS: Final = 3600.0
 
 
 class BuildCache:
-    """Entries by keys, which are hexadecimal digests. All methods are blocking."""
+    """A cache of build results, keyed by hexadecimal digests. All methods block."""
 
     def __init__(self, directory: Path) -> None:
         self._entries = directory / FORMAT
 
     def get(self, key: str) -> dict[str, Any] | None:
-        """What was noted under a key, or None."""
+        """Return the value stored under a key, or None."""
         path = self._entries / key / ENTRY
         try:
             notes = dict(json.loads(path.read_bytes())["notes"])
@@ -53,7 +53,7 @@ class BuildCache:
         return notes
 
     def copy_layer(self, key: str, target: Path) -> None:
-        """Create `target` with the layer of an entry. Raises OSError if that is not whole."""
+        """Copy an entry's layer to `target`. Raises OSError if the layer is incomplete."""
         entry = self._entries / key
         link_directory(entry / "layer", target)
         with contextlib.suppress(ValueError, KeyError, TypeError):

@@ -70,7 +70,7 @@ class BlobCache:
 
     @contextlib.asynccontextmanager
     async def hold(self, digest: str, download: Download) -> AsyncIterator[Path]:
-        """The verified file of a blob, which stays until the block ends.
+        """Provide a blob's verified file, and protect it from pruning until the block ends.
 
         `download` is called unless the blob is cached, or another process completes it meanwhile.
         Raises BadArchive for a wrong digest, OSError, and the errors of `download`.

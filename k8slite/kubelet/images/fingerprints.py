@@ -1,4 +1,4 @@
-"""Tells whether files have changed, from their status and without reading them."""
+"""Detects changed files from their stat metadata, without reading them."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ SHARED_DIRECTORIES: Final = ("/tmp", "/var/tmp")
 
 
 class CannotBuild(Exception):
-    """The message is for the user."""
+    """Raised when an image cannot be built. The message is shown to users."""
 
 
 @attrs.define
@@ -106,7 +106,7 @@ class HostFiles:
                 self.add_tree(path, loader, skip)
 
     def _link(self, path: str) -> str:
-        """Record what makes `path` lead to its real path, and return that."""
+        """Record the symlinks along `path`, and return its real path."""
         self.consulted.add(path)
         real = os.path.realpath(path)
         parent, name = os.path.split(path)
@@ -151,7 +151,7 @@ class HostFiles:
         return files and digest_of(files, directories, sorted(self._links.items()))
 
     def write(self, tar: tarfile.TarFile) -> None:
-        """Write everything as root's, readable for all users. Raises OSError."""
+        """Write all files, owned by root and world-readable. Raises OSError."""
         links = dict(self._outer_links())
         parents = {os.path.dirname(path) for path in (*self._files, *links, *self._directories)}
         above = {str(each) for path in parents for each in PurePosixPath(path, "x").parents}
@@ -193,7 +193,7 @@ def walk(top: str, skip: Callable[[str], bool]) -> Iterator[str]:
 
 
 def add_to_tar(tar: tarfile.TarFile, source: str, name: str) -> None:
-    """Add a file's content as root's, readable for all users, whatever the umask was."""
+    """Add a file to a tar, owned by root and world-readable regardless of the umask."""
     with open(source, "rb") as file:
         status = os.fstat(file.fileno())
         entry = tarfile.TarInfo(name)

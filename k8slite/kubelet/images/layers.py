@@ -306,7 +306,7 @@ def _attributes_in(member: tarfile.TarInfo) -> dict[str, bytes]:
 
 
 def _set_owner(path: str, uid: int, gid: int) -> None:
-    """An ID that this user namespace lacks is left as it is."""
+    """Set a file's owner and group, skipping IDs that this user namespace does not map."""
     ids = own_ids()
     uid, gid = uid if ids.has_user(uid) else -1, gid if ids.has_group(gid) else -1
     os.chown(path, uid, gid, follow_symlinks=False)

@@ -52,7 +52,7 @@ DEPENDS_ON_USER: Final = (401, 403, 404, 429)
 
 
 class Patience(NamedTuple):
-    """How long a pull waits.
+    """The timeouts of an image pull.
 
     `contact_seconds`, `contact_attempts`: for the first response of each host. `wait_seconds`: for
     all pauses between the attempts of a request that makes no progress.

@@ -60,7 +60,7 @@ class _Pull:
 
 
 class Puller:
-    """The pulls of a kubelet."""
+    """Runs a kubelet's image pulls."""
 
     def __init__(self, store: ImageStore, nursery: trio.Nursery, way: Way = ()) -> None:
         self._store = store

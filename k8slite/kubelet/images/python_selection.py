@@ -135,7 +135,7 @@ def choose(uses: Uses, wanted: Sequence[str], sites: list[str], others: list[str
 
 
 class _Chooser:
-    """Extends a set of packages by all that they use."""
+    """Computes the transitive dependencies of a set of packages."""
 
     def __init__(self, packages: list[_Package]) -> None:
         self.taken: dict[_Package, set[str]] = {}
@@ -151,7 +151,7 @@ class _Chooser:
                 self._unread.append((package, extra))
 
     def take_named(self, name: str, extra: str) -> bool:
-        """Take a package. One that is not installed may be for another platform."""
+        """Include a package by name. If it is not installed, it may be for another platform."""
         found = [each for each in self._packages if each.name == name]
         self.take(found, extra)
         return bool(found)
@@ -168,7 +168,7 @@ class _Chooser:
                         self.take_named(name, inner)
 
     def _follow_source(self, package: _Package) -> bool:
-        """Take what the source of a package uses. Returns whether it loads modules by name."""
+        """Include what a package's source uses. Returns whether it imports modules dynamically."""
         names: set[str] = set()
         loads_by_name, sources = False, list(package.sources())
         for source in sources:

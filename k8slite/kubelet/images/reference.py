@@ -23,7 +23,7 @@ class InvalidReference(ValueError):
 
     @property
     def reason(self) -> str:
-        """The text without its beginning, which speaks of a pod's image."""
+        """The error message without its prefix, which refers to a pod's image."""
         return str(self).partition('": ')[2]
 
 

@@ -201,7 +201,10 @@ class Registry:
         raise RegistryError(f"{self._netloc}: more than {REDIRECTS_MAX} redirects")
 
     def _context_for(self, netloc: str) -> ssl.SSLContext:
-        """Other hosts use the registry's TLS settings, unless they have their own."""
+        """Return the TLS context for a host.
+
+        Other hosts use the registry's TLS settings, unless they have their own.
+        """
         if netloc not in self._contexts:
             try:
                 own = None if netloc == self._netloc else own_host(netloc)

@@ -111,7 +111,7 @@ def chain_ids(diff_ids: Iterable[str]) -> list[str]:
 
 
 class ImageStore:
-    """All methods are blocking; slow ones (`load`) should run in a thread."""
+    """Stores unpacked images on disk. All methods block, so run `load` in a thread."""
 
     def __init__(self, directory: str | Path) -> None:
         self.directory = Path(directory).absolute()
@@ -342,7 +342,7 @@ class ImageStore:
         directory.with_suffix(".size").write_text(str(size))
 
     def _record(self, image: StoredImage) -> StoredImage:
-        """Write the image, with the names and digests that it has in the store in addition."""
+        """Write an image's record, keeping the names and digests that it already has."""
         with _locked(self._images, fcntl.LOCK_EX):
             before = self._read(self._path(image.id)) or image
             former = {*before.former_layers, *before.layers} - {*image.layers}
@@ -439,7 +439,7 @@ class ImageStore:
 
 
 def _union(*groups: Iterable[str]) -> tuple[str, ...]:
-    """Each text that is not empty, once and in order."""
+    """Return the distinct non-empty strings, in order."""
     return tuple(dict.fromkeys(filter(None, itertools.chain(*groups))))
 
 

@@ -229,7 +229,7 @@ def _reason(error: BaseException) -> str:
 
 @contextlib.contextmanager
 def _exchange(address: Address) -> Iterator[None]:
-    """Turn silence and a lost connection into transient errors."""
+    """Convert timeouts and lost connections into transient errors."""
     try:
         with trio.fail_after(SILENCE_SECONDS):
             yield

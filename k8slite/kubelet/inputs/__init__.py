@@ -1,1 +1,1 @@
-"""What containers are given from their pod: variables, the downward API, and DNS files."""
+"""Builds a container's environment variables, downward API values and DNS files."""

@@ -1,4 +1,4 @@
-"""Limits what a pod can make the kubelet build. Pure.
+"""Limits how much data a pod spec can make the kubelet generate. Pure.
 
 A small spec can refer to a megabyte ten thousand times, or double a variable forty times.
 """

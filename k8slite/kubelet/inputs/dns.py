@@ -47,7 +47,10 @@ def kernel_hostname(pod: Obj, node_name: str, cluster_domain: str) -> str:
 
 
 def resolv_conf(pod: Obj, *, cluster_dns: Sequence[str], cluster_domain: str, machine: str) -> str:
-    """According to `dnsPolicy` and `dnsConfig`. `machine`: the contents of the node's own file."""
+    """Generate a pod's resolv.conf from `dnsPolicy` and `dnsConfig`.
+
+    `machine` is the content of the node's own file.
+    """
     spec = pod["spec"]
     policy = spec.get("dnsPolicy", "ClusterFirst")
     if policy == "ClusterFirst" and spec.get("hostNetwork"):

@@ -87,7 +87,7 @@ def admit(
 
 
 def unfit(pod: Obj, others: Iterable[Obj], node: Obj | None) -> Rejection | None:
-    """Checks of the scheduler, repeated for pods that were bound without it."""
+    """Repeat the scheduler's checks, for pods that were bound without it."""
     if node is not None:
         meta = node["metadata"]
         if not allows(pod["spec"], meta.get("labels") or {}, meta["name"]):

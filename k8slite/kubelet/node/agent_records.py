@@ -1,4 +1,4 @@
-"""The files by which processes beside a kubelet ask it to show them as pods (see `agents.py`).
+"""Files through which node agents ask the kubelet to show them as pods. See `agents.py`.
 
 The store's members write them too, so this module imports little.
 """

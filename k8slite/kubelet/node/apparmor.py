@@ -31,5 +31,5 @@ def profile_of(pod: Obj, container: Obj) -> str:
 
 
 def wants_profile(pod: Obj) -> bool:
-    """Pure."""
+    """Return whether any of a pod's containers asks for an AppArmor profile."""
     return any(profile_of(pod, container) for container in all_containers(pod))

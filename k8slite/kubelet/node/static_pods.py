@@ -117,12 +117,12 @@ class StaticPods:
         self._dirty.set()
 
     def hide(self, uid: str) -> None:
-        """Undo `show`."""
+        """Stop maintaining a mirror pod that `show` created."""
         del self._shown[uid]
         self._dirty.set()
 
     def on_pod(self, old: Obj | None, new: Obj | None) -> None:
-        """The informer handler for the node's pods."""
+        """Track the node's mirror pods from informer events."""
         pod = new or old
         assert pod is not None, "an event has a pod"
         if not is_mirror(pod):

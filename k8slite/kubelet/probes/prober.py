@@ -62,7 +62,7 @@ async def _probe_exec(
 
 
 async def _probe_http(host: Host, action: Obj, ip: str, port: int, seconds: float) -> Outcome:
-    """A redirect to another host is a success with a warning."""
+    """Run an HTTP probe. A redirect to another host counts as a success with a warning."""
     try:
         status, body = await http_get(host, action, ip, port, seconds)
     except NoAnswer as problem:

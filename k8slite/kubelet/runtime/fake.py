@@ -126,7 +126,7 @@ class _Container:
 
 
 class FakeRuntime:
-    """Implements `Runtime`. Created by `open_fake_runtime`."""
+    """A `Runtime` that simulates containers with timers. Created by `open_fake_runtime`."""
 
     name = "fake"
     version = "1.0"

@@ -94,7 +94,7 @@ class Device:
 
 @attrs.frozen
 class Hook:
-    """A program of the machine that runs at a point of a container's life, as OCI defines them."""
+    """An OCI hook: a host program that runs at a point in a container's lifecycle."""
 
     moment: str
     path: str
@@ -259,8 +259,7 @@ class Image:
 
 @attrs.frozen
 class Usage:
-    """`cpu_ns`: processor time since the start. `working_set_bytes`: memory without file pages that
-    were not used recently."""
+    """Cumulative CPU time and current memory use. The working set excludes inactive file pages."""
 
     cpu_ns: int
     memory_bytes: int
@@ -347,7 +346,7 @@ class Streams(Protocol):
         ...
 
     def refuse_stdin(self) -> None:
-        """Input of the client will not be read."""
+        """Stop reading the client's input."""
         ...
 
     async def write(self, name: str, data: bytes) -> None:
@@ -361,7 +360,7 @@ class Streams(Protocol):
 
 
 class Runtime(Protocol):
-    """Runs pods. The module's docstring has the rules."""
+    """A container runtime, which must follow the rules in the module docstring."""
 
     @property
     def name(self) -> str: ...
@@ -397,7 +396,7 @@ class Runtime(Protocol):
         ...
 
     async def create_container(self, sandbox_id: str, config: ContainerConfig) -> str:
-        """Return its id. Raises ImageMissing, ContainerNotFound (the sandbox), RuntimeFailure."""
+        """Create a container; return its ID. Raises a RuntimeFailure, such as ImageMissing."""
         ...
 
     async def start_container(self, container_id: str) -> None:

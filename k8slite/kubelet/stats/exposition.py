@@ -137,7 +137,7 @@ _TRAFFIC: Final = {
 def _traffic(
     pods: Iterable[PodContainers], traffic: Mapping[str, Traffic], at: float
 ) -> Iterable[_Family]:
-    """Network metrics are per pod, so their container label is empty."""
+    """Build the network metrics. They are per pod, so their container label is empty."""
     rows = []
     for each in pods:
         meta = each.pod["metadata"]

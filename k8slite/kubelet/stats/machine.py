@@ -16,7 +16,10 @@ Measure = Callable[[str, float], MachineState]
 
 
 def read_machine_state(root_dir: str, started_at: float) -> MachineState:
-    """Values that cannot be read are left at their defaults."""
+    """Measure the host's memory, processes and file system.
+
+    Values that cannot be read are left at their defaults.
+    """
     memory = _memory()
     disk: FileSystem | None = None
     with contextlib.suppress(OSError):

@@ -31,13 +31,13 @@ class Sampler:
     _own_ns: int = 0
 
     async def run(self) -> None:
-        """Run forever."""
+        """Sample container usage periodically until cancelled."""
         while True:
             await self.sample()
             await trio.sleep(self.period_seconds)
 
     async def sample(self) -> None:
-        """Measure once."""
+        """Take one sample of all running containers."""
         found = await self.runtime.usage()
         own = of_process() if self.runtime.features.real_processes else None
         at = self.host.now()

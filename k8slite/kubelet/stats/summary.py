@@ -53,7 +53,7 @@ class PodContainers(NamedTuple):
 def running_containers(
     pods: Iterable[Obj], statuses: Iterable[ContainerStatus]
 ) -> list[PodContainers]:
-    """Grouped by pod; pods without running containers are omitted."""
+    """Group running containers by pod, omitting pods that have none."""
     by_pod: dict[str, list[ContainerStatus]] = {}
     for status in statuses:
         if status.state is ContainerState.RUNNING:

@@ -13,7 +13,7 @@ __all__ = ["Traffic", "parse_counters", "traffic_of"]
 
 
 class Traffic(NamedTuple):
-    """Received and sent, from the pod's point of view."""
+    """A pod's network counters, received and sent from the pod's point of view."""
 
     rx_bytes: int
     rx_packets: int

@@ -165,7 +165,10 @@ def content_of(
 
 
 def _empty_directory(pod: Obj, source: Obj, node: NodeFacts) -> EmptyDirectory:
-    """A tmpfs is at most as large as the pod's memory limit, or the node's allocatable memory."""
+    """Describe an emptyDir volume.
+
+    A tmpfs is at most as large as the pod's memory limit, or the node's allocatable memory.
+    """
     if source.get("medium") != "Memory":
         return EmptyDirectory()
     limits = [(c.get("resources") or {}).get("limits") or {} for c in containers(pod)]

@@ -1,4 +1,4 @@
-"""A pod network by CNI plugins, for nodes that are network namespaces.
+"""A pod network that uses CNI plugins, for nodes that are network namespaces.
 
 For each pod, a file stores the plugins' configuration and results, which are needed to disconnect
 it, even if the configuration has changed. Plugins run in the node's namespace, so what they leave
@@ -62,7 +62,7 @@ class CniNetwork:
         return any((p.get("capabilities") or {}).get("portMappings") for p in self.conf.plugins)
 
     def link_of(self, pod_id: str) -> str:
-        """Unknown, as plugins choose the names."""
+        """Report no interface name, because the CNI plugins choose the names."""
         return ""
 
     async def attach(self, pod_id: str, netns: str | None, pod: Obj = NOWHERE) -> str:

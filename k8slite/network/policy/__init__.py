@@ -1,4 +1,4 @@
-"""NetworkPolicies: who may reach the pods of a node, and whom they may reach.
+"""Enforces NetworkPolicies on the ingress and egress traffic of a node's pods.
 
 plan.py      what policies allow for each pod of the node (pure)
 rules.py     the plan as nftables rules, and updates of them (pure)

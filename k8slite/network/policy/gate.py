@@ -68,7 +68,7 @@ class Gate:
         self.problems: list[str] = []
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Answer the kubelet's requests to admit new pods, until cancelled."""
         with trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_SEQPACKET) as sock:
             while True:
                 try:

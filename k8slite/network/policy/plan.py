@@ -45,8 +45,10 @@ class Peers(NamedTuple):
 
 
 class Ports(NamedTuple):
-    """`ranges` of one protocol as (first, last); empty: all ports. `named`: (address, number) of
-    peers with a named port, sorted; `name` identifies it.
+    """The ports of one protocol that a rule allows.
+
+    `ranges` holds (first, last) pairs, and is empty for all ports. For a named port, `named` holds
+    the peers' sorted (address, number) pairs and `name` identifies that set.
     """
 
     protocol: str
@@ -207,7 +209,7 @@ class _Planner:
         return tuple(found) or (Peers(),)
 
     def _pods_of(self, namespace: str, peer: Obj) -> tuple[str, list[PodView]]:
-        """(identifier of the selection, pods)"""
+        """Return an identifier for a peer's selection, and the pods that it selects."""
         of_namespaces, of_pods = peer.get("namespaceSelector"), peer.get("podSelector")
         pods = from_object(of_pods or {})
         where = str(from_object(of_namespaces)) if of_namespaces is not None else ""

@@ -1,1 +1,1 @@
-"""The ways to implement Services. Each mode has a writer, and a pure part that plans."""
+"""The proxy modes. Each has a pure part that computes rules, and a writer that applies them."""

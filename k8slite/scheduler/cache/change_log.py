@@ -1,4 +1,4 @@
-"""The order in which nodes have changed, from which cached scores catch up. Pure."""
+"""A log of node changes, used to bring cached scores up to date. Pure."""
 
 from __future__ import annotations
 

@@ -81,7 +81,7 @@ Question = tuple[str, Choice, NodeFilter | None]
 
 
 class Counters:
-    """All counts. Methods get the existing nodes as argument, in case they must recount."""
+    """The cluster-wide pod counts. Methods take the current nodes in case they must recount."""
 
     def __init__(self) -> None:
         self.images: dict[str, int] = {}
@@ -110,20 +110,20 @@ class Counters:
         self._by_taints = False
 
     def taints_changed(self) -> None:
-        """The taints of a node have changed."""
+        """Invalidate the counts if any of them depend on node taints."""
         if self._by_taints:
             self.clear()
         self._by_taints = False
 
     def count_images(self, images: Iterable[str], number: int) -> None:
-        """A node got (1) or lost (-1) these images."""
+        """Record that a node gained (1) or lost (-1) these images."""
         for image in images:
             self.images[image] = self.images.get(image, 0) + number
             if not self.images[image]:
                 del self.images[image]
 
     def count_claims(self, claims: Iterable[str], number: int) -> None:
-        """A pod with these claims was added to (1) or removed from (-1) a node."""
+        """Record that a pod with these claims was added to (1) or removed from (-1) a node."""
         for claim in claims:
             self.claims[claim] = self.claims.get(claim, 0) + number
             if not self.claims[claim]:
@@ -147,7 +147,7 @@ class Counters:
             here[name] = from_map(selector)
 
     def changed(self, node: NodeInfo, pod: PodInfo, number: int) -> None:
-        """A pod was added to (1) or removed from (-1) an existing node."""
+        """Record that a pod was added to (1) or removed from (-1) an existing node."""
         for count in self._counts.values():
             if count.choice.matches(pod, self.spaces):
                 count.add(node, number)
@@ -164,8 +164,9 @@ class Counters:
         nodes: Iterable[NodeInfo],
         some: NodeFilter | None = None,
     ) -> PodCount:
-        """The count must not be modified, and is valid until a pod changes. `some`: restricts
-        nodes.
+        """Count the matching pods per topology domain, on the nodes that `some` allows.
+
+        The result must not be modified, and is valid only until a pod changes.
         """
         key = (topology_key, choice, some)
         if choice.owner:

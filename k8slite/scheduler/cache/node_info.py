@@ -111,7 +111,7 @@ class NodeInfo:
         self.pods_max = self.allocatable.pop("pods", 0)
 
     def unset_node(self) -> None:
-        """The node was deleted. Pods may still be bound to it."""
+        """Mark the node as deleted. Pods may still be bound to it."""
         self.node = None
         self._counters.soft_tainted -= bool(self.soft_taints)
         self.soft_taints = ()

@@ -162,7 +162,7 @@ class PodInfo:
 
     @property
     def shape(self) -> bytes:
-        """Equal for pods that fit on the same nodes, apart from affinity to other pods."""
+        """A key shared by pods that fit on the same nodes, ignoring inter-pod affinity."""
         if not self._shape:
             spec = self.pod["spec"]
             signature = [
@@ -179,7 +179,7 @@ class PodInfo:
 
     @property
     def chooses(self) -> bytes:
-        """Equal for pods with the same constraints on node labels, names and taints."""
+        """A key shared by pods with the same constraints on node labels, names and taints."""
         if not self._chooses:
             required = (self.affinity.get("nodeAffinity") or {}).get(REQUIRED)
             signature = [self.node_selector, required, self.tolerations]

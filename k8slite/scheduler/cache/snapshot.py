@@ -129,7 +129,7 @@ class Snapshot:
         return found
 
     def classes_changed(self) -> None:
-        """The resource names of devices have changed, so clear cached evaluations."""
+        """Clear cached results because the device classes' resource names have changed."""
         self.devices.classes_changed()
         self._memos.clear()
 
@@ -203,7 +203,7 @@ class Snapshot:
         return True
 
     def forget(self, info: PodInfo) -> None:
-        """The binding failed. Does nothing if it was confirmed meanwhile."""
+        """Remove an assumed pod whose binding failed, unless it has since been confirmed."""
         if info.uid in self._assumed:
             self.remove_pod(info.uid)
             info.node = ""

@@ -55,7 +55,7 @@ class Feasible:
 
 
 def nodes_to_find(nodes: int, percentage: int = 0) -> int:
-    """How many fitting nodes are enough. `percentage` 0: as kube-scheduler chooses it."""
+    """Return how many feasible nodes to look for. A `percentage` of 0 means upstream's default."""
     if nodes < NODES_MIN or percentage >= 100:
         return nodes
     percent = percentage or max(PERCENT_MIN, 50 - nodes // 125)
@@ -85,7 +85,7 @@ def find_feasible(pod: PodInfo, snapshot: Snapshot, start: int, profile: Profile
 
 
 def _open_search(pod: PodInfo, snapshot: Snapshot, profile: Profile) -> _Search | Feasible:
-    """A search, or the reason why no node is possible."""
+    """Start a search, or return the reason why no node can fit."""
     nodes = snapshot.nodes
     if not nodes:
         return Feasible(refused=Decision("", NO_NODES))
@@ -198,7 +198,7 @@ class _Search:
         return found
 
     def _look_at(self, node: NodeInfo) -> tuple[Verdict | None, int]:
-        """The cached part: what depends only on the pod's shape and the node."""
+        """Run the cacheable checks, which depend only on the pod's shape and the node."""
         verdict = _first_rejection(self._local, self._pod, node)
         if verdict is not None:
             return verdict, 0
@@ -212,7 +212,7 @@ class _Search:
         return None, max(0, total)
 
     def _objection(self, node: NodeInfo) -> Verdict | None:
-        """The rest: other pods, and room that is promised to them."""
+        """Run the uncached filters, which depend on other pods and on nominated pods."""
         for passes_filter, state, plugin in self._others:
             rejection = passes_filter(state, self._pod, node)
             if rejection is not None:

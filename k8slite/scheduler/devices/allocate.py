@@ -96,7 +96,7 @@ class Busy:
 
 
 def busy(devices: Devices) -> Busy:
-    """What allocated claims use, and those of pods that are being bound."""
+    """Return the devices used by allocated claims and by pods that are being bound."""
     found = Busy()
     by_id = {device.id: device for device in devices.all()}
     for result in devices.given():

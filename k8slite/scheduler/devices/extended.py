@@ -38,7 +38,7 @@ def class_by_resource(classes: Iterable[Obj]) -> dict[str, str]:
 
 
 def claim_name_of(pod: Obj) -> str:
-    """Derived from the pod, so the claim cannot be created twice."""
+    """Derive the claim's name from the pod, so that it cannot be created twice."""
     digest = hashlib.sha256(uid(pod).encode()).hexdigest()[:5]
     return f"{name(pod)}-extended-resources"[:STEM_LENGTH_MAX] + f"-{digest}"
 

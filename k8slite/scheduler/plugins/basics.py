@@ -30,7 +30,7 @@ ANY_ADDRESS = "0.0.0.0"
 
 
 class SchedulingGates:
-    """A pod waits until its scheduling gates are removed."""
+    """Holds a pod out of the queue until its scheduling gates are removed."""
 
     name = "SchedulingGates"
     wakes = (QueueingHint(UNSCHEDULED_POD, Action.GATES),)
@@ -46,7 +46,7 @@ class SchedulingGates:
 
 
 class PrioritySort:
-    """Higher priorities first."""
+    """Orders the queue by descending pod priority."""
 
     name = "PrioritySort"
 

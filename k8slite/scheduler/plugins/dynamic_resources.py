@@ -86,7 +86,10 @@ def lacking(extended: Sequence[str], pod: PodInfo, node: NodeInfo, devices: Devi
 
 
 class DynamicResources:
-    """Args: `bindingTimeout`, how long a pod waits for devices that need preparation."""
+    """Allocates devices for a pod's ResourceClaims.
+
+    The `bindingTimeout` argument limits how long a pod waits for devices that need preparation.
+    """
 
     name = "DynamicResources"
 
@@ -191,7 +194,7 @@ class DynamicResources:
         return state if isinstance(state, State) else SKIP
 
     def score(self, state: State, pod: PodInfo, node: NodeInfo) -> int:
-        """Higher if the claims get earlier alternatives on this node."""
+        """Score a node higher if the claims get their preferred alternatives on it."""
         try:
             found = allocate(state.waiting, state.devices, node.name, node.labels, state.before)
         except Unallocatable:

@@ -38,7 +38,10 @@ def has_node_constraints(pod: PodInfo) -> bool:
 
 
 class NodeAffinity:
-    """Args: `addedAffinity`, a NodeAffinity that applies to all pods of the profile."""
+    """Filters and scores nodes by node selector and node affinity.
+
+    The `addedAffinity` argument is a NodeAffinity that applies to all pods of the profile.
+    """
 
     name = "NodeAffinity"
     local = True

@@ -1,4 +1,4 @@
-"""InterPodAffinity (pure).
+"""InterPodAffinity (pure): places pods near, or away from, other pods.
 
 Checks the affinity and anti-affinity terms of the pod, and those of existing pods that match it.
 """
@@ -51,8 +51,10 @@ class State:
 
 
 class PodAffinity:
-    """Args: `hardPodAffinityWeight`, the weight of required affinity terms of existing pods;
-    `ignorePreferredTermsOfExistingPods`: applies to pods without preferred terms.
+    """Filters and scores nodes by inter-pod affinity and anti-affinity.
+
+    The `hardPodAffinityWeight` argument weights the required terms of existing pods.
+    `ignorePreferredTermsOfExistingPods` applies to pods that have no preferred terms.
     """
 
     name = "InterPodAffinity"

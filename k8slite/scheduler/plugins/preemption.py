@@ -27,7 +27,9 @@ BUSY = Rejection(("waiting for the preemption for this pod to be finished",))
 
 
 class DefaultPreemption:
-    """Victims are deleted in the background. Until the requests are sent, the pod stays out of the
+    """Makes room for a pod by evicting pods of lower priority.
+
+    Victims are deleted in the background. Until the requests are sent, the pod stays out of the
     queue. Until all victims are gone, it preempts no others.
     """
 

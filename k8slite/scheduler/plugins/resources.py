@@ -36,9 +36,11 @@ Rate = Callable[[int, int], int]
 
 
 class ResourcesFit:
-    """Filter: all requested resources are free. Score by `scoringStrategy`: nodes with more free
-    resources (LeastAllocated), with fewer (MostAllocated), or by a function
-    (RequestedToCapacityRatio). `ignoredResources` and `ignoredResourceGroups` are not checked.
+    """Filters out nodes that lack the requested resources, and scores the rest.
+
+    `scoringStrategy` prefers emptier nodes (LeastAllocated) or fuller ones (MostAllocated), or uses
+    a function (RequestedToCapacityRatio). `ignoredResources` and `ignoredResourceGroups` are not
+    checked.
     """
 
     name = "NodeResourcesFit"
@@ -198,7 +200,7 @@ def _by_shape(strategy: Mapping[str, Any]) -> tuple[Rate, bool]:
 
 
 def interpolated(shape: Sequence[tuple[int, int]], at: int, factor: int) -> int:
-    """Linear interpolation between points; constant before the first and after the last."""
+    """Interpolate linearly between points, clamping outside the first and the last."""
     for i, (x, y) in enumerate(shape):
         if at <= x:
             if i == 0:
@@ -217,8 +219,9 @@ STRATEGIES: Mapping[str, Callable[[Mapping[str, Any]], tuple[Rate, bool]]] = {
 
 
 class BalancedAllocation:
-    """Score: prefer nodes whose resources the pod makes more evenly used. Scores start at half of
-    SCORE_MAX; 75 means no change.
+    """Prefers nodes whose resource usage the pod would make more balanced.
+
+    Scores start at half of SCORE_MAX, and 75 means no change.
     """
 
     name = "NodeResourcesBalancedAllocation"
@@ -245,7 +248,7 @@ class BalancedAllocation:
 
 
 def balance(shares: Sequence[float]) -> int:
-    """SCORE_MAX for equal shares, lower the more they deviate."""
+    """Score how even the shares are: SCORE_MAX if equal, and less the more they deviate."""
     if len(shares) < 2:
         return SCORE_MAX
     if len(shares) == 2:

@@ -1,4 +1,4 @@
-"""PodTopologySpread (pure).
+"""PodTopologySpread (pure): spreads pods across topology domains.
 
 A pod's own constraints apply. Pods without any get the default constraints of the profile, for the
 pods of the same controller or of the Services that select the pod.
@@ -62,7 +62,7 @@ class Constraint:
 
 
 class TopologySpread:
-    """Filter: DoNotSchedule constraints. Score: domains with fewer pods for ScheduleAnyway.
+    """Enforces DoNotSchedule constraints, and prefers emptier domains for ScheduleAnyway.
 
     Args: `defaultingType` System (the default) or List, and `defaultConstraints` for List.
     """

@@ -115,7 +115,7 @@ def _shares_volumes(pod: PodInfo, change: Change) -> bool:
 
 
 class VolumeZone:
-    """Volumes with zone labels can only be used in these zones."""
+    """Restricts pods to the zones that their volumes are labelled with."""
 
     name = "VolumeZone"
 

@@ -54,7 +54,9 @@ def _grew(pod: PodInfo, change: Change) -> bool:
 
 
 class VolumeBinding:
-    """Filter: bound volumes are accessible; unbound claims match a free volume or can be
+    """Finds nodes that can provide a pod's volumes, and binds its claims.
+
+    Filter: bound volumes are accessible; unbound claims match a free volume or can be
     provisioned. Reserve and PreBind: bind the claims for the selected node.
     """
 

@@ -14,7 +14,7 @@ __all__ = ["validate_embedded"]
 
 
 def validate_embedded(schema: Any, value: Any, path: str = "") -> list[FieldError]:
-    """Errors of all embedded objects."""
+    """Validate all objects embedded in a custom resource."""
     errors = _validate(value, path) if is_embedded(schema, value) else []
     for inner, item, at in below(schema, value, path):
         errors += validate_embedded(inner, item, at)

@@ -108,8 +108,9 @@ def _with_defaults(
 
 
 def _defaults(root: Obj, path: str) -> Iterator[FieldError]:
-    """Each default must match its own schema. Unknown fields in metadata are no errors, as they are
-    pruned later.
+    """Check that each default matches its own schema.
+
+    Unknown fields in metadata are not errors, because they are pruned later.
     """
     for schema, at, meta in _with_defaults(root, path):
         value = schema["default"]
@@ -122,7 +123,7 @@ def _defaults(root: Obj, path: str) -> Iterator[FieldError]:
 
 @frozen
 class _Place:
-    """The place of a schema."""
+    """The context in which a subschema is validated."""
 
     root: bool = False
     no_default: str = ""
@@ -222,7 +223,7 @@ def _lists_and_maps(schema: Obj, path: str, errors: Errors) -> None:
 
 
 def _set_items(items: Obj, path: str, errors: Errors) -> None:
-    """Items of a set must be atomic."""
+    """Check that the items of a set are atomic."""
     detail = "must be atomic as item of a list with x-kubernetes-list-type=set"
     inner = items.get("x-kubernetes-list-type")
     if items.get("type") == "array" and inner not in (None, "atomic"):

@@ -59,7 +59,10 @@ def validate_new_definition(o: Obj) -> list[FieldError]:
 
 
 def validate_definition_update(new: Obj, old: Obj) -> list[FieldError]:
-    """Unchanged schemas are not validated again, since rules may have become stricter."""
+    """Validate a CRD update.
+
+    Unchanged schemas are not validated again, since rules may have become stricter.
+    """
     errors: Errors = []
     now, was = new.get("spec") or {}, old.get("spec") or {}
     established = condition_is(old, "Established")
@@ -235,7 +238,7 @@ _SELECTABLE = (
 
 
 def _selectable(version: Obj, path: str, errors: Errors) -> None:
-    """Selectable fields must be scalars outside of metadata."""
+    """Check that selectable fields are scalars outside of metadata."""
     seen: set[str] = set()
     for i, each in enumerate(version.get("selectableFields") or ()):
         at, where = f"{path}[{i}].jsonPath", each.get("jsonPath", "")
@@ -331,7 +334,7 @@ def validate_definition_status(new: Obj, _old: Obj) -> list[FieldError]:
 
 
 def _status(o: Obj, errors: Errors) -> None:
-    """Versions in status.storedVersions must exist."""
+    """Check that all versions in status.storedVersions exist."""
     status = o.get("status") or {}
     _definition_names(status.get("acceptedNames") or {}, "status.acceptedNames", errors)
     stored = status.get("storedVersions")

@@ -181,7 +181,7 @@ def _nested(schema: Obj, path: str, errors: Errors) -> None:
 
 
 def _complete(nested: Obj, schema: Any, at: str, where: str, errors: Errors) -> None:
-    """Fields in a nested schema must also be defined in the outer schema."""
+    """Check that the fields of a nested schema are also defined in the outer schema."""
     for key in ("allOf", "anyOf", "oneOf"):
         for i, inner in enumerate(nested.get(key) or ()):
             _names_known(inner, schema, at, f"{where}.{key}[{i}]", errors)

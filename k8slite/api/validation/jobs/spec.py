@@ -43,7 +43,7 @@ def validate_job(o: Obj) -> list[FieldError]:
 
 
 def _names_its_pods(job: Obj, errors: Errors) -> None:
-    """The pod with the highest index of an Indexed Job must have a valid hostname."""
+    """Check that the pod with an Indexed Job's highest index would have a valid hostname."""
     spec, name = job.get("spec") or {}, job["metadata"].get("name", "")
     count = spec.get("completions")
     if spec.get("completionMode") == "Indexed" and count:
@@ -54,7 +54,7 @@ def _names_its_pods(job: Obj, errors: Errors) -> None:
 
 
 def _generated_selector(metadata: Obj, spec: Obj, errors: Errors, *, prefixed: bool) -> None:
-    """A Job that selects its pods by its own uid must have that uid in its template's labels."""
+    """Check that a Job with a generated selector has its UID in the template's labels."""
     selector = spec.get("selector")
     if spec.get("manualSelector") or selector is None:
         return

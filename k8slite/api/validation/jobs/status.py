@@ -96,7 +96,7 @@ def _ends(new: Obj, changed: set[str], turned: set[str], errors: Errors) -> None
 
 
 def _finished_job(new: Obj, old: Obj, changed: set[str], errors: Errors) -> None:
-    """A finished Job has no active pods, and has a start time."""
+    """Check that a finished Job has a start time and no active pods."""
     status, spec = new.get("status") or {}, new.get("spec") or {}
     if not _finished(new):
         return
@@ -177,7 +177,7 @@ def _success(new: Obj, errors: Errors) -> None:
 
 
 def _transition(new: Obj, old: Obj, changed: set[str], errors: Errors) -> None:
-    """Terminal conditions cannot be removed, and counters cannot decrease."""
+    """Check that no terminal condition is removed and no counter decreases."""
     now, was, spec = new.get("status") or {}, old.get("status") or {}, new.get("spec") or {}
     for type_ in ("Failed", "Complete", "FailureTarget"):
         if condition_is(old, type_) and not condition_is(new, type_):

@@ -62,7 +62,7 @@ def validate_containers(
 
 
 def validate_images(containers: Sequence[Obj], path: str, errors: Errors) -> None:
-    """Checks that apply to pods, but not to templates."""
+    """Run the image checks that apply to pods but not to templates."""
     for i, container in enumerate(containers):
         image = container.get("image", "")
         if image != image.strip():
@@ -195,7 +195,7 @@ def _ports(ports: list[Obj], path: str, errors: Errors) -> None:
 
 
 def _host_ports(containers: list[Obj], path: str, errors: Errors) -> None:
-    """Host ports must be unique within a pod."""
+    """Check that host ports are unique within a pod."""
     taken: set[str] = set()
     for i, container in enumerate(containers):
         for j, port in enumerate(container.get("ports") or ()):

@@ -110,7 +110,7 @@ _SUBSCRIPT = re.compile(r"(metadata\.(?:labels|annotations))\['(.*)'\]")
 
 
 def field_reference(reference: Obj, supported: tuple[str, ...], path: str, errors: Errors) -> None:
-    """A downward API field: a supported path, or a single label or annotation by key."""
+    """Validate a downward API field: a supported path, or one label or annotation by key."""
     if not reference.get("apiVersion"):
         errors.append(required(f"{path}.apiVersion"))
         return
@@ -212,7 +212,7 @@ def required_local_path(text: str | None, path: str, errors: Errors) -> None:
 
 
 def local_path(text: str, path: str, errors: Errors) -> None:
-    """A relative path without `..`."""
+    """Check that a path is relative and does not contain `..`."""
     if text.startswith("/"):
         errors.append(invalid_value(path, text, "must be a relative path"))
     if ".." in text.split("/"):

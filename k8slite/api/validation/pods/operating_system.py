@@ -61,7 +61,9 @@ def _contexts(spec: Obj, path: str) -> list[tuple[str, Obj]]:
 
 
 def host_processes(spec: Obj, path: str, errors: Errors) -> None:
-    """Windows' hostProcess containers cannot be mixed with others, and use the host's network."""
+    """Check that Windows hostProcess containers use the host network and are not mixed with other
+    containers.
+    """
     general = ((spec.get("securityContext") or {}).get("windowsOptions") or {}).get("hostProcess")
     found = []
     for at, context in _contexts(spec, path):

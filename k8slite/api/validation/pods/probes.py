@@ -1,4 +1,4 @@
-"""Probes and lifecycle hooks: exactly one handler each."""
+"""Validates probes and lifecycle hooks."""
 
 from __future__ import annotations
 
@@ -70,7 +70,10 @@ def _probe(probe: Obj, facts: PodFacts, path: str, errors: Errors) -> None:
 
 
 def validate_handler(handler: Obj, facts: PodFacts, path: str, errors: Errors) -> None:
-    """Exactly one of exec, httpGet, tcpSocket, grpc (probes), sleep (lifecycle)."""
+    """Check that a probe or hook has exactly one valid handler.
+
+    The handlers are exec, httpGet, tcpSocket, grpc (probes only) and sleep (hooks only).
+    """
     count = 0
     for field in _HANDLERS:
         if field not in handler:

@@ -205,7 +205,7 @@ def toleration_go(o: Obj) -> Obj:
 
 
 def but_seconds(toleration: Obj) -> frozenset[object]:
-    """What identifies a toleration."""
+    """Return what identifies a toleration, which excludes `tolerationSeconds`."""
     return frozenset(item for item in toleration.items() if item[0] != "tolerationSeconds")
 
 

@@ -1,4 +1,4 @@
-"""Security contexts of pods and containers."""
+"""Validates the security contexts of pods and containers."""
 
 from __future__ import annotations
 
@@ -108,7 +108,7 @@ def _localhost_profile(local: str | None, path: str, errors: Errors, relative: b
 
 
 def seccomp_name(name: str, path: str, errors: Errors) -> None:
-    """A seccomp profile in an old annotation."""
+    """Validate the seccomp profile name in a legacy annotation."""
     local = name.removeprefix("localhost/")
     if local != name:
         local_path(local, path, errors)

@@ -53,7 +53,7 @@ def validate_pod(pod: Obj) -> list[FieldError]:
 
 
 def validate_whole(pod: Obj, errors: Errors) -> None:
-    """Checks that apply to pods, but not to templates."""
+    """Run the checks that apply to pods but not to templates."""
     spec = pod.get("spec") or {}
     pod_annotations(pod["metadata"].get("annotations") or {}, spec, "metadata.annotations", errors)
     validate_pod_spec(spec, "spec", errors)
@@ -74,7 +74,7 @@ def validate_whole(pod: Obj, errors: Errors) -> None:
 
 
 def pod_annotation_updates(new: Obj, old: Obj, errors: Errors) -> None:
-    """Some annotations are immutable."""
+    """Reject changes to a pod's immutable annotations."""
     now, was = (o["metadata"].get("annotations") or {} for o in (new, old))
     for key in {**was, **now}:
         if key != _MIRROR and not key.startswith(_APP_ARMOR):
@@ -202,7 +202,7 @@ def _validate_pod_spec(spec: Obj, path: str, errors: Errors) -> None:
 
 
 def _shares(spec: Obj, path: str, errors: Errors) -> None:
-    """Container resources must be consistent with those of the pod."""
+    """Check that container resources are consistent with the pod-level resources."""
     whole = spec["resources"] or {}
     requests, limits = whole.get("requests") or {}, whole.get("limits") or {}
     for name, amount in sorted(container_total(spec, "requests").items()):

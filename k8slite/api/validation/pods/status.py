@@ -93,7 +93,7 @@ def _transitions(
     field: str,
     errors: Errors,
 ) -> None:
-    """Terminated containers must stay terminated, except for `known` ones that may restart."""
+    """Check that terminated containers stay terminated, except `known` ones that may restart."""
     states = {s.get("name"): s.get("state") or {} for s in now}
     for i, status in enumerate(was):
         ended, name = (status.get("state") or {}).get("terminated"), status.get("name", "")
@@ -118,7 +118,7 @@ def _resource_claims(statuses: list[Obj], spec: Obj, errors: Errors) -> None:
 
 
 def _extended_claim(status: Obj, spec: Obj, errors: Errors) -> None:
-    """The claim that the scheduler made for extended resources, and which container uses what."""
+    """Validate a pod's `status.extendedResourceClaimStatus`."""
     path, mappings = "status.extendedResourceClaimStatus", status["requestMappings"] or ()
     if not mappings:
         errors.append(
@@ -163,7 +163,7 @@ _HIGHEST_ID = 2**31 - 1
 
 
 def _user(user: Obj | None, path: str, errors: Errors) -> None:
-    """The user of a container's first process, as reported by the runtime."""
+    """Validate the user that the runtime reports for a container's first process."""
     if user is None:
         return
     at = f"{path}.user.linux"
@@ -179,7 +179,7 @@ _HEALTH = ("Healthy", "Unhealthy", "Unknown")
 
 
 def _devices(now: Obj, spec: Obj, errors: Errors) -> None:
-    """The health of allocated devices."""
+    """Validate the reported health of allocated devices."""
     for field, of in _CONTAINERS.items():
         containers = {each.get("name"): each for each in (spec.get(of) or () if of else ())}
         for i, status in enumerate(now.get(field) or ()):

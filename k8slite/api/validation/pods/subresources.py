@@ -20,7 +20,7 @@ _RESIZABLE = ("cpu", "memory")
 
 
 def validate_ephemeral_update(new: Obj, old: Obj) -> list[FieldError]:
-    """Ephemeral containers can be added, but not changed or removed."""
+    """Check that ephemeral containers are only added, never changed or removed."""
     errors: Errors = [*validate_meta_update(new, old)]
     validate_pod_spec(new["spec"], "spec", errors)
     if _MIRROR in (old["metadata"].get("annotations") or {}):
@@ -55,7 +55,7 @@ def keep_but_resources(new: Obj, old: Obj) -> None:
 
 
 def validate_resize(new: Obj, old: Obj) -> list[FieldError]:
-    """CPU and memory requests and limits can change, but not the pod's QoS class.
+    """Validate a resize, which may change CPU and memory but not the pod's QoS class.
 
     Other changes were already dropped.
     """

@@ -65,7 +65,7 @@ def _containers(new: list[Obj], old: list[Obj], field: str, errors: Errors) -> b
 
 
 def _deadline(after: Obj, before: Obj, errors: Errors) -> bool:
-    """The deadline can only be reduced. Returns False if other errors are redundant."""
+    """Check that the deadline is only reduced. Returns False if other errors are redundant."""
     new, old = after.get("activeDeadlineSeconds"), before.get("activeDeadlineSeconds")
     at = "spec.activeDeadlineSeconds"
     if new is None:
@@ -126,7 +126,7 @@ def put_back(mine: Obj, theirs: Obj, fields: Iterable[str]) -> None:
 
 
 def _node_choice(spec: Obj, before: Obj, errors: Errors) -> None:
-    """While a pod has scheduling gates, its node selection can be restricted further."""
+    """Check that a pod with scheduling gates only narrows its node selection."""
     new, old = spec.get("nodeSelector") or {}, before.get("nodeSelector") or {}
     if not old.items() <= new.items():
         detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"

@@ -1,4 +1,4 @@
-"""Volumes of pods. A table of one function per source; exactly one source per volume."""
+"""Validates pod volumes, each of which must have exactly one source."""
 
 from __future__ import annotations
 

@@ -153,7 +153,7 @@ def _check_types(response: Obj) -> None:
 
 
 def _flaw(answer: Obj, frame: Obj, uid: str, mutating: bool) -> str:
-    """What v1 demands of a response beyond v1beta1; "" if it complies."""
+    """Return how a response violates the extra requirements of v1, or "" if it does not."""
     response = answer["response"]
     if response.get("uid") != uid:
         return f"expected response.uid={quote(uid)}, got {quote(response.get('uid') or '')}"

@@ -1,4 +1,4 @@
-"""What both kinds of policies share: bindings, parameters, match conditions, variables."""
+"""Bindings, parameters, match conditions and variables for both kinds of admission policy."""
 
 from __future__ import annotations
 

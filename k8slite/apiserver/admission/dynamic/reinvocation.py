@@ -35,7 +35,7 @@ class Pass:
 
     @property
     def round(self) -> int:
-        """0 in the first run, 1 in the second."""
+        """The number of the current pass: 0 for the first, and 1 for reinvocation."""
         return int(self._shared.again)
 
     def begin(self, obj: Obj | None) -> None:

@@ -129,7 +129,7 @@ def _number(text: str) -> int:
 
 
 def _tls(scheme: str) -> ssl.SSLContext | None:
-    """Certificates of pods are not verified, as their CAs are unknown."""
+    """Return the TLS context for a scheme. Pods are not verified, as their CAs are unknown."""
     return unverified_context() if scheme == "https" else None
 
 

@@ -30,7 +30,7 @@ ATTEMPTS_MAX = 30
 
 
 class Conflict(Exception):
-    """The object was changed meanwhile. `current` is its state now."""
+    """Raised when the object was modified concurrently. `current` is its latest state."""
 
     def __init__(self, current: Item | None) -> None:
         super().__init__("the object has changed")
@@ -95,7 +95,9 @@ async def _store(call: Call, operation: str, writes: list[Write]) -> int:
 
 
 async def _companions(call: Call, strategy: Strategy, new: Obj, old: Obj | None) -> Sequence[Write]:
-    """A new object is reviewed with what was allocated for it: policies read `spec.clusterIP`."""
+    """Compute an object's extra writes, and run validating admission on a new object after its
+    allocations, since policies read `spec.clusterIP`.
+    """
     extra_writes = await strategy.extra_writes(call, new, old)
     if old is None and strategy.has_companions:
         await validate_admission(call, new, None)

@@ -131,7 +131,7 @@ def options_of(body: Obj, call: Call) -> DeleteOptions:
 
 
 async def delete(call: Call) -> Response:
-    """DELETE of one object."""
+    """Handle a DELETE request for one object."""
     options = delete_options(call)
     _warn(call, options)
     done = await delete_object(call, call.namespace, call.info.name, options)
@@ -267,7 +267,7 @@ def _warn(call: Call, options: DeleteOptions) -> None:
 
 
 async def delete_collection(call: Call) -> Response:
-    """DELETE of a collection: deletes every selected object."""
+    """Handle a DELETE request for a collection by deleting every selected object."""
     options = delete_options(call)
     _warn(call, options)
     form = negotiate(call)

@@ -72,7 +72,7 @@ async def find(call: Call, *, version: int | None = None) -> Entry:
 
 
 async def get(call: Call) -> Response:
-    """GET of one object, or of its status."""
+    """Handle a GET request for one object or its status."""
     form = negotiate(call)
     if call.request.query_string and call.flag("export"):
         raise bad_request("the export parameter, deprecated since v1.14, is no longer supported")
@@ -99,7 +99,7 @@ class Slice(NamedTuple):
 
 
 async def list_(call: Call) -> Response:
-    """GET of a collection."""
+    """Handle a GET request for a collection."""
     form = negotiate(call)
     options = list_options(call, call.kind)
     with ExitStack() as holding:

@@ -1,4 +1,4 @@
-"""The verb watch: where it starts, its format, and its duration.
+"""Handles watch requests: their starting revision, format and duration.
 
 Events are encoded once per format and shared by all watches that use it. A watch that is too slow
 is closed, and its client lists again.
@@ -152,7 +152,7 @@ class _Stream:
     async def run(
         self, group: WatcherGroup, initial: list[Pair], marks_end: int, seconds: float
     ) -> None:
-        """Send for so many seconds, or until the subscription is closed.
+        """Send events for the given duration, or until the subscription is closed.
 
         Raises BrokenResourceError if that happens in the middle of a write.
         """
@@ -176,7 +176,7 @@ class _Stream:
             await self._send(self._bookmark(marks_end, initial=True))
 
     async def _follow(self, until: float) -> None:
-        """Send new events until this time, which interrupts no write."""
+        """Send new events until the deadline, without interrupting a write in progress."""
         subscription = self._subscription
         connection = Connection(self._encode_all, self._writer.send_now)
         while not subscription.closed:

@@ -1,4 +1,4 @@
-"""create, update and patch: from the body of a request to a commit."""
+"""Handles create, update and patch requests, from decoding the body to the commit."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ MADE_BY_PUT = frozenset(
 
 
 def validation_level(call: Call) -> str:
-    """How to treat unknown fields: Ignore, Warn or Strict."""
+    """Return the request's field validation level: Ignore, Warn or Strict."""
     level = call.param("fieldValidation")
     return level if level in (IGNORE, STRICT) else WARN
 
@@ -119,7 +119,7 @@ def answer(call: Call, status: int, obj: Obj) -> Response:
 
 
 async def create(call: Call) -> Response:
-    """POST to a collection."""
+    """Handle a POST request that creates an object."""
     obj = read_body(call)
     if call.request.audit is not None and obj["metadata"].get("name"):
         call.request.audit.name_object(obj["metadata"]["name"])
@@ -173,12 +173,12 @@ async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
 
 
 async def update(call: Call) -> Response:
-    """PUT of an object."""
+    """Handle a PUT request that replaces an object."""
     return await _update(call, "main")
 
 
 async def update_status(call: Call) -> Response:
-    """PUT of an object's status."""
+    """Handle a PUT request for an object's status."""
     return await _update(call, "status")
 
 
@@ -226,12 +226,12 @@ def check_name(call: Call, obj: Obj) -> None:
 
 
 async def patch(call: Call) -> Response:
-    """PATCH of an object."""
+    """Handle a PATCH request for an object."""
     return await _patch(call, "main")
 
 
 async def patch_status(call: Call) -> Response:
-    """PATCH of an object's status."""
+    """Handle a PATCH request for an object's status."""
     return await _patch(call, "status")
 
 
@@ -274,7 +274,7 @@ async def _apply(call: Call, part: str) -> Response:
 
 
 async def _require_create(call: Call) -> None:
-    """Updates that create an object need the permission to create it. Raises ApiError 403."""
+    """Require the `create` permission for an update that creates an object (ApiError 403)."""
     kind = call.kind
     asked = Attributes("create", kind.group, kind.plural, "", call.namespace, call.info.name)
     decision = await call.context.authorizer.decide(call.user, asked)

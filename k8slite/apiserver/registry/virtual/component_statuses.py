@@ -1,4 +1,4 @@
-"""componentstatuses: the store is asked, other components are judged by their Leases."""
+"""Serves componentstatuses by probing the store and checking the components' Leases."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ STORE_SECONDS = 2.0
 
 
 async def get(call: Call) -> Response:
-    """GET of one. Raises ApiError 500 for unknown names, like kube-apiserver."""
+    """Get one ComponentStatus. Unknown names raise ApiError 500, as in kube-apiserver."""
     form = negotiate(call)
     if call.info.name not in (STORE, *LEADERS):
         raise ApiError(500, "", f"Component not found: {call.info.name}")
@@ -31,7 +31,7 @@ async def get(call: Call) -> Response:
 
 
 async def list_(call: Call) -> Response:
-    """GET of a collection."""
+    """List the ComponentStatuses."""
     form, selection = negotiate(call), list_options(call, call.kind).selection
     found = [await _status(call, name) for name in sorted((STORE, *LEADERS))]
     chosen = [o for o in found if selection.labels.matches({}) and selection.fields.matches(o)]

@@ -23,7 +23,7 @@ __all__ = ["get", "list_"]
 
 
 async def get(call: Call) -> Response:
-    """GET of one node's or pod's metrics."""
+    """Get the metrics of one node or pod."""
     form, options = negotiate(call), list_options(call, call.kind)
     del options  # only validated
     stored = PODS if call.kind.namespaced else NODES
@@ -36,7 +36,7 @@ async def get(call: Call) -> Response:
 
 
 async def list_(call: Call) -> Response:
-    """GET of a collection."""
+    """List the metrics of nodes or pods."""
     form = negotiate(call)
     stored = PODS if call.kind.namespaced else NODES
     selection: Selection = list_options(call, stored).selection
@@ -72,7 +72,7 @@ async def _measure(call: Call, entries: Iterable[Entry]) -> list[Obj]:
 
 
 def _pods(summaries: Iterable[Obj]) -> Iterator[tuple[str, Obj]]:
-    """Pods by namespace and name, since static pods have another uid on their node."""
+    """Yield pod stats by namespace and name, since a static pod's UID differs on its node."""
     for summary in summaries:
         for measured in summary.get("pods") or ():
             reference = measured["podRef"]

@@ -55,7 +55,7 @@ def _user_info(user: User) -> Obj:
 
 
 async def who_am_i(call: Call) -> Response:
-    """SelfSubjectReview"""
+    """Answer a SelfSubjectReview with the requesting user's identity."""
     review = await _read(call)
     review["metadata"] = {"creationTimestamp": format_time(call.context.now())}
     review["status"] = {"userInfo": _user_info(call.user)}
@@ -63,7 +63,7 @@ async def who_am_i(call: Call) -> Response:
 
 
 async def token_review(call: Call) -> Response:
-    """TokenReview"""
+    """Answer a TokenReview by authenticating its token."""
     review = await _read(call)
     spec = review.get("spec") or {}
     token, audiences = spec.get("token", ""), tuple(spec.get("audiences") or ())
@@ -141,7 +141,7 @@ async def _decide(call: Call, user: User, review: Obj, problems: list[FieldError
 
 
 async def self_access(call: Call) -> Response:
-    """SelfSubjectAccessReview"""
+    """Answer a SelfSubjectAccessReview for the requesting user."""
     await call.context.watch_cache.wait_fresh()
     review = await _read(call)
     problems = validate_access_review(review, about_others=False)
@@ -149,7 +149,7 @@ async def self_access(call: Call) -> Response:
 
 
 async def access(call: Call) -> Response:
-    """SubjectAccessReview and LocalSubjectAccessReview"""
+    """Answer a SubjectAccessReview or LocalSubjectAccessReview."""
     await call.context.watch_cache.wait_fresh()
     review = await _read(call)
     spec = review.get("spec") or {}
@@ -160,7 +160,7 @@ async def access(call: Call) -> Response:
 
 
 async def self_rules(call: Call) -> Response:
-    """SelfSubjectRulesReview"""
+    """Answer a SelfSubjectRulesReview with the requesting user's rules."""
     await call.context.watch_cache.wait_fresh()
     review = await _read(call)
     namespace = (review.get("spec") or {}).get("namespace", "")

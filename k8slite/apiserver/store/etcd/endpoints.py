@@ -76,7 +76,11 @@ PASSING: Final = frozenset(
 
 
 def kv_error(error: GrpcError) -> KvError:
-    """NotApplied: certainly had no effect. Timeout: unknown. Other errors are the result."""
+    """Translate a gRPC error from etcd into a raftkv error.
+
+    NotApplied means that the request certainly had no effect, and Timeout that its outcome is
+    unknown. Any other error is the request's result.
+    """
     if isinstance(error, NotSent):
         return Unavailable(error.message)
     kind = KNOWN.get(error.message)
@@ -105,7 +109,7 @@ class Backoff:
 
 
 class Endpoints:
-    """Made by `open_endpoints`."""
+    """Routes requests to the members of an etcd cluster. Created by `open_endpoints`."""
 
     def __init__(self, channels: Sequence[tuple[Address, Channel]], first: int) -> None:
         self._channels = tuple(channels)
@@ -219,7 +223,7 @@ class Endpoints:
 async def open_endpoints(
     addresses: Sequence[Address], net: Net, tls: ssl.SSLContext | None, rng: random.Random
 ) -> AsyncIterator[Endpoints]:
-    """Does not wait for a connection."""
+    """Open channels to the etcd members without waiting for them to connect."""
     async with AsyncExitStack() as stack:
         channels = []
         for address in addresses:

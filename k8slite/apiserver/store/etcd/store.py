@@ -34,7 +34,7 @@ ROOT: Final = b"/registry"
 
 @asynccontextmanager
 async def open_etcd_store(config: EtcdConfig, host: Host) -> AsyncIterator[EtcdStore]:
-    """Connects on the first request, so etcd need not be running yet."""
+    """Open a store on etcd. It connects on first use, so etcd need not be running yet."""
     async with open_endpoints(config.endpoints, host.net, config.tls, host.rng) as endpoints:
         yield EtcdStore(endpoints, config.prefix.encode())
 
@@ -47,7 +47,7 @@ class EtcdStore:
         self._prefix = prefix
 
     def _there(self, key: bytes) -> bytes:
-        """The key in etcd."""
+        """Translate a store key to its key in etcd."""
         return self._prefix + key[len(ROOT) :] if key.startswith(ROOT) else key
 
     def _here(self, key: bytes) -> bytes:
@@ -125,7 +125,7 @@ class EtcdStore:
             await watch.close()
 
     async def _touch(self, prefix: bytes) -> None:
-        """Write a marker below the prefix. A watch that has got its event has got all earlier ones.
+        """Write a marker key below the prefix. A watch that sees it has seen all earlier events.
 
         The marker is created if missing, else deleted. Both cause an event, also with concurrent
         callers.

@@ -158,7 +158,7 @@ class EtcdWatch:
 
 
 def _passing(error: KvError) -> str:
-    """The problem, if it is one of this member. Raises errors of the request itself."""
+    """Return the message of a transient error from one member, and re-raise any other error."""
     if isinstance(error, (NotApplied, Timeout)):
         return str(error)
     raise error

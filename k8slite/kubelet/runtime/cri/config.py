@@ -56,7 +56,7 @@ NS: Final = 1e9
 
 
 def seconds_up(seconds: float) -> int:
-    """CRI uses whole seconds."""
+    """Round up to whole seconds, as CRI requires."""
     return math.ceil(seconds)
 
 

@@ -106,7 +106,7 @@ class Containerd:
         return self.root_dir / "containerd"
 
     async def ensure(self) -> None:
-        """Start it unless it is running. Raises RuntimeFailure, OSError."""
+        """Start containerd unless it is already running. Raises RuntimeFailure or OSError."""
         async with self._turn:
             if not await self._answers():
                 await self._begin()

@@ -82,7 +82,10 @@ LOGS_EVERY: Final = 10
 
 
 class CriRuntime:
-    """Implements `Runtime`. Created by `open_cri_runtime`. `own`: None for an external runtime."""
+    """A `Runtime` that delegates to a CRI runtime.
+
+    Created by `open_cri_runtime`. `own` is None if the runtime is managed externally.
+    """
 
     features = Features(mounts=True, real_processes=True, limits=True, shared_processes=True)
 

@@ -1,1 +1,1 @@
-"""The runtimes `process` and `oci`, which the kubelet runs itself, with one shim each container."""
+"""The `process` and `oci` runtimes, which the kubelet runs with one shim per container."""

@@ -69,7 +69,7 @@ async def attach(directory: Path, client: Streams, *, stdin: bool) -> None:
 
 
 async def _connect(directory: Path) -> trio.SocketStream:
-    """Connects through /proc, as the path of a Unix socket is limited to 108 bytes."""
+    """Connect to a shim's socket through /proc, as socket paths are limited to 108 bytes."""
     handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         return await trio.open_unix_socket(f"/proc/self/fd/{handle}/attach.sock")

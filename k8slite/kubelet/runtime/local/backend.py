@@ -1,4 +1,4 @@
-"""The interface for the differences between runtimes with shims (see `shimmed`)."""
+"""The interface between `ShimRuntime` and its `process` and `oci` backends."""
 
 from __future__ import annotations
 

@@ -18,7 +18,9 @@ SIGNALS: Final = {
 
 
 def command_of(config: ContainerConfig, image: ImageConfig) -> tuple[str, ...]:
-    """`command` replaces both entrypoint and cmd of the image; `args` replaces cmd.
+    """Build a container's command line.
+
+    `command` replaces both the image's entrypoint and its cmd, and `args` replaces only the cmd.
 
     Raises RuntimeFailure if the result is empty.
     """

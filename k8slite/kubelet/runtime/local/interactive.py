@@ -128,7 +128,7 @@ def _check(how: Exec) -> None:
 async def _open_process(
     how: Exec, argv: tuple[str, ...], *, stdin: int, stdout: int, stderr: int
 ) -> AsyncIterator[trio.Process]:
-    """Run the command; on exit, it has ended."""
+    """Run the command, and make sure that it has exited by the end of the block."""
     process = await start(how, argv, stdin=stdin, stdout=stdout, stderr=stderr)
     try:
         yield process
@@ -206,7 +206,7 @@ async def _feed(client: Streams, stdin: trio.abc.SendStream) -> None:
 
 
 async def _pass_input(client: Streams, target: trio.abc.SendStream) -> None:
-    """The target stays open at the end of the client's input, as a terminal must."""
+    """Copy the client's input to `target`, leaving it open at EOF as a terminal requires."""
     try:
         while data := await client.read_stdin():
             await target.send_all(data)

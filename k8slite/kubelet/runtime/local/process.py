@@ -46,7 +46,7 @@ QUIET_MOUNTS = (SERVICE_ACCOUNT, "/etc/hosts", "/etc/resolv.conf", "/etc/hostnam
 
 
 class ProcessBackend:
-    """Implements `Backend`."""
+    """The `Backend` that runs containers as plain processes."""
 
     name = "process"
     version = "1.0"
@@ -135,10 +135,10 @@ class ProcessBackend:
         return of_shims(containers)
 
     def update(self, directory: Path, pod_uid: str, resources: Resources) -> None:
-        """Processes have no limits."""
+        """Do nothing, because plain processes have no resource limits."""
 
     def update_pod(self, pod_uid: str, resources: Resources) -> None:
-        """Processes have no limits."""
+        """Do nothing, because plain processes have no resource limits."""
 
     def forget(self, directory: Path) -> None:
         if not (directory / "exit.json").exists():

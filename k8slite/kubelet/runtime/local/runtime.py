@@ -70,7 +70,7 @@ POLL_SECONDS = 1.0  # how often a stop checks for the exit, in case the shim's e
 
 
 class ShimRuntime:
-    """Implements `Runtime`. Created by `open_shim_runtime`."""
+    """A `Runtime` that runs each container under a shim. Created by `open_shim_runtime`."""
 
     problem = ""
 

@@ -179,8 +179,10 @@ def of_process(pid: int | str = "self") -> Usage | None:
 
 @functools.lru_cache(maxsize=1)
 def _proportional_at(pid: int | str, rss_steps: int) -> int:
-    """Read again only when the process has grown or shrunk. The kernel visits all pages for it,
-    which would be a third of the work of an idle kubelet."""
+    """Return a process's PSS, cached until its RSS changes noticeably.
+
+    The kernel walks all pages to compute it, which would be a third of an idle kubelet's work.
+    """
     return _proportional(pid)
 
 

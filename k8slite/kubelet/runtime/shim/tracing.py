@@ -21,9 +21,7 @@ def tracer_socket(runtime: str, pod_uid: str) -> str:
 
 
 def tracer_hook(container: str) -> Callable[[], None] | None:
-    """What a child calls before it executes a program for the container with this directory; None
-    if its pod has no tracer.
-    """
+    """Return the hook that a child calls before exec, or None if the pod has no tracer."""
     runtime = os.path.dirname(os.path.dirname(container))
     try:
         if not os.listdir(tracer_socket(runtime, "")):
@@ -42,7 +40,7 @@ def _config(directory: str) -> Any:
 
 
 def _wait(path: str, name: str) -> None:
-    """The program starts also if the tracer has died."""
+    """Wait for the tracer to attach. If it has died, the program starts anyway."""
     with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as sock:
         sock.settimeout(WAIT_SECONDS)
         handle = os.open(path, os.O_PATH)

@@ -1,1 +1,1 @@
-"""Services by iptables."""
+"""The iptables proxy mode."""

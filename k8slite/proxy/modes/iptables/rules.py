@@ -76,7 +76,7 @@ JUMPS: Final[tuple[tuple[str, str, str], ...]] = (
 
 
 class _Style(NamedTuple):
-    """What the size of the table allows."""
+    """Whether the table is small enough for comments and for a chain per endpoint."""
 
     comments: bool = True
     all_chains: bool = True
@@ -301,7 +301,7 @@ def _external_rejects(entry: ServicePort) -> list[str]:
 
 
 def _service_chains(entry: ServicePort, cluster_cidr: str, chains: Chains, style: _Style) -> None:
-    """The chains KUBE-SVC (all endpoints), KUBE-SVL (local ones), KUBE-EXT and KUBE-SEP."""
+    """Add the chains KUBE-SVC (all endpoints), KUBE-SVL (local ones), KUBE-EXT and KUBE-SEP."""
     if not entry.endpoints:
         return
     external = _is_external(entry)
@@ -336,7 +336,7 @@ def _service_chains(entry: ServicePort, cluster_cidr: str, chains: Chains, style
 
 
 def _has_chain(entry: ServicePort, endpoint: Endpoint, style: _Style) -> bool:
-    """A chain is needed for affinity, and to masquerade a pod that connects to itself.
+    """Return whether an endpoint gets its own chain, as affinity and hairpin NAT require.
 
     Pods of other nodes arrive here only through KUBE-EXT, which masquerades them anyway, unless the
     policy is Local.

@@ -1,1 +1,1 @@
-"""Services by IPVS."""
+"""The IPVS proxy mode."""

@@ -106,7 +106,7 @@ class Kernel:
         }
 
     def _destinations(self, where: VirtualServer) -> Iterator[tuple[Destination, int, int]]:
-        """(address, weight, connections)"""
+        """List a virtual server's destinations as (address, weight, connections)."""
         family = socket.AF_INET6 if ":" in where.ip else socket.AF_INET
         for message in self._balancer.dest("dump", service=_service(where)):
             nla = message.get("dest")

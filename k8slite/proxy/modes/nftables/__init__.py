@@ -1,1 +1,1 @@
-"""Services by nftables."""
+"""The nftables proxy mode."""

@@ -163,7 +163,7 @@ class _Port:
                 self._lead("firewall-ips", self._front(ip), name)
 
     def _serve_outside(self, maps: str, kind: str, front: bytes) -> None:
-        """Node ports and external addresses, also those only for pods and the node."""
+        """Add rules for node ports and external addresses, including cluster-internal access."""
         entry = self._entry
         leads, refuses = f"{maps}-ips", "no-endpoint-services"
         if maps == "nodeport":

@@ -165,7 +165,7 @@ def equal(value: bytes, of: int = 0, *, negated: bool = False) -> bytes:
 
 
 def change_bits(mask: bytes, flip: bytes, of: int = 0) -> bytes:
-    """(register & mask) ^ flip"""
+    """Set a register to `(register & mask) ^ flip`."""
     masks = nest(4, attribute(1, mask)), nest(5, attribute(1, flip))
     return expression("bitwise", register(1, of), register(2, of), number(3, len(mask)), *masks)
 
@@ -348,7 +348,7 @@ def _bytes(fields: Sequence[int]) -> int:
 
 
 def batch(messages: Sequence[Message]) -> bytes:
-    """One transaction. Sequence numbers are the positions of the messages, starting with 1."""
+    """Encode messages as one transaction, with sequence numbers counting from 1."""
     parts = [_pack(BATCH_BEGIN, REQUEST, 0, 0, SUBSYSTEM, b"")]
     for place, each in enumerate(messages, 1):
         kind = SUBSYSTEM << 8 | each.kind
@@ -358,7 +358,7 @@ def batch(messages: Sequence[Message]) -> bytes:
 
 
 def list_rules(family: Family, table: str, chain: str) -> bytes:
-    """A request that must be sent separately."""
+    """Build the request that lists a chain's rules, which must be sent outside a batch."""
     body = text(1, table) + text(2, chain)
     return _pack(SUBSYSTEM << 8 | GET_RULE, REQUEST | DUMP, 1, family.number, 0, body)
 

@@ -1,1 +1,1 @@
-"""Services by relays in the proxy's own process."""
+"""The userspace proxy mode, which relays connections in the proxy's own process."""

@@ -62,7 +62,7 @@ def _has_high_port(front: Front, wanted: dict[Front, _Wanted]) -> bool:
 
 
 class UserspaceWriter:
-    """Created by `open_userspace_writer`."""
+    """Implements Services with in-process relays. Created by `open_userspace_writer`."""
 
     def __init__(
         self,
@@ -171,7 +171,7 @@ async def open_userspace_writer(
     cluster_ips: bool = True,
     make_socket: MakeSocket = socket.socket,
 ) -> AsyncIterator[UserspaceWriter]:
-    """A writer whose relays end on exit. `node_addresses`: addresses for node ports.
+    """Open a writer whose relays stop on exit. Node ports listen on `node_addresses`.
 
     Without `cluster_ips` it only serves external clients. `make_socket` creates the listening
     sockets, possibly in another network.

@@ -1,1 +1,1 @@
-"""Containers by runc or crun."""
+"""Runs containers with runc or crun."""

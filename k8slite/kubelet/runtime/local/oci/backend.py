@@ -76,7 +76,7 @@ def find_oci(handler: str = "") -> str:
 
 
 class OciBackend:
-    """Implements `Backend`."""
+    """The `Backend` that runs containers with runc or crun."""
 
     name = "oci"
     sandbox_processes = True
@@ -273,7 +273,7 @@ class OciBackend:
 
 
 def _hidden(binary: str) -> list[str]:
-    """crun rejects hybrid cgroups (versions 1 and 2), so the version 2 tree is hidden."""
+    """Return the paths to hide from the runtime: crun rejects a hybrid cgroup v1/v2 layout."""
     hybrid = cgroups.HYBRID.is_dir() and "crun" in Path(binary).name
     return [str(cgroups.HYBRID)] if hybrid else []
 

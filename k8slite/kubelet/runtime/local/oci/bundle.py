@@ -179,7 +179,7 @@ def _access(mount: Mount) -> str:
 
 
 def _depth(mount: Mount) -> int:
-    """Mounts are sorted by depth, so that none hides another."""
+    """Return a mount's path depth, the sort key that keeps one mount from hiding another."""
     return len(PurePosixPath(posixpath.normpath(mount.container_path)).parts)
 
 
@@ -200,7 +200,7 @@ def make_bundle(
     there: Collection[str] = frozenset(ALL_CAPABILITIES),
     one_tree: bool = False,
 ) -> dict[str, Any]:
-    """The whole document. The container joins the namespaces of process `namespaces_pid`.
+    """Build the OCI config.json for a container that joins `namespaces_pid`'s namespaces.
 
     `nodes`: the devices in OCI format. `seccomp`: the filter. `there`: the available capabilities.
     """

@@ -41,7 +41,9 @@ def parent_of(root_dir: str | Path) -> str:
 
 @functools.cache
 def _container() -> str:
-    """The id of our container if it sees the machine's cgroups, as Kubernetes' privileged ones do.
+    """Return the ID of the container that we run in, if it can see the host's cgroups.
+
+    Privileged Kubernetes containers can.
 
     Its neighbours may have clusters in the same directories, whose pods we must not remove.
     """

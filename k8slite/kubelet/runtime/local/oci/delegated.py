@@ -1,4 +1,4 @@
-"""Cgroups that were handed to us: by systemd to an ordinary user, or by an engine to a container.
+"""Uses cgroups delegated by systemd to a non-root user, or by an engine to a container.
 
 In cgroup version 2, a group with child groups that have limits must not contain processes itself.
 So the processes of the delegated group move to a child group, and the containers' groups are
@@ -85,7 +85,7 @@ def settle(base: Path = BASE, own: str | None = None) -> bool:
 
 
 def divide(group: Path) -> None:
-    """Move a group's processes to a child, and let its children have limits. Raises OSError."""
+    """Move a cgroup's processes to a child, and enable its subtree controllers. Raises OSError."""
     (group / OWN).mkdir(exist_ok=True)
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         pids = (group / "cgroup.procs").read_text().split()

@@ -25,7 +25,7 @@ def read_in_layers(layers: tuple[Path, ...], name: str) -> list[list[str]]:
 
 
 class RootRefused(ConfigFailure):
-    """The message does not name the container; the caller adds it."""
+    """Raised when `runAsNonRoot` is violated. The caller adds the container's name."""
 
 
 def refuse_root(security: Security, user: str) -> None:
