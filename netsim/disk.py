@@ -59,7 +59,7 @@ class _Inode:
         del self.content[size:]
 
     def made_durable(self, size: int) -> None:
-        """A sync has succeeded that began when the file had `size` bytes."""
+        """Record a successful sync that began when the file had `size` bytes."""
         if not self.poisoned:
             self.synced = max(self.synced, min(size, len(self.content)))
             self.previous = None
@@ -185,7 +185,7 @@ class SimDisk:
         return sum(len(inode.content) for inode in self._names.values())
 
     async def sync(self, inode: _Inode | None, life: Incarnation) -> None:
-        """Make a file (None: the directory) durable in its state at the time of the call."""
+        """Make a file's current contents durable, or the directory's if `inode` is None."""
         size = len(inode.content) if inode is not None else len(self._journal)
         epoch = self._machine.boots
         await self._take_time()

@@ -213,8 +213,11 @@ def _how_many(rng: random.Random, hosts: int) -> int:
 async def carry_out(
     world: World, plan: Sequence[Fault], chief: Callable[[], str | None] = lambda: None
 ) -> None:
-    """Execute a plan. Returns when the last fault has ended. `chief` returns the host for LEADER;
-    if it returns None, the fault is skipped."""
+    """Execute a plan.
+
+    Returns when the last fault has ended. `chief` returns the host for LEADER; if it returns None,
+    the fault is skipped.
+    """
     begin = trio.current_time()
 
     async def happen(fault: Fault) -> None:

@@ -85,7 +85,7 @@ class World(Faults):
         return self.trace.hash()
 
     def host(self, name: str, *addresses: str) -> SimHost:
-        """The host with this name, created on the first call. `addresses`: additional ones."""
+        """Get or create the host with this name, and assign it any additional `addresses`."""
         host = self.hosts.get(name)
         if host is None:
             host = self.hosts[name] = SimHost(self, self.fabric, name, self.window)
@@ -96,8 +96,11 @@ class World(Faults):
         return host
 
     def process(self, name: str, on: str | SimHost) -> SimHost:
-        """A further process on a host, created on the first call. It has the host's addresses and
-        links. It can crash and pause alone, and does so whenever the host does."""
+        """Get or create an additional process on a host.
+
+        It shares the host's addresses and links. It can crash or pause on its own, and always does
+        when the host does.
+        """
         if name not in self.hosts:
             parent = self.find(on)
             host = self.hosts[name] = SimHost(self, self.fabric, name, self.window, parent)
@@ -116,9 +119,11 @@ class World(Faults):
     # Crashes and pauses
 
     def crash(self, host: str | SimHost, *, power: bool = True) -> None:
-        """End the host's process. With `power`, the machine loses power: unsynced data is lost, and
-        its peers get no answer. Without, the kernel keeps running: files are complete, and
-        connections are reset."""
+        """Crash the host's process.
+
+        With `power`, the machine loses power: unsynced data is lost, and peers get no answer.
+        Otherwise the kernel keeps running, so files are intact and connections are reset.
+        """
         host = self.find(host)
         for process in host.processes:
             self.crash(process, power=power)
@@ -174,8 +179,10 @@ class World(Faults):
         self._nursery.start_soon(host.live, host.life, name=f"life of {host.life}")
 
     def pause(self, host: str | SimHost, *, alone: bool = False) -> None:
-        """Stop all tasks of the host, as SIGSTOP does. Its kernel keeps running. With `alone`, so
-        do its further processes."""
+        """Pause all of the host's tasks, as SIGSTOP does.
+
+        Its kernel keeps running. With `alone`, its additional processes keep running too.
+        """
         host = self.find(host)
         for process in () if alone else host.processes:
             self.pause(process)
@@ -198,8 +205,10 @@ class World(Faults):
             host.thaw()
 
     def reset_connections(self, a: str | SimHost, b: str | SimHost) -> int:
-        """Reset all connections between two hosts, and return their number. A part of the data in
-        flight may arrive."""
+        """Reset all connections between two hosts, and return their number.
+
+        A part of the data in flight may arrive.
+        """
         first, second = self.find(a)._machine, self.find(b)._machine
         streams = [
             stream

@@ -217,7 +217,7 @@ class LeaseTtlTooLarge(KvError):
 
 
 class Unavailable(NotApplied):
-    """No member could be reached, or the member cannot serve requests. Nothing was applied."""
+    """Raised when no member is reachable or able to serve requests. Nothing was applied."""
 
     code = "Unavailable"
     text = "etcdserver: unavailable"
@@ -301,7 +301,7 @@ class MemberExists(KvError):
 
 
 class MemberRemoved(KvError):
-    """This member was removed from the cluster and must stop."""
+    """Raised when this member has been removed from the cluster and must stop."""
 
     code = "MemberRemoved"
     text = "the member has been permanently removed from the cluster"
@@ -438,7 +438,7 @@ class Corrupt(KvError):
 
 
 class StorageFailed(KvError):
-    """An I/O error or a full disk. The process must end, as it is unknown what is durable."""
+    """Raised on an I/O error or full disk. The process must exit, as durability is unknown."""
 
     code = "StorageFailed"
     text = "etcdserver: storage failed"
@@ -490,7 +490,7 @@ BY_CODE: dict[str, type[KvError]] = {error.code: error for error in _tree(KvErro
 
 
 def to_wire(error: KvError) -> list[Any]:
-    """`[code, message, details]`, ready for msgpack."""
+    """Convert an error to `[code, message, details]` for encoding with msgpack."""
     return [error.code, str(error), error.details()]
 
 

@@ -1,4 +1,4 @@
-"""The unsent messages of a connection of the store, which are sent in batches.
+"""Queues a store connection's outgoing messages, and sends them in batches.
 
 An outbox accepts everything. Producers must check `crowded` first and hold back (a connection
 stops reading requests, a watch falls behind and reads history later), or check `unsent_bytes` and
@@ -113,7 +113,7 @@ class Outbox:
                 self._waiting -= 1
 
     def flush(self) -> None:
-        """Send what the socket accepts at once. `drain` sends the rest."""
+        """Send as much as possible without blocking. `drain` sends the rest."""
         if not self._items:
             return
         if self._stream is None or self._rest is not None or self._sending:
@@ -192,7 +192,7 @@ class DirectOutbox(Outbox):
         return self._packed_bytes > CROWDED_BYTES or len(self._queue) > CROWDED_MESSAGES
 
     def add(self, message: Sequence[Any], size: int = 0) -> None:
-        """Queue a message. `size`: its bytes, if it may be large."""
+        """Queue a message. Pass its `size` in bytes if it may be large."""
         self._queue.append((message, size))
         self._packed_bytes += size
         self._wakeup.set()

@@ -49,7 +49,7 @@ BUMP_MIN: Final = 1_000_000_000
 
 @attrs.frozen(kw_only=True)
 class MemberData:
-    """What a data directory holds. Unless `state` is "ok", `reason` says what is wrong.
+    """A summary of a data directory. If `state` is not "ok", `reason` describes the problem.
 
     term, index: of the last entry of the log.
     revision, voters, learners: after all entries, including those not known to be committed.
@@ -222,7 +222,7 @@ async def restore_member(
 
 
 def bump_by_clock(revision: int, now: float) -> int:
-    """How many revisions to skip to reach `now` in microseconds; at least a thousand million.
+    """Compute the revision bump that reaches `now` in microseconds, but at least one billion.
 
     A fixed amount would use revisions twice if one backup is restored twice. A store makes far
     fewer than a million revisions a second, so the clock is ahead of every earlier lineage.

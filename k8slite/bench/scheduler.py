@@ -141,8 +141,10 @@ def _decisions(nodes: int, pods: int, shape: str) -> dict[str, int]:
 def bind_pods(
     cluster: Cluster, nodes: int, pods: int, shape: str = "plain", connections: int = 16
 ) -> dict[str, Any]:
-    """Create nodes and pods, and wait until all pods are bound. Returns the rates, and the
-    CPU time of each component per pod. Raises BenchFailed."""
+    """Create nodes and pods, and wait until all pods are bound.
+
+    Returns the throughput, and each component's CPU time per pod. Raises BenchFailed.
+    """
     api = cluster.api
     api.many("/api/v1/nodes", [node_body(number) for number in range(nodes)], connections)
     _await_nodes(api)

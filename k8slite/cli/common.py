@@ -26,8 +26,10 @@ def add_command(
     run: Callable[[argparse.Namespace], int],
     description: str = "",
 ) -> argparse.ArgumentParser:
-    """Add a command. `words` describe it in the list of commands, and in its own help if there is
-    no `description`."""
+    """Add a subcommand.
+
+    `words` is its summary in the command list, and also its help text if there is no `description`.
+    """
     parser: argparse.ArgumentParser = commands.add_parser(
         name,
         help=words,
@@ -81,8 +83,11 @@ def start_command(name: str) -> str:
 
 
 def note_if_stopped(name: str) -> None:
-    """Say how to start the cluster if it is stopped, as after a reboot. For commands that work
-    without it, whose users would otherwise only learn that from a refused kubectl."""
+    """Print how to start the cluster if it is stopped, for example after a reboot.
+
+    This is for commands that work on a stopped cluster, whose users would otherwise find out only
+    when kubectl fails.
+    """
     layout = find(name)
     if layout.exists() and not layout.is_running():
         with contextlib.suppress(OSError):

@@ -17,8 +17,10 @@ __all__ = ["open_store"]
 
 
 def open_store(arguments: argparse.Namespace) -> ImageStore:
-    """The store of the cluster `--name`. For a non-root user's cluster, the process enters a user
-    namespace, so it must have a single thread. Raises CommandFailed.
+    """Open the image store of the cluster selected by `--name`.
+
+    For a rootless cluster this enters a user namespace, so the process must be single-threaded.
+    Raises CommandFailed.
     """
     from k8slite.cluster.host import user_namespace
 

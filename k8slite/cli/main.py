@@ -33,8 +33,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def prepare_process() -> None:
-    """Use UTF-8 in any locale, as the cluster's processes do, so that paths mean the same to both.
-    Keep the user's umask, except where it would lock us out of our own files.
+    """Set up this process's encoding and umask.
+
+    UTF-8 is used in every locale, so that paths mean the same here as in the cluster's processes.
+    The user's umask is kept unless it would lock us out of our own files.
     """
     if sys.getfilesystemencoding() != "utf-8" and "utf8" not in sys._xoptions:
         os.execv(sys.executable, [sys.executable, "-Xutf8", *sys.orig_argv[1:]])

@@ -33,7 +33,7 @@ def print_table(
     *,
     colours: Mapping[int, Mapping[str, str]] | None = None,
 ) -> None:
-    """Print columns as kubectl does. `colours`: by column, the colour of each word in it."""
+    """Print a kubectl-style table. `colours` maps each column's values to their colours."""
     print(format_table(headings, rows, colours=colours), end="")
 
 

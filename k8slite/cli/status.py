@@ -112,7 +112,7 @@ def add_commands(commands: Any) -> None:
 def read_status(
     name: str, *, memory: bool = False, seconds: float = ANSWER_SECONDS
 ) -> dict[str, Any]:
-    """The status of an existing cluster with its health, also if it is stopped or silent.
+    """Read an existing cluster's status and health, even if it is stopped or unresponsive.
 
     It has `components` only if the supervisor has answered. Raises CommandFailed.
     """

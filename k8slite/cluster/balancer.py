@@ -84,7 +84,7 @@ async def balance(
     timings: Timings,
     now: Callable[[], float] = trio.current_time,
 ) -> None:
-    """Check the current backends periodically, until cancelled. `now`: the time of day.
+    """Health-check the backends periodically until cancelled. `now` gives wall-clock time.
 
     While all is well, it asks them only when they wake for their own checks of the store.
     """

@@ -42,8 +42,10 @@ async def _find_nothing() -> dict[str, Any]:
 
 @attrs.frozen
 class Running:
-    """An open component: its status as a flat map, its shutdown function for SIGTERM, and the time
-    limit for that.
+    """A handle to a running component.
+
+    `status` returns a flat mapping. `leave` shuts the component down on SIGTERM, and may take up to
+    `leave_seconds`.
     """
 
     status: Callable[[], dict[str, Any]]

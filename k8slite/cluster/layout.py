@@ -157,8 +157,9 @@ class Layout:
         return self.nodes / node
 
     def network(self, cluster: str) -> str:
-        """The name for network namespaces and interfaces. It contains a hash of the path, since
-        clusters in different homes may have the same name.
+        """Return the name used for the cluster's network namespaces and interfaces.
+
+        It includes a hash of the path, since clusters in different homes may share a name.
         """
         digest = hashlib.sha256(str(self.root).encode()).hexdigest()
         return f"{cluster}-{digest[:NETWORK_DIGITS]}"
@@ -185,8 +186,9 @@ class Layout:
             return ""
 
     def claim(self, cluster: str) -> None:
-        """Make the cluster the owner of the directory. Raises InvalidSpec if it is used otherwise,
-        OSError.
+        """Make the cluster the owner of the directory.
+
+        Raises InvalidSpec if it is used otherwise, OSError.
         """
         owner = self.owner()
         if owner and owner != cluster:
@@ -202,7 +204,7 @@ class Layout:
             (self.root / name).mkdir(mode=0o700, exist_ok=True)
 
     def read(self) -> tuple[ClusterSpec, Place]:
-        """Read the cluster's spec and place. Raises NoSuchCluster, also for an unusable file."""
+        """Read the cluster's spec and place. Raises NoSuchCluster if missing or unreadable."""
         try:
             stored: dict[str, Any] = json.loads(self.config.read_bytes())
             self._check_format(stored.get("format", 1))
@@ -313,7 +315,7 @@ def known() -> list[tuple[str, Layout]]:
 
 
 def locate(name: str, directory: Path | None) -> Layout:
-    """The layout for `up`. `directory` None: below home. Raises InvalidSpec."""
+    """Choose the layout for `up`, by default under the k8slite home. Raises InvalidSpec."""
     link = home() / name
     layout = find(name)
     if directory is None:

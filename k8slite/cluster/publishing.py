@@ -24,7 +24,7 @@ class PortTaken(Exception):
 
 
 def published(spec: ClusterSpec) -> list[Port]:
-    """The ports of the cluster, and of the nodes that it has now. Pure."""
+    """List the published ports of the cluster and of its current nodes."""
     own = [(n, settings) for n in spec.node_numbers if (settings := spec.settings_of(n))]
     pinned = [port._replace(node=n) for n, node in own for port in parse_ports(node.publish)]
     return [*parse_ports(spec.publish), *pinned]

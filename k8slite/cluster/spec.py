@@ -377,9 +377,7 @@ class Place:
         return list(dict.fromkeys((self.apiserver(number), self.apiserver_for_nodes(number))))
 
     def component_address(self, role: int, number: int) -> str:
-        """The source address for connections of a control plane component. `role`: its index in
-        CONTROL_ROLES.
-        """
+        """Return a control plane component's source address. `role` indexes CONTROL_ROLES."""
         return f"127.{self._octet}.241.{role * 16 + number}"
 
     @property
@@ -409,8 +407,9 @@ class Place:
 
     @property
     def balancer_pool(self) -> str:
-        """The range for load balancer addresses: the upper half of the switch's subnet, which has
-        no nodes, or else loopback addresses.
+        """The address range for load balancers.
+
+        It is the upper half of the switch's subnet, which has no nodes, or else a loopback range.
         """
         if self.bridge and not self.user_namespace:
             return str(list(ipaddress.IPv4Network(self.subnet).subnets())[1])

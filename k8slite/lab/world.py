@@ -70,8 +70,10 @@ class World(Protocol):
         ...
 
     async def status(self) -> Mapping[str, Any]:
-        """The state of the cluster, as `k8slite status -o json` has it: at least `health`,
-        `reasons` and `components`. Raises WorldError."""
+        """Return the cluster's status, in the format of `k8slite status -o json`.
+
+        It has at least `health`, `reasons` and `components`. Raises WorldError.
+        """
         ...
 
     def reports(self) -> AbstractContextManager[Callable[[], list[Report]]]:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 async def _answer_on_faults(supervisor: Supervisor, request: Json) -> object:
-    """The injector is imported only now, so that it does not slow down the cluster's start."""
+    """Handle a fault request, importing the injector lazily to keep cluster startup fast."""
     from k8slite.lab.injection.processes.injector import FaultInjector
     from k8slite.lab.injection.processes.requests import Requests
 

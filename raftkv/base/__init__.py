@@ -1,1 +1,1 @@
-"""What lies below both the store and the cluster. It imports nothing of either."""
+"""Utilities shared by the store and the cluster. This package imports from neither."""

@@ -1,4 +1,4 @@
-"""Timers that wake a process less often: a movable deadline, and periods that processes share.
+"""Timers that reduce wake-ups: a movable deadline, and periods aligned across processes.
 
 A process that has slept finds the processor's caches cold. So a wake-up costs several times as much
 as the work that it is for, and an idle cluster costs what its wake-ups cost.
@@ -27,7 +27,7 @@ def until_beat(now: float, period: float) -> float:
 
 
 class Alarm:
-    """A deadline for timeouts that are nearly always put off, such as that of a silent connection.
+    """A deadline for timeouts that are usually postponed, such as an idle-connection timeout.
 
     Moving it does not wake the one task that waits for it.
     """

@@ -35,7 +35,7 @@ def install(
 
 
 def forward(name: str, module: str) -> None:
-    """Make the calling module, whose `__name__` is `name`, stand for `module`, also with `-m`."""
+    """Make the calling module, named `name`, an alias of `module`, even under `python -m`."""
     if name == "__main__":
         import runpy
 

@@ -1,4 +1,4 @@
-"""How long to wait before something that failed is tried again. Pure.
+"""Computes backoff delays between retries (pure).
 
 A table of delays by key, like client-go's flowcontrol.Backoff: the first failure causes no delay,
 the second 10 s, and each further one twice as much, up to 5 min. After twice the longest delay

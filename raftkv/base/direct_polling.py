@@ -35,7 +35,7 @@ CREDIT_PER_STEP: Final = 16
 
 
 class _DirectPoller(trio.abc.Instrument):
-    """Tracks what the scheduler has to do, and polls in its place while that is nothing."""
+    """Tracks the scheduler's pending work, and polls on its behalf while there is none."""
 
     def __init__(self) -> None:
         self.poll = select.poll()

@@ -1,4 +1,4 @@
-"""Lets a package offer names without importing their modules until one is used."""
+"""Lazy package exports, which import a module only when one of its names is used."""
 
 from __future__ import annotations
 

@@ -27,7 +27,7 @@ __all__ = ["Address", "Disk", "File", "Host", "Listener", "Net", "Tls", "parse_a
 
 
 class Address(NamedTuple):
-    """Where a server listens: host name or IP address, and TCP port (0 asks for a free one)."""
+    """A host name or IP address, and a TCP port. Listening on port 0 picks a free port."""
 
     host: str
     port: int
@@ -170,8 +170,7 @@ class Host(Protocol):
 
 
 class Tls(NamedTuple):
-    """The TLS contexts of one identity, as server and as client. If such a value may be None, that
-    means no TLS."""
+    """The server and client TLS contexts of one identity. Where optional, None means no TLS."""
 
     client: ssl.SSLContext
     server: ssl.SSLContext

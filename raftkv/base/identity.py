@@ -1,4 +1,4 @@
-"""Tells one store from another, also if both have the same name. Pure.
+"""Distinguishes one store from another, even if both have the same name (pure).
 
 Each member's log has an incarnation: a random number that is drawn when the log is made. A store
 is known by the incarnations of its members, past and present, which they pass on to each other.
@@ -22,7 +22,7 @@ def generation_of(lineage: int) -> int:
 
 
 class StoreIdentity(NamedTuple):
-    """What one member or client knows of its store.
+    """A store's identity, as known to one member or client.
 
     lineage: see `raftkv.mvcc.members`; -1 while a member that joins has no log.
     incarnations: by member id.
@@ -36,13 +36,13 @@ class StoreIdentity(NamedTuple):
     ancestors: tuple[int, ...] = ()
 
     def is_same_store(self, other: StoreIdentity) -> bool:
-        """Whether both know the same logs. One that differs may be that of a wiped member."""
+        """Whether both identities list the same logs, allowing for a wiped member's new log."""
         common = self.incarnations.keys() & other.incarnations.keys()
         equal = sum(self.incarnations[id_] == other.incarnations[id_] for id_ in common)
         return self.cluster == other.cluster and 2 * equal > len(common)
 
     def is_other_store(self, other: StoreIdentity) -> bool:
-        """Whether both know enough to tell that they differ."""
+        """Whether both identities are established and belong to different stores."""
         return self.is_established and other.is_established and not self.is_same_store(other)
 
     def is_continued_by(self, other: StoreIdentity) -> bool:
@@ -74,7 +74,7 @@ class StoreIdentity(NamedTuple):
 
     @classmethod
     def from_status(cls, status: Mapping[str, Any]) -> StoreIdentity | None:
-        """The identity in a member's status. None for release 1.0, which does not tell it."""
+        """Read the identity from a member's status, or None for release 1.0, which omits it."""
         if "incarnation" not in status:
             return None
         published = {id_: each for id_, each in status["incarnations"] if each}

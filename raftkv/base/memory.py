@@ -1,4 +1,4 @@
-"""Gives memory that a process no longer uses back to the system, while the process is quiet.
+"""Returns unused memory to the operating system while the process is idle.
 
 Python looks for old cycles only after many allocations, and glibc returns only the top of its heap.
 So without this, a server that falls idle stays as large as it was at its busiest. Some growth

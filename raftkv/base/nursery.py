@@ -1,4 +1,4 @@
-"""A nursery for a context manager's background tasks, without groups around a single error."""
+"""A nursery for background tasks that raises a single error without an ExceptionGroup."""
 
 from __future__ import annotations
 

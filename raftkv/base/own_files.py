@@ -1,4 +1,4 @@
-"""Writes where the user has said, and replaces or deletes only what is provably our own.
+"""Writes to user-chosen paths, replacing or deleting only files that we provably created.
 
 A directory gets a list of the files that we wrote there, with their checksums, in the format of
 `sha256sum`. So a file that the user has put there or has changed is safe, whatever its name is.
@@ -46,7 +46,7 @@ def head_of(path: Path) -> bytes:
 
 
 def check_replaceable(path: Path, what: str, recognize: Callable[[Path], bool]) -> None:
-    """Refuse a single output file that has content, unless it is recognized as an earlier `what`.
+    """Refuse to overwrite a non-empty file unless it is recognized as an earlier `what`.
 
     Raises ForeignFile.
     """

@@ -45,7 +45,7 @@ class Poller:
     """Reads many sockets in one task. `feed` works only while `run` is running."""
 
     def __init__(self, flusher: Flusher | None = None) -> None:
-        """What a round of reads gives the `flusher` is sent at its end, without waking a task."""
+        """Create a poller that flushes `flusher` after each round of reads, waking no task."""
         self._flusher = flusher
         self._epoll = select.epoll()
         self._readings: dict[int, Reading] = {}

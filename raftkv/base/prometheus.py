@@ -31,7 +31,7 @@ def format_labels(labels: Iterable[tuple[str, str]]) -> str:
 
 
 def format_sample(name: str, labels: str, value: float, at: float | None = None) -> str:
-    """The line of one sample. `labels`: from `format_labels`. `at`: its time, in seconds."""
+    """Format one sample. `labels` comes from `format_labels`, and `at` is a time in seconds."""
     series = f"{name}{{{labels}}}" if labels else name
     return f"{series} {_number(value)}" + ("" if at is None else f" {int(at * 1000)}")
 
@@ -76,7 +76,7 @@ class Counter:
         return self._values.get(labels, 0)
 
     def remove(self, *labels: str) -> None:
-        """Stop showing a series, because what it counts is gone."""
+        """Stop exporting the series with these labels."""
         self._values.pop(labels, None)
 
     def lines(self) -> Iterator[str]:
@@ -140,7 +140,7 @@ class Histogram:
         self.series(*labels).observe(value)
 
     def remove(self, *labels: str) -> None:
-        """Stop showing a series, because what it measures is gone."""
+        """Stop exporting the series with these labels."""
         self._series.pop(labels, None)
 
     def count(self, *labels: str) -> int:

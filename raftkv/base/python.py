@@ -1,4 +1,4 @@
-"""The interpreter of this project's processes: its command line, and its garbage collector."""
+"""Configures the Python command line and garbage collector for this project's processes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""TLS contexts that follow their files, so that a renewed certificate needs no restart.
+"""TLS contexts that reload their files, so that renewing a certificate needs no restart.
 
 The files are read again for each new connection. While they are missing, incomplete or do not fit
 together, as in the middle of a renewal, the last contexts that could be loaded stay in use.
@@ -32,7 +32,7 @@ class _Renewal:
         return [path.read_bytes() for path in map(Path, self._files) if path.is_file()]
 
     def latest(self) -> Tls | None:
-        """The contexts of the newest usable files; None if those are still the first ones."""
+        """Return TLS contexts from the newest usable files, or None if they never changed."""
         try:
             contents = self._read()
             if contents != self._contents:

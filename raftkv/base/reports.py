@@ -16,6 +16,6 @@ LISTENERS: Final[list[Callable[[str, dict[str, Any]], None]]] = []
 
 
 def report(event: str, **fields: object) -> None:
-    """Tell the listeners of this process. The fields are numbers and texts."""
+    """Send an event to this process's listeners. Field values are numbers or strings."""
     for listener in LISTENERS:
         listener(event, fields)

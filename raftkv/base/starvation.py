@@ -1,4 +1,4 @@
-"""Stretches the timeouts of a process that has to wait for a processor.
+"""Extends a process's timeouts while it is starved of CPU.
 
 A starved process hears everything late, and so probably do the others on its machine. If it took
 that for their failure, then elections, new connections and repeated requests would use up what is
@@ -37,7 +37,7 @@ _factor: Final[ContextVar[Callable[[], float]]] = ContextVar("factor", default=l
 
 
 class Times(NamedTuple):
-    """The seconds for which a process has run, and has waited for a processor, since its start."""
+    """The total seconds that a process has spent running and waiting for a CPU."""
 
     ran: float = 0.0
     waited: float = 0.0
@@ -95,12 +95,12 @@ def stretching(factor: Callable[[], float]) -> Iterator[None]:
 
 
 def is_starved() -> bool:
-    """Whether this process now waits longer for a processor than usual."""
+    """Whether this process is currently waiting longer than usual for a CPU."""
     return _factor.get()() > 1
 
 
 def contention() -> float:
-    """The share of its time for which this process now waits for a processor; 0 if unknown."""
+    """Return the fraction of time that this process now waits for a CPU, or 0 if unknown."""
     meter = _factor.get()
     return meter.contention() if isinstance(meter, Meter) else 0.0
 

@@ -76,7 +76,7 @@ class Wakeup:
 
 class Flushable(Protocol):
     def flush(self) -> None:
-        """Send what the socket accepts at once."""
+        """Send as much as possible without blocking."""
 
 
 class Flusher:
@@ -133,7 +133,7 @@ def plain_socket(stream: object) -> int:
 
 
 def send_nowait(stream: trio.abc.SendStream, data: bytes) -> bytes | None:
-    """Send what the socket accepts at once. Returns None if that was all.
+    """Send as much as possible without blocking. Return None if everything was sent.
 
     Otherwise the result must be given to `stream.send_all`, which also reports a broken
     connection. With TLS it may be empty, as the stream keeps what it has encrypted.

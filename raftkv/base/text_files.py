@@ -27,7 +27,7 @@ def read_config(path: str | Path) -> str:
 
 
 def decode_text(data: bytes, name: str) -> str:
-    """Decode UTF-8, or what editors on Windows save. All line endings become "\\n".
+    """Decode UTF-8 or the encodings that Windows editors use, and normalize line endings.
 
     A line that is not UTF-8 is read as Windows-1252, with a warning unless it is a comment. Raises
     ValueError if the data is not text.

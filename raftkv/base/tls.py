@@ -31,8 +31,7 @@ def verifying_context(
     cafile: str | None = None,
     cadata: str | None = None,
 ) -> ssl.SSLContext:
-    """ssl.create_default_context, but accepting the same certificates as Go, with any Python
-    version.
+    """Like `ssl.create_default_context`, but accept the same certificates as Go on any Python.
 
     Certificates may lack extensions that Python requires since 3.13 (most self-made ones do). Any
     trusted certificate may end a chain, not only a root.
@@ -69,8 +68,9 @@ def certified_name(stream: object) -> str:
 
 
 class TlsStream(trio.abc.Stream):
-    """One end of a TLS connection. With a `server_name` it is the client, and the server's
-    certificate must match that name.
+    """One end of a TLS connection.
+
+    With a `server_name` it is the client, and the server's certificate must match that name.
 
     The handshake happens with the first data, or by `do_handshake`. It is shorter if the server
     knows the `session` of an earlier connection.
@@ -144,7 +144,10 @@ class TlsStream(trio.abc.Stream):
                     self._shaken = True
 
     async def receive_some(self, max_bytes: int | None = None) -> bytes:
-        """Some bytes; b"" at the end. Raises trio.BrokenResourceError, ClosedResourceError."""
+        """Receive and decrypt some bytes, or return b"" at end of stream.
+
+        Raises trio.BrokenResourceError or trio.ClosedResourceError.
+        """
         if not self._shaken:
             await self.do_handshake()
         size = max_bytes or READ_BYTES
@@ -211,7 +214,7 @@ class TlsStream(trio.abc.Stream):
                 raise trio.BrokenResourceError(str(error)) from error
 
     def send_nowait(self, data: bytes) -> bytes | None:
-        """Encrypt and send what the socket accepts at once; see `streams.send_nowait`."""
+        """Encrypt and send as much as possible without blocking; see `streams.send_nowait`."""
         if self._file < 0 or not self._shaken or len(data) > WRITE_BYTES:
             return data
         try:

@@ -1,4 +1,4 @@
-"""Protobuf's integers of variable length: seven bits in each byte, the lowest first. Pure."""
+"""Protobuf varints, which store seven bits per byte, least significant first (pure)."""
 
 from __future__ import annotations
 

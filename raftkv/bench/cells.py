@@ -31,10 +31,13 @@ POSITIVE: Any = attrs.validators.gt(0)
 
 @attrs.frozen
 class LoadOptions:
-    """The settings of a load. `everywhere`: distribute requests over all members of etcd instead of
-    using only the leader (raftkv's clients always use the leader). `processes`: number of load
-    processes, if one would be slower than the store. `kill_leader`: send SIGKILL to the leader
-    after half the time; only for raftkv."""
+    """The settings of a load.
+
+    `everywhere` spreads requests over all etcd members instead of only the leader (raftkv's clients
+    always use the leader). `processes` is the number of load processes, for when one cannot
+    saturate the store. `kill_leader` sends SIGKILL to the leader halfway through, and works only
+    with raftkv.
+    """
 
     op: str = "put"
     seconds: float = attrs.field(default=10.0, validator=POSITIVE)
@@ -56,7 +59,10 @@ class LoadOptions:
 
 @attrs.frozen
 class Cell:
-    """The result of one load. `cpu_us`: per request, for each member. `run_queue`: before it."""
+    """The result of one load.
+
+    `cpu_us` is each member's CPU time per request. `run_queue` is measured before the load.
+    """
 
     store: str
     members: int
@@ -79,7 +85,7 @@ class Cell:
 
 
 async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
-    """Run the load. Raises BenchFailed, also if an acknowledged put was lost."""
+    """Run the load. Raises BenchFailed on any failure, including a lost acknowledged put."""
     queue = run_queue()
     for attempt in range(1, ATTEMPTS + 1):
         with trio.fail_after(START_SECONDS):
@@ -118,8 +124,11 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
 
 
 def figures(cells: Sequence[Cell]) -> dict[str, Any]:
-    """Combine the rounds of one cell: requests and latencies are pooled, CPU time is the
-    mean, memory the maximum, and the failover gap the median."""
+    """Combine the rounds of one cell.
+
+    Requests and latencies are pooled. CPU time is the mean, memory the maximum, and the failover
+    gap the median.
+    """
     first, rounds = cells[0], len(cells)
     requests, seconds = sum(cell.requests for cell in cells), first.options.seconds * rounds
     by_member = [sum(each) / rounds for each in zip(*(cell.cpu_us for cell in cells), strict=True)]

@@ -86,8 +86,9 @@ def conclude(
     verdict: Callable[[Results], int] = lambda results: 0,
     so_far: Callable[[], Results] | None = None,
 ) -> int:
-    """Run a benchmark and print its results as a table or JSON. Returns the exit code, which is
-    that of `verdict` after a successful measurement.
+    """Run a benchmark and print its results as a table or JSON.
+
+    Returns the exit code, which is that of `verdict` after a successful measurement.
 
     After an error or Ctrl-C, what `so_far` returns is printed, marked as `incomplete`.
     """
@@ -123,7 +124,7 @@ def _main_error(raised: BaseException) -> BaseException:
 
 @contextmanager
 def _terminated_like_interrupted() -> Iterator[None]:
-    """Let SIGTERM clean up like Ctrl-C."""
+    """Handle SIGTERM like Ctrl-C within the block, so that cleanup runs."""
     before = signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     try:
         yield
@@ -146,7 +147,7 @@ def machine() -> dict[str, Any]:
 
 
 def table(columns: Mapping[str, str], results: Sequence[Mapping[str, Any]]) -> str:
-    """Format results as a table. `columns`: heading -> field."""
+    """Format results as a table. `columns` maps each heading to a field name."""
     rows = ([_cell(result.get(field)) for field in columns.values()] for result in results)
     return format_table(list(columns), rows, gap=2, right=True)
 

@@ -220,8 +220,9 @@ async def open_processes(
     first_options: Sequence[str] = (),
     cpus: CpuSets = (),
 ) -> AsyncIterator[Running]:
-    """Run members that listen for clients at `endpoints`. Their output goes to files in
-    `directory`.
+    """Run members that listen for clients at `endpoints`.
+
+    Their output goes to files in `directory`.
 
     `first_options`: for the first member, at its first start only.
     """

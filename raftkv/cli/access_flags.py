@@ -54,7 +54,7 @@ def _cost(text: str) -> int:
 
 
 def signer_of(auth_token: str) -> Signer | None:
-    """What signs the tokens of `--auth-token`; None for simple ones. Raises UsageError."""
+    """Build the signer for `--auth-token`, or None for simple tokens. Raises UsageError."""
     if auth_token == "simple":
         return None
     kind, _, options = auth_token.partition(",")

@@ -1,4 +1,4 @@
-"""`raftkv completion`, and the answer to a shell's TAB."""
+"""Implements `raftkv completion` and shell tab completion."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def add_command(commands: Any) -> None:
 
 
 def answer_if_asked(parser: argparse.ArgumentParser) -> None:
-    """On TAB, tell the shell what can follow, and end the process."""
+    """Send completions to the shell and exit, if it ran this command for tab completion."""
     if not completion.is_asked():
         return
     # `plan` and `bench` import their own parsers only when they run.

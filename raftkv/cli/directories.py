@@ -74,7 +74,7 @@ def _filling_empty(target: Path) -> Iterator[Path]:
 
 
 def _remove_unfinished(staging: Path, moved: list[Path] | None = None) -> None:
-    """Delete what a failed restore has left, unless other files or a moved log are among it."""
+    """Clean up after a failed restore, unless that would delete other files or a moved log."""
     if staging.is_symlink() or not staging.is_dir():
         return
     if any(is_segment(each.name) for each in moved or ()):

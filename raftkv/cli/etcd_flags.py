@@ -1,4 +1,4 @@
-"""etcd's flags, which `raftkv serve` takes as other spellings of its own."""
+"""The etcd flags that `raftkv serve` accepts as aliases of its own."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ def metrics_addresses(given: argparse.Namespace) -> list[tuple[Address, bool]]:
 
 
 def apply_etcd_flags(given: argparse.Namespace) -> None:
-    """Set raftkv's own flags from those of etcd. Raises UsageError."""
+    """Translate etcd's flags into raftkv's own. Raises UsageError."""
     secure, peers_secure = bool(given.tls_cert), bool(given.peer_tls_cert)
     has_address = given.listen_client_urls or given.etcd_listen or given.client_listen
     if given.listen_metrics_urls and not has_address:

@@ -1,4 +1,4 @@
-"""etcd's other ways to give flags: the variables `ETCD_*`, and the file of `--config-file`.
+"""Reads etcd settings from `ETCD_*` environment variables and from `--config-file`.
 
 As in etcd, a flag takes precedence over its variable, and a file replaces both. Every setting is
 applied, refused, or named in a warning.
@@ -160,7 +160,7 @@ def _place(name: str) -> str:
 
 
 def _drop_flags(given: argparse.Namespace, parser: argparse.ArgumentParser) -> list[str]:
-    """Undo those of etcd's flags that are on the command line, and return them."""
+    """Reset the etcd flags given on the command line to their defaults, and list them."""
     dropped, defaults = [], parser.parse_args([])
     for name in SHARED:
         place = _place(name)

@@ -1,4 +1,4 @@
-"""How a member that was added to a running cluster finds out which member it is.
+"""Lets a member that was added to a running cluster discover its own identity.
 
 Owns: the file `joined` in its data directory. The cluster chose the member's id, so later starts
 cannot derive it from the name. A restore writes the file too, so that a start needs no flags.
@@ -54,7 +54,7 @@ class Row(NamedTuple):
 
 
 class Joined(NamedTuple):
-    """What a member has learned about itself when it joined."""
+    """The identity that a member learned when it joined."""
 
     cluster: str
     id: int

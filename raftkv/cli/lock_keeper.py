@@ -1,4 +1,4 @@
-"""Runs the command of `raftkv lock`, and ends all that it has started when the lock is gone.
+"""Runs the command of `raftkv lock`, and kills its process tree when the lock is lost.
 
 A program of its own: `lock_keeper.py PIPE COMMAND...`. The lock is gone when the pipe closes, so
 also when `raftkv` is killed. What was written to it are the seconds between SIGTERM and SIGKILL.
@@ -66,7 +66,7 @@ def _end_all(grace_seconds: float) -> None:
 
 
 def main(pipe: int, command: list[str]) -> int:
-    """Returns the command's exit code, as a shell gives it."""
+    """Run and supervise the command, and return its exit code as a shell would report it."""
     os.set_inheritable(pipe, False)
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
     signals, wakeup = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)

@@ -112,7 +112,7 @@ async def _lock(kv: KvClient, arguments: argparse.Namespace) -> int:
 
 @contextlib.asynccontextmanager
 async def _holding(kv: KvClient, name: bytes, value: bytes, ttl: int) -> AsyncIterator[Leadership]:
-    """Win an election. It also counts as lost when somebody deletes its key."""
+    """Win and hold an election. Leadership is also lost if its key is deleted."""
     async with open_candidacy(kv, name, value, ttl=ttl) as held, open_background() as nursery:
         nursery.start_soon(_notice_deletion, kv, held)
         yield held

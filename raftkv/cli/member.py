@@ -96,7 +96,7 @@ def config_of(arguments: argparse.Namespace) -> ServerConfig:
 
 
 def _check_origin(arguments: argparse.Namespace, joined: joining.Joined | None) -> None:
-    """Compare the flags that say which store this is with the directory. Raises WrongCluster."""
+    """Check the cluster identity flags against the data directory. Raises WrongCluster."""
     if joined is not None:
         if arguments.cluster not in ("raftkv", joined.cluster):
             _warn(
@@ -219,7 +219,7 @@ def _name_and_peers(arguments: argparse.Namespace) -> tuple[str, dict[str, Addre
 
 
 def _peer_listen(arguments: argparse.Namespace, given: Address | None) -> Address | None:
-    """Where to listen for peers. None: at the address that the cluster has recorded."""
+    """Choose the peer listen address. None means the address recorded by the cluster."""
     if arguments.peer_listen:
         return address_of(arguments.peer_listen, "--peer-listen")
     return given if given is not None or arguments.join else Address("127.0.0.1", 0)
@@ -235,7 +235,7 @@ def _etcd_listen(arguments: argparse.Namespace) -> Address | None:
 
 
 def _retention(arguments: argparse.Namespace) -> Retention | None:
-    """How much history the `--auto-compaction-*` flags keep; None for all. Raises UsageError."""
+    """Parse the `--auto-compaction-*` flags. None keeps all history. Raises UsageError."""
     text, by_revision = (
         arguments.auto_compaction_retention,
         arguments.auto_compaction_mode == "revision",

@@ -40,7 +40,7 @@ def add_request(
     endless: bool = False,
     limits_itself: bool = False,
 ) -> argparse.ArgumentParser:
-    """Add a command that uses a running store. `what`: its purpose, shown in the help.
+    """Add a subcommand that talks to a running store, with `what` as its help text.
 
     `limits_itself`: the function applies --timeout to each of its steps.
     """

@@ -294,7 +294,7 @@ def _export_stream(source: BinaryIO, target: BinaryIO) -> None:
 
 
 def _apply_etcdutl_flags(given: argparse.Namespace) -> None:
-    """Set raftkv's own flags from those of etcdutl. Raises UsageError."""
+    """Translate etcdutl's flags into raftkv's own. Raises UsageError."""
     if given.wal_dir:
         raise UsageError("--wal-dir: the log is always in the data directory; remove this flag")
     if given.mark_compacted and not given.bump_revision:

@@ -1,4 +1,4 @@
-"""Asks every member for its status, and finds what is wrong with the store."""
+"""Collects every member's status, and diagnoses problems with the store."""
 
 from __future__ import annotations
 

@@ -68,8 +68,10 @@ def add_commands(commands: Any) -> None:
 
 
 def _parsed(arguments: argparse.Namespace) -> argparse.Namespace:
-    """Parse comparisons and operations. Standard input is read here, so that --timeout does not
-    include the time for typing."""
+    """Parse comparisons and operations.
+
+    Standard input is read here, so that --timeout does not include the time for typing.
+    """
     parts = [arguments.compares, arguments.success, arguments.failure]
     if not any(parts):
         if sys.stdin.isatty():

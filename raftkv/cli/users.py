@@ -1,4 +1,4 @@
-"""`raftkv auth`, `raftkv user` and `raftkv role`, with the words of etcdctl."""
+"""Implements `raftkv auth`, `raftkv user` and `raftkv role`, with etcdctl's syntax."""
 
 from __future__ import annotations
 

@@ -120,7 +120,7 @@ class KvClient(UserRequests):
         return first._replace(more=more)
 
     async def current_revision(self) -> int:
-        """Return the store's revision: at least that of every write that has finished."""
+        """Return the store's current revision, which includes every completed write."""
         result = await self.read(("revision",))
         revision: int = result[0]
         return revision
@@ -172,8 +172,10 @@ class KvClient(UserRequests):
         return TxnResult(succeeded, revision, results)
 
     async def compact(self, revision: int) -> None:
-        """Delete the history before `revision`. Raises Compacted, FutureRevision,
-        UnknownOutcome."""
+        """Delete the history before `revision`.
+
+        Raises Compacted, FutureRevision, UnknownOutcome.
+        """
         await self.write(("compact", revision))
 
     # --- leases ---------------------------------------------------------------------------------
@@ -293,8 +295,10 @@ class KvClient(UserRequests):
     async def member_add(
         self, member: int, name: str, peer_address: str, *, learner: bool = False
     ) -> None:
-        """Add a member. It starts as a learner and becomes a voter by itself once it has caught up,
-        unless `learner` is set.
+        """Add a member.
+
+        It starts as a learner and becomes a voter by itself once it has caught up, unless `learner`
+        is set.
 
         Raises MemberExists, TooManyLearners, UnhealthyCluster, InvalidRequest, UnknownOutcome.
         """

@@ -117,7 +117,7 @@ Check = Callable[["Connection"], Awaitable[bool]]
 
 
 class Attempt:
-    """A connection attempt. `over` is set at its end; `error`: why it failed."""
+    """A connection attempt. `over` is set when it finishes, and `error` holds any failure."""
 
     __slots__ = ("error", "over")
 
@@ -201,7 +201,7 @@ class Connection:
         return self._watch_numbers
 
     def act_as(self, token: str | None) -> None:
-        """Make the following requests with this token. None: the client never uses one."""
+        """Use this token for subsequent requests. None means that the client never uses one."""
         if token != self._token:
             self._token = token
             self.post("token", token or "")

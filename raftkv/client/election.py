@@ -45,7 +45,7 @@ class Leadership:
 async def open_candidacy(
     kv: KvClient, prefix: bytes, value: bytes, *, ttl: int = 10
 ) -> AsyncIterator[Leadership]:
-    """Take part in an election: the block begins when it is won; leaving it gives up leadership.
+    """Campaign in an election. The block starts on winning, and leaving it resigns.
 
     `value` tells others who leads. `ttl`: seconds until a dead leader is replaced.
     `Leadership.lease.lost` is set when leadership may have ended. Raises LeaseNotFound if the lease

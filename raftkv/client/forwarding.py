@@ -31,12 +31,12 @@ MEMBER: Final = "member"
 
 
 def address_of_member(member: int) -> Address:
-    """What stands for a member in the requests of a forwarder."""
+    """Return the pseudo-address by which a forwarder refers to a member."""
     return Address(MEMBER, member)
 
 
 class Forwarding(Protocol):
-    """What a forwarder needs from its member (`raftkv.server.Server`)."""
+    """The interface that a forwarder needs from its member (`raftkv.server.Server`)."""
 
     @property
     def id(self) -> int: ...
@@ -48,7 +48,7 @@ class Forwarding(Protocol):
         ...
 
     def is_member(self, member: int, cluster: str, identity: StoreIdentity | None) -> bool:
-        """Whether one who tells this name and identity of its store is that member of ours."""
+        """Whether a peer with this cluster name and identity is that member of our store."""
         ...
 
 
@@ -66,8 +66,10 @@ class PeerNet:
 
 
 class _MemberRecognition(Recognition):
-    """Checks whom a connection has reached. Older members are reached at their client ports,
-    where no handshake of peers has shown that."""
+    """Verifies which member a connection has reached.
+
+    Older members are reached on their client ports, where no peer handshake has verified that.
+    """
 
     def __init__(self, local: Forwarding) -> None:
         super().__init__()
@@ -95,7 +97,7 @@ class _Forwarder(KvClient):
 
 @contextlib.asynccontextmanager
 async def open_forwarder(local: Forwarding, rng: random.Random) -> AsyncIterator[KvClient]:
-    """Open a client whose requests are those of nobody, unless `FORWARDED_TOKEN` is set."""
+    """Open a client whose requests are anonymous unless `FORWARDED_TOKEN` is set."""
     async with open_background() as nursery:
         client = _Forwarder([LOCAL], PeerNet(local), None, rng, nursery, login=Login(""))
         client.recognition = _MemberRecognition(local)

@@ -1,4 +1,4 @@
-"""A lease that is renewed as long as a block lasts.
+"""A context manager that keeps a lease alive until its block ends.
 
 Owns: one lease and the task that renews it. Sets `lost` when the lease may have expired: at the
 latest its TTL after the last successful renewal was *sent*. A holder may still be paused between
@@ -23,8 +23,11 @@ log = logging.getLogger(__name__)
 
 
 class KeptLease:
-    """A lease that is being renewed. Pass its `id` to `KvClient.put`. The event `lost` is set when
-    the lease has ended or may have ended."""
+    """A lease that is being renewed.
+
+    Pass its `id` to `KvClient.put`. The event `lost` is set when the lease has ended or may have
+    ended.
+    """
 
     def __init__(self, lease_id: int, ttl: int, granted_at: float) -> None:
         self.id = lease_id

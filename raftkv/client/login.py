@@ -1,4 +1,4 @@
-"""Who a client's requests are from."""
+"""The credentials that authenticate a client's requests."""
 
 from __future__ import annotations
 
@@ -19,8 +19,11 @@ NEEDS_LOGIN: Final = (UserEmpty.code, InvalidAuthToken.code, AuthOldRevision.cod
 
 
 class Login:
-    """A client's user and token. It logs in only when a member asks for that, so a client with a
-    password also works while the store has no users."""
+    """A client's user and token.
+
+    It logs in only when a member asks for that, so a client with a password also works while the
+    store has no users.
+    """
 
     def __init__(self, user: str | None = None, password: str = "") -> None:
         """Set the user. None uses the client certificate's name, and "" is anonymous."""

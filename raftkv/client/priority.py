@@ -59,7 +59,7 @@ async def _is_due(
     seconds: float,
     locate: Callable[[int], Address] | None,
 ) -> bool:
-    """Whether this voter outranks the leader, and has kept up with it for so long."""
+    """Whether this voter outranks the leader, and has kept up with it for `seconds`."""
     own = own_status()
     if own["role"] != "follower" or not own["leader"] or own["id"] not in own["members"]:
         return False

@@ -55,7 +55,7 @@ class Restored(NotOurs):
 async def introduction(
     connection: Connection, token: str | None
 ) -> tuple[str, StoreIdentity | None]:
-    """The name of a member's store, and its identity if it tells one.
+    """Ask a member for its cluster name and, if it reports one, its store identity.
 
     Release 1.1 tells it only in its status, which may need the token. Release 1.0 does not.
     Raises ConnectionLost, NotOurs.
@@ -71,7 +71,7 @@ async def introduction(
 
 
 class Recognition:
-    """What a client knows of its store. Any number of tasks may use it at once."""
+    """Tracks the identity of a client's store. Safe to use from several tasks at once."""
 
     def __init__(self) -> None:
         self._store: StoreIdentity | None = None
@@ -119,7 +119,7 @@ class Recognition:
         return known.isdisjoint(theirs.incarnations.values()) and bool(known & {*theirs.ancestors})
 
     async def follow(self, restored: Restored, ask: Callable[[], Awaitable[list[bool]]]) -> None:
-        """Go on with a restored store, or raise `restored` if the original still has a leader.
+        """Switch to a restored store, or raise `restored` if the original still has a leader.
 
         `ask` tells, for each member of the original that answers, whether it knows one.
         """

@@ -92,7 +92,10 @@ class Router(MemberSelector):
             await login.renew(token, self.read)
 
     async def read(self, request: tuple[Any, ...], *, near: bool = False) -> Any:
-        """Make a request that may be repeated. `near`: any member may answer. Raises KvError."""
+        """Send a request that is safe to retry.
+
+        With `near`, any member may answer. Raises KvError.
+        """
         to = Recipient.ANY_MEMBER if near else Recipient.LEADER
         while True:
             connection = await (self.near_connection() if near else self._leader_connection())

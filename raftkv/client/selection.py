@@ -148,8 +148,10 @@ class MemberSelector:
         self._avoided[connection.address] = trio.current_time()
 
     def _lost(self, connection: Connection, error: ConnectionLost) -> None:
-        """Try this member last, since its connection was lost. A stopped process still accepts
-        connections, so trying it first would mean waiting again."""
+        """Try this member last, since its connection was lost.
+
+        A stopped process still accepts connections, so trying it first would mean waiting again.
+        """
         self.last_problem = str(error)
         successor = self._connections.get(connection.address)
         if successor is not None and successor.alive and successor.greeted:
@@ -184,8 +186,9 @@ class MemberSelector:
             return None
 
     async def near_connection(self, *, is_binding: bool = False) -> Connection:
-        """A connection to the first endpoint that answers. Members that failed are tried last, the
-        most recent failure at the end.
+        """A connection to the first endpoint that answers.
+
+        Members that failed are tried last, the most recent failure at the end.
 
         Failures do not expire. A stopped process still accepts connections, and it takes a while to
         detect that. With two such members, the client would alternate between them.

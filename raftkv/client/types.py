@@ -35,8 +35,11 @@ class KeyValue(NamedTuple):
 
 
 class RangeResult(NamedTuple):
-    """The pairs of a range. `count`: how many it has, whatever the limit. `more`: some were left
-    out. `revision`: the store's current one."""
+    """The result of a range request.
+
+    `count` is the number of keys in the range, regardless of the limit. `more` is true if some were
+    omitted. `revision` is the store's current revision.
+    """
 
     kvs: list[KeyValue]
     count: int  # type: ignore[assignment]  # hides tuple.count
@@ -45,9 +48,11 @@ class RangeResult(NamedTuple):
 
 
 class TxnResult(NamedTuple):
-    """The result of a transaction. `results` has one item per executed operation: for a put
-    `[revision, previous pair or None]`, for a delete `[revision, number of deleted pairs, previous
-    pairs]`, for a get a RangeResult."""
+    """The result of a transaction.
+
+    `results` has one item per executed operation: for a put `[revision, previous pair or None]`,
+    for a delete `[revision, number of deleted pairs, previous pairs]`, for a get a RangeResult.
+    """
 
     succeeded: bool
     revision: int
@@ -55,7 +60,7 @@ class TxnResult(NamedTuple):
 
 
 class Event(NamedTuple):
-    """A change of one key. `prev_kv`: the pair before it, if there was one and the watch asks."""
+    """A change to one key. `prev_kv` is the previous pair, if any and if it was requested."""
 
     type: Literal["put", "delete"]
     kv: KeyValue

@@ -1,4 +1,4 @@
-"""The requests about users and roles."""
+"""Client methods for managing users and roles."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ KINDS: Final[tuple[Kind, ...]] = ("read", "write", "readwrite")
 
 
 class Permission(NamedTuple):
-    """What a role may do with the keys in [key, end). `end` None: with that single key."""
+    """A role's access to the keys in [key, end), or to `key` alone if `end` is None."""
 
     kind: Kind
     key: bytes
@@ -21,8 +21,11 @@ class Permission(NamedTuple):
 
 
 class UserRequests(Router):
-    """Part of `KvClient`. Once users are enabled, these need the role root, except for reading
-    one's own user and roles. They raise AuthError, and changes also UnknownOutcome."""
+    """The user and role management methods of `KvClient`.
+
+    Once auth is enabled they require the `root` role, except for reading one's own user and roles.
+    They raise AuthError, and changes can also raise UnknownOutcome.
+    """
 
     async def auth_enable(self) -> None:
         """Demand a user for every request. The user root must exist, and have the role root."""
@@ -52,11 +55,11 @@ class UserRequests(Router):
         await self.write(("user_change_password", user, password))
 
     async def user_grant_role(self, user: str, role: str) -> None:
-        """Give a user a role. The role root need not be added first."""
+        """Grant a role to a user. The `root` role does not have to be created first."""
         await self.write(("user_grant_role", user, role))
 
     async def user_revoke_role(self, user: str, role: str) -> None:
-        """Take a role from a user."""
+        """Revoke a role from a user."""
         await self.write(("user_revoke_role", user, role))
 
     async def users(self) -> list[str]:
@@ -78,13 +81,13 @@ class UserRequests(Router):
     async def role_grant_permission(
         self, role: str, kind: Kind, key: bytes, end: bytes | None = None
     ) -> None:
-        """Let a role `read`, `write` or `readwrite` a key, or the keys in [key, end)."""
+        """Grant a role `read`, `write` or `readwrite` access to a key or to [key, end)."""
         if kind not in KINDS:
             raise ValueError(f"{kind!r} is none of {', '.join(KINDS)}")
         await self.write(("role_grant_permission", role, KINDS.index(kind), key, end or b""))
 
     async def role_revoke_permission(self, role: str, key: bytes, end: bytes | None = None) -> None:
-        """Take back the permission for exactly this key or range."""
+        """Revoke a role's permission for exactly this key or range."""
         await self.write(("role_revoke_permission", role, key, end or b""))
 
     async def roles(self) -> list[str]:
@@ -92,6 +95,6 @@ class UserRequests(Router):
         return list((await self.read(("role_list",)))[0])
 
     async def role_permissions(self, role: str) -> list[Permission]:
-        """Return what a role allows, ordered by key."""
+        """List a role's permissions, sorted by key."""
         (rows,) = await self.read(("role_get", role))
         return [Permission(KINDS[kind], key, end or None) for kind, key, end in rows]

@@ -49,7 +49,7 @@ class Watch:
 
     @property
     def next_revision(self) -> int:
-        """Where the watch would resume. Earlier events were reported or are buffered."""
+        """The revision at which the watch resumes. Earlier events are delivered or buffered."""
         return self._next
 
     # --- for the reader -------------------------------------------------------------------------
@@ -76,8 +76,10 @@ class Watch:
             await self._news.wait()
 
     async def open(self) -> None:
-        """Create the watch on any member, from the next revision on. If events have already filled
-        the buffer when this returns, the watch is cancelled again."""
+        """Create the watch on any member, from the next revision on.
+
+        If events have already filled the buffer when this returns, the watch is cancelled again.
+        """
         while True:
             connection = await self._client.near_connection(is_binding=True)
             watch_id = connection.new_watch_id()
@@ -146,7 +148,7 @@ class Watch:
         self._news.set()
 
     def connection_lost(self) -> None:
-        """Note that the connection has ended, so that the watch resumes on another."""
+        """Handle a lost connection, so that the watch resumes on another one."""
         if self._connection is not None:
             self._client.avoid(self._connection)
         self._connection = None

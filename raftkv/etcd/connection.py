@@ -1,4 +1,4 @@
-"""A connection of the etcd API, which answers errors of the store with etcd's codes and texts."""
+"""An etcd API connection, which maps store errors to etcd's codes and messages."""
 
 from __future__ import annotations
 

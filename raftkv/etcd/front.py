@@ -189,7 +189,7 @@ class Front:
 
 
 async def _first_bytes(stream: trio.abc.Stream) -> bytes:
-    """Read enough to tell the protocol; empty if the client leaves or stays silent."""
+    """Read enough bytes to detect the protocol, or b"" if the client leaves or stays silent."""
     first = b""
     with trio.move_on_after(GREETING_SECONDS):
         while data := await stream.receive_some(1024):

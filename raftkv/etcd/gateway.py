@@ -153,7 +153,7 @@ def _refusal(error: GrpcError, status: int = 0) -> Answer:
 
 
 def _error_line(error: GrpcError) -> bytes:
-    """The end of a stream that failed, with the fields of etcd 3.4 and those of 3.6."""
+    """Build the last line of a failed stream, with the error fields of both etcd 3.4 and 3.6."""
     code, http_code = int(error.status), HTTP_STATUS.get(error.status, 500)
     fields = {"grpc_code": code, "http_code": http_code, "code": code, "message": error.message}
     return _json({"error": fields}) + b"\n"

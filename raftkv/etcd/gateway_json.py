@@ -122,7 +122,7 @@ def _named(descriptor: Any, value: dict[str, Any]) -> dict[str, Any]:
 
 
 class _Object(tuple[tuple[str, Any], ...]):
-    """The members of a JSON object, with those that are repeated."""
+    """The members of a JSON object, including duplicate keys."""
 
 
 class _Fraction(str):

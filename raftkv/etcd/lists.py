@@ -1,4 +1,4 @@
-"""Answers a range of any size: each page is encoded as it arrives, within limits of memory."""
+"""Serves ranges of any size in bounded memory, encoding each page as it arrives."""
 
 from __future__ import annotations
 

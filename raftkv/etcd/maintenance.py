@@ -115,8 +115,10 @@ class Maintenance:
         return found
 
     async def snapshot(self, call: Call) -> None:
-        """Send a snapshot that etcd can restore. Another process converts it from a backup, which
-        saves time and memory in the member."""
+        """Send a snapshot that etcd can restore.
+
+        Another process converts it from a backup, which saves time and memory in the member.
+        """
         await self._member.require_root()
         async with self._member.connection() as connection, _exporter() as exporter:
             revision = await self._member.in_time(_open_snapshot(connection))

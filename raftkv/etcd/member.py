@@ -221,7 +221,7 @@ class Member:
     # --- requests -------------------------------------------------------------------------------
 
     async def read(self, *request: Any, near: bool = False, size: int = 0) -> Any:
-        """Send a read and return its result. `near`: from this member's own state.
+        """Send a read and return its result. With `near`, read this member's local state.
 
         `size`: the bytes of the request, if they can be many.
         """
@@ -305,7 +305,7 @@ class Member:
         await self.read("check_root", near=True)
 
     async def wait_users(self, enabled: bool, revision: int) -> None:
-        """Wait until a change of users or roles also holds for what this member answers itself."""
+        """Wait until this member has applied a change to users or roles."""
         with trio.move_on_after(self._seconds):
             while not self.local.access.has_applied(enabled, revision):
                 await trio.sleep(APPLY_SECONDS)
@@ -315,7 +315,7 @@ class Member:
             await trio.sleep(POLL_SECONDS)
 
     async def caught_up(self) -> None:
-        """Wait until this member has applied all that its clients have been told.
+        """Wait until this member has applied everything that its clients have already seen.
 
         A follower passes on the leader's answer at once. Without this wait, the client's next
         request to it (a watch from now on, a serializable range) could see an older state.

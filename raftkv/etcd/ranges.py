@@ -86,7 +86,7 @@ class Arrangement:
         return self.is_cut and not self._sorts
 
     def add(self, page: Sequence[Kv]) -> Sequence[Kv]:
-        """Take the next page. Returns the pairs that can be sent already."""
+        """Add the next page, and return the pairs that are ready to send."""
         request = self._request
         if needs_all(request):
             page = [pair for pair in page if _wanted(request, pair)]

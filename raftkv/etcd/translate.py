@@ -1,4 +1,4 @@
-"""Converts requests of etcd's API to those of the store, and results to responses. Pure.
+"""Converts etcd API requests to store requests, and store results to etcd responses (pure).
 
 The store's formats are described in `raftkv.wire.protocol` and `raftkv.base.kv`. Some checks
 that etcd makes first are made here, because the store makes them later or returns another error.

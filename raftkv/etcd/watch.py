@@ -70,15 +70,18 @@ def watch_methods(member: Member) -> dict[str, Method]:
 
 @attrs.define(eq=False, slots=True)
 class Watching:
-    """One watch. `id`: as known to the client."""
+    """An active watch, with the `id` that the client knows it by."""
 
     id: int
     fragment: bool
 
 
 class WatchCall:
-    """One call of the service. Watches have separate numbers in the session with the member, since
-    a client may choose any id, and may reuse ids."""
+    """One call of the service.
+
+    Watches have separate numbers in the session with the member, since a client may choose any id,
+    and may reuse ids.
+    """
 
     def __init__(self, call: Call, member: Member, session: Session) -> None:
         self._call = call
@@ -197,7 +200,7 @@ class WatchCall:
             await self._send(watch_id=self._watches[numbers].id)
 
     async def _end(self, number: int, error: KvError) -> None:
-        """The member has ended a watch. Raises GrpcError if this ends the whole call."""
+        """Handle the member ending a watch. Raises GrpcError if that ends the whole call."""
         if isinstance(error, NoLeader):
             raise rpc_error(error)
         watching = self._watches[number]
@@ -211,8 +214,11 @@ class WatchCall:
             del self._numbers[watching.id]
 
     def _seen(self, revision: int) -> None:
-        """Update the revision for headers. It never decreases, and comes only from this session:
-        a revision whose events are still to come would be taken for progress."""
+        """Update the revision for headers.
+
+        It never decreases, and comes only from this session: a revision whose events are still to
+        come would be taken for progress.
+        """
         self._revision = max(self._revision, revision)
 
     async def _refuse(self, reason: str) -> None:

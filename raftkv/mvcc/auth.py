@@ -126,7 +126,7 @@ class AuthTable:
         return self.roles[role]
 
     def effective_permissions(self, role: str) -> tuple[Permission, ...]:
-        """What the role allows. For root, that does not depend on what was granted."""
+        """Return a role's permissions. `root` has full access, whatever it was granted."""
         granted = self.permissions(role)
         return (Permission(READ_WRITE, b"", FROM_KEY),) if role == ROOT else granted
 

@@ -29,7 +29,10 @@ CHECKPOINT_SECONDS: Final = 300
 
 
 class Lease:
-    """A granted lease. TTLs are in whole seconds. `remaining`: of the last checkpoint, 0: none."""
+    """A granted lease, with TTLs in whole seconds.
+
+    `remaining` is the TTL at the last checkpoint, or 0 if there was none.
+    """
 
     __slots__ = ("id", "keys", "remaining", "ttl")
 

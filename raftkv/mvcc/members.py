@@ -25,7 +25,7 @@ __all__ = ["MemberInfo", "MemberTable", "generation_of", "next_lineage"]
 
 
 def next_lineage(lineage: int, tag: int) -> int:
-    """The lineage of a cluster that continues `lineage`. `tag`: 32 bits that tell such apart."""
+    """Derive the successor of a lineage. The 32-bit `tag` distinguishes rival successors."""
     return (generation_of(lineage) + 1) << 32 | tag
 
 
@@ -69,7 +69,7 @@ class MemberTable:
         return member in self._removed
 
     def add(self, member: int, name: str, peer_address: str, promote: bool) -> None:
-        """Add a member. Raises MemberExists, also for a removed id."""
+        """Add a member. Raises MemberExists, even for the ID of a removed member."""
         self.check_new(member, name, peer_address)
         self._set(MemberInfo(member, name, peer_address, promote=promote))
 

@@ -1,4 +1,4 @@
-"""What a member remembers between the pages of a list. None of it is replicated. Pure."""
+"""Unreplicated state that a member keeps between the pages of a list (pure)."""
 
 from __future__ import annotations
 

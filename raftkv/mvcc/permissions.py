@@ -44,7 +44,7 @@ Request = Sequence[Any]
 
 
 class Principal(NamedTuple):
-    """Who makes a request, as a token or a certificate proves. An empty name means nobody.
+    """The sender of a request, as proven by a token or certificate. An empty name is anonymous.
 
     auth_revision: of a JWT, which every later change of users or roles outdates.
     password_revision: of a simple token, which ends with that password.
@@ -88,7 +88,7 @@ class KeyRanges:
 
 @attrs.frozen
 class Rights:
-    """What a principal may do at one revision of the table."""
+    """A principal's access rights at one revision of the auth table."""
 
     name: str
     exists: bool
@@ -200,7 +200,7 @@ def _own_role(rights: Rights, leases: LeaseTable, request: Request) -> None:
 
 
 def _any_user(rights: Rights, leases: LeaseTable, request: Request) -> None:
-    """Allow the request: `rights_of` has refused those without a user."""
+    """Allow the request, since `rights_of` has already rejected anonymous requests."""
 
 
 def _only_root(rights: Rights, leases: LeaseTable, request: Request) -> None:

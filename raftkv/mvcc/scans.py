@@ -25,7 +25,10 @@ TXN_KEYS_MAX: Final = 100_000
 
 
 def _extra_keys(store: Store, key: bytes, end: bytes | None, revision: int, enough: int) -> int:
-    """How many keys and events a range examines besides its result; any above `enough` if more."""
+    """Count the keys and events that a range scans beyond its result.
+
+    The count is not exact once it exceeds `enough`.
+    """
     if not end or not revision or revision >= store.working_revision:
         return 0
     known = store.index.count_all(key, end)

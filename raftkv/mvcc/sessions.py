@@ -44,7 +44,7 @@ class _Session:
 
 
 class SessionTable:
-    """All sessions with their kept results. `size`: the bytes counted for those results."""
+    """All client sessions and their cached results, whose total bytes are in `size`."""
 
     __slots__ = ("_sessions", "size")
 
@@ -69,8 +69,11 @@ class SessionTable:
         return session is not None and serial >= session.floor and serial not in session.results
 
     def recall(self, session_id: int, serial: int, floor: int) -> Result | None:
-        """The result of this write if it was applied before. Otherwise the caller applies it and
-        calls `record`. Discards the results below `floor`. Raises SessionExpired."""
+        """Return the cached result of this write if it has already been applied.
+
+        Otherwise the caller must apply it and call `record`. Results below `floor` are discarded.
+        Raises SessionExpired.
+        """
         session = self._sessions.get(session_id)
         if session is None or serial < session.floor:
             raise SessionExpired

@@ -1,4 +1,4 @@
-"""Limits the size of responses, in bytes of the pairs in them. Pure.
+"""Limits the size of a response by the total bytes of its key-value pairs (pure).
 
 A range read is truncated at the limit, and the client requests the rest. The result of a command in
 the log cannot be truncated, so a command with too large a result is refused before it has any

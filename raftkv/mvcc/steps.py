@@ -20,7 +20,7 @@ Steps: TypeAlias = Generator[None, None, T]
 
 
 def finish(steps: Steps[T]) -> T:
-    """Take all steps at once."""
+    """Run a step generator to completion, and return its result."""
     try:
         while True:
             next(steps)

@@ -32,9 +32,11 @@ class Route:
 
 @attrs.define
 class Assessment:
-    """The figures of one placement. `leader`: the leader's best site, or the chosen one. `losses`:
-    for each site that may be lost, the best site of the leader then and the time of a write; None
-    if no quorum is left."""
+    """The estimated performance of one placement.
+
+    `leader` is the best or the chosen site for the leader. `losses` maps each site that may fail to
+    the best remaining leader site and its write latency, or to None if no quorum is left.
+    """
 
     placement: Placement
     leader: str
@@ -57,7 +59,7 @@ class Assessment:
 
 
 def spreads(size: int, sites: Sequence[str]) -> Iterator[dict[str, int]]:
-    """All ways to spread so many members over the sites as evenly as possible."""
+    """Yield every way to spread `size` members over the sites as evenly as possible."""
     each, rest = divmod(size, len(sites))
     for larger in itertools.combinations(sites, rest):
         yield {site: each + (site in larger) for site in sites if each or site in larger}

@@ -1,4 +1,4 @@
-"""Plots the time of a write against the downtime, with a point for each candidate. Pure.
+"""Plots write latency against downtime, with a point for each candidate placement (pure).
 
 Labels stand in a column beside the plot, each on a line of its own, so that none can overlap.
 """

@@ -149,7 +149,7 @@ def heartbeat(placement: Placement, conditions: Conditions) -> float:
 
 
 def is_in_time(conditions: Conditions, seconds: float) -> bool:
-    """Whether a leader can be elected and kept if a majority needs so long to answer it."""
+    """Whether a leader can be elected and kept if a majority takes `seconds` to answer it."""
     timeout = conditions.election_seconds
     return timeout is None or ANSWERS_IN_TIMEOUT * seconds <= timeout
 

@@ -52,7 +52,7 @@ def tick_election(core: Core) -> None:
 
 
 def campaign(core: Core, *, transfer: bool = False) -> None:
-    """Start an election if this member may. `transfer`: the leader asked for it by TimeoutNow."""
+    """Start an election if eligible. `transfer` means that the leader sent TimeoutNow."""
     if not core.promotable or core.role is Role.LEADER:
         return
     if core.config.pre_vote and not transfer:

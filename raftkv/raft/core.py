@@ -161,7 +161,7 @@ class Core:
         self.election_timeout = self.rng.randint(ticks, 2 * ticks - 1)
 
     def commit_news(self) -> None:
-        """Note that a follower lacks the newest commit index."""
+        """Record that a follower has not yet been sent the latest commit index."""
         if self.config.hold_commit_news:
             self.news_held = True
         else:

@@ -23,7 +23,7 @@ class RaftError(Exception):
 
 
 class NotLeader(RaftError):
-    """This node is not the leader. `leader` is the id of the leader, 0 if unknown."""
+    """Raised when this node is not the leader. `leader` is the leader's ID, or 0 if unknown."""
 
     def __init__(self, leader: int) -> None:
         super().__init__(f"not the leader; known leader: {leader or 'none'}")
@@ -35,11 +35,11 @@ class ProposalDropped(RaftError):
 
 
 class ChangeRefused(RaftError):
-    """A membership change that is not allowed, or not now. The message says why."""
+    """Raised when a membership change is not allowed, or not yet. The message explains why."""
 
 
 class ChangeTooEarly(ChangeRefused):
-    """Another change is in progress, or the leader has just been elected. Retry later."""
+    """Raised while another change is in progress, or just after an election. Retry later."""
 
 
 class LearnerBehind(ChangeRefused):
@@ -47,11 +47,11 @@ class LearnerBehind(ChangeRefused):
 
 
 class QuorumAtRisk(ChangeRefused):
-    """After this change, the reachable voters would not be a majority."""
+    """Raised when a membership change would leave the reachable voters without a majority."""
 
 
 class TransferRefused(RaftError):
-    """Leadership cannot be transferred to this member. The message says why."""
+    """Raised when leadership cannot be transferred to this member. The message explains why."""
 
 
 class MessageError(RaftError, ValueError):

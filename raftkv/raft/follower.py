@@ -108,8 +108,11 @@ def _acknowledge(core: Core, leader: int, index: int) -> None:
 
 
 def _reject(core: Core, message: AppendEntries) -> None:
-    """Send a hint where the logs may match. It skips whole terms: entries whose term is higher than
-    the leader's at this index cannot match (paper 5.3, last paragraphs)."""
+    """Send a hint where the logs may match.
+
+    It skips whole terms: entries whose term is higher than the leader's at this index cannot match
+    (paper 5.3, last paragraphs).
+    """
     hint, term = core.log.last_index_with_term_at_most(message.prev_index, message.prev_term)
     assert hint <= message.prev_index
     core.after_sync.append(

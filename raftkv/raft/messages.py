@@ -105,8 +105,10 @@ class VoteResponse(NamedTuple):
 
 
 class AppendEntries(NamedTuple):
-    """Replicates entries. Without `reply` it has only the commit index, and is answered only if the
-    log does not match."""
+    """Replicates entries.
+
+    Without `reply` it has only the commit index, and is answered only if the log does not match.
+    """
 
     to: int
     sender: int
@@ -135,8 +137,11 @@ class AppendResponse(NamedTuple):
 
 
 class Heartbeat(NamedTuple):
-    """Asserts leadership. `commit` never exceeds what the receiver acknowledged. `sequence`: the
-    number of the read round."""
+    """A message that asserts leadership.
+
+    `commit` never exceeds the index that the receiver has acknowledged. `sequence` identifies the
+    read round.
+    """
 
     to: int
     sender: int

@@ -118,13 +118,19 @@ class RaftNode:
         TICKS[core.role](core)
 
     def set_idle_ticks(self, ticks: int) -> None:
-        """Let a leader with nothing under way be silent for so many ticks, if that is more than
-        `heartbeat_ticks`. It must be less than half of `election_ticks`."""
+        """Set the heartbeat interval of an idle leader, in ticks.
+
+        It applies only if it exceeds `heartbeat_ticks`, and must be less than half of
+        `election_ticks`.
+        """
         self._core.idle_ticks = ticks
 
     def spare_ticks(self) -> int:
-        """How many of the next ticks send nothing, so that the caller may sleep through them and
-        pass them on before anything else. For a follower: those until a heartbeat is overdue."""
+        """Return how many upcoming ticks will send nothing.
+
+        The caller may sleep through these ticks, but must deliver them before any other input. For
+        a follower, they last until a heartbeat is overdue.
+        """
         core = self._core
         if core.role is Role.LEADER:
             return leader.spare_ticks(core)
@@ -182,8 +188,11 @@ class RaftNode:
         candidate.campaign(self._core)
 
     def transfer_leadership(self, to: int) -> None:
-        """Transfer leadership to a voter. Proposals are dropped until this is done, or given up
-        after an election timeout. Raises NotLeader, TransferRefused."""
+        """Transfer leadership to a voter.
+
+        Proposals are dropped until this is done, or given up after an election timeout. Raises
+        NotLeader, TransferRefused.
+        """
         leader.transfer_leadership(self._core, to)
 
     @property

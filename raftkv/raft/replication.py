@@ -1,4 +1,4 @@
-"""What the leader sends to each member: entries, commit index, snapshots, heartbeats for reads.
+"""Sends entries, commit indexes, snapshots and read heartbeats from the leader to members.
 
 Responses are handled in leader.py.
 """

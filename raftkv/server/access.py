@@ -1,4 +1,4 @@
-"""Puts the requests of clients to `raftkv.mvcc.permissions.check`, against the state they will see.
+"""Authorizes client requests against the state they will see, using `raftkv.mvcc.permissions`.
 
 A write is checked when it is proposed, a linearizable read when it is answered, and a request to
 this member alone when it arrives. Proposals of the member itself have no `Caller`, and pass.
@@ -59,7 +59,7 @@ class Caller(Replies):
 
 
 def index_to_await(recovered: Recovered) -> int:
-    """How far a restarted member must apply its log before it knows whether there are users.
+    """Find the index that a restarted member must apply to know whether auth is enabled.
 
     The commit index on its disk may lag, so a later entry that may enable them counts too.
     """

@@ -168,7 +168,7 @@ class Accounts:
 
 
 def _failed_login(name: str, reason: str) -> AuthFailed:
-    """Log the reason, which the client is not told."""
+    """Log why a login failed, and return an error that does not reveal the reason."""
     log.warning("login failed user=%.100r reason=%s", name, reason)
     return AuthFailed()
 

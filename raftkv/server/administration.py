@@ -1,4 +1,4 @@
-"""Passes an operator's requests to the replica: changes of the members, and of the leader."""
+"""Passes membership changes and leadership transfers from an administrator to the replica."""
 
 from __future__ import annotations
 

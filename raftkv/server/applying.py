@@ -1,4 +1,4 @@
-"""Applies committed entries to the state machine, answers their authors, and notifies watches.
+"""Applies committed entries to the state machine, answers their clients, and notifies watches.
 
 Owns: the index that is applied, and the entries that wait behind a long command. A command that
 deletes many keys is applied in steps, between which the replica goes on with Raft. Meanwhile
@@ -127,7 +127,7 @@ class Applier:
             store.sweep(thresholds.current.tick_sweep_events)
 
     def replace_machine(self, machine: Machine, index: int) -> None:
-        """Go on from a snapshot, which contains all waiting entries."""
+        """Switch to a state machine from a snapshot that covers all waiting entries."""
         assert not self.is_within_command
         self.machine, self.index = machine, index
         self._waiting.clear()
@@ -210,7 +210,7 @@ class Applier:
             self._watches.notify(news)
 
     def _end_unchecked_watches(self) -> None:
-        """When users are enabled, make clients open their watches again, which checks them.
+        """Make clients reopen their watches when auth is enabled, so that each is authorized.
 
         Otherwise anybody could watch a member that had not yet heard of the change.
         """

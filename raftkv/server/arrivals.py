@@ -1,4 +1,4 @@
-"""Takes a snapshot from the leader: stores it as it arrives, and then loads it in steps.
+"""Receives a snapshot from the leader, saving it as it arrives and then loading it in steps.
 
 So the member holds no copy of it in memory, and keeps answering heartbeats. The file has a name of
 its own until the replica installs it, since the Raft core may find that it is no longer needed.

@@ -41,7 +41,7 @@ class Batching:
         """When to propose at the latest. Valid after `enough` has returned False."""
 
     def enough(self, waiting: int, in_flight: bool, now: float, contention: float = 0.0) -> bool:
-        """Whether to propose now. `contention`: the share of time without a processor."""
+        """Whether to propose now. `contention` is the fraction of time spent waiting for a CPU."""
         if waiting >= ENOUGH or (not in_flight and waiting >= SHARE * self._expected):
             return True
         if self._since is None:

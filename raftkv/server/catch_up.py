@@ -1,4 +1,4 @@
-"""Slows down a member that catches up, so that it does not slow down others on the same machine.
+"""Throttles a member that is catching up, to protect other members on the same machine.
 
 It takes messages in pieces (`Inbox.take_messages`), lets other processes preempt it (`timeslice`)
 and pauses after each piece. So processors and disk are free for the leader and its clients two

@@ -58,7 +58,7 @@ class Clock:
             self._measure()
 
     def catch_up(self) -> bool:
-        """Give the core the ticks that were slept through. Returns whether there were any.
+        """Deliver the ticks missed while sleeping, and return whether there were any.
 
         Call this before the core gets anything else, since they came first.
         """

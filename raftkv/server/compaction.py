@@ -1,4 +1,4 @@
-"""Automatic compaction: keeps the history of some time, or a number of revisions."""
+"""Automatic compaction, which retains history for a set time or number of revisions."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SAMPLES: Final = 10
 
 @attrs.frozen
 class Retention:
-    """How much history is kept. One of the two is above zero."""
+    """A history retention policy, by time or by revisions. One of the two is positive."""
 
     seconds: float = 0.0
     revisions: int = 0
@@ -36,7 +36,7 @@ class Compactor(ReplyTo):
         self._samples: deque[int] = deque(maxlen=SAMPLES + 1)
 
     def step(self, machine: Machine, *, leads: bool) -> None:
-        """Note the revision, and as leader propose a compaction. Called once in each period."""
+        """Sample the revision and, on the leader, propose a compaction. Called once per period."""
         self._samples.append(machine.revision)
         if self._retention.revisions:
             oldest = machine.revision - self._retention.revisions

@@ -158,7 +158,7 @@ class ServerConfig:
         )
 
     def stall_seconds(self) -> float:
-        """After how long a sync counts as hanging."""
+        """The duration after which a sync is considered hung."""
         return stretched(self.election_seconds)
 
     def idle_ticks(self) -> int:

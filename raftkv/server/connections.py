@@ -76,7 +76,7 @@ CHECKED_LATER = frozenset(
 
 
 class Service(Protocol):
-    """What sessions need from the server. Everything here is synchronous."""
+    """The interface that sessions need from the server. All methods are synchronous."""
 
     inbox: Inbox
     access: Access
@@ -134,8 +134,10 @@ class Session(Replies):
 
 
 class DirectSession(Session):
-    """A client within this process, for watches. It needs no socket, and its events are not copied:
-    they refer to the values in the store."""
+    """A client within this process, for watches.
+
+    It needs no socket, and its events are not copied: they refer to the values in the store.
+    """
 
     __slots__ = ("_dispatch",)
     outbox: DirectOutbox

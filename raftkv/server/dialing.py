@@ -1,4 +1,4 @@
-"""Opens streams to other members, and checks who has answered."""
+"""Opens streams to other members, and verifies their identity."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps a request that has just arrived from stopping the member by examining too many keys."""
+"""Prevents a new request from stalling the member by scanning too many keys."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which streams between members use TLS, also while it is turned on one member at a time."""
+"""Decides which peer streams use TLS, including during a rolling switch to TLS."""
 
 from __future__ import annotations
 

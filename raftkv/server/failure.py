@@ -9,8 +9,11 @@ __all__ = ["ended_by"]
 
 
 def ended_by(group: BaseExceptionGroup[BaseException]) -> BaseException:
-    """The error that ended a member. A disk failure raises StorageFailed in several tasks; prefer
-    one that has the system's error as its cause."""
+    """The error that ended a member.
+
+    A disk failure raises StorageFailed in several tasks; prefer one that has the system's error as
+    its cause.
+    """
     failures, others = group.split(StorageFailed)
     if failures is None or others is not None:
         return only_error(group)

@@ -59,7 +59,7 @@ class Forwarding:
         return secured(await self.net.open_stream(address), context, address.host)
 
     def is_member(self, member: int, cluster: str, identity: StoreIdentity | None) -> bool:
-        """Whether one who tells this name and identity of its store is that member of ours."""
+        """Whether a peer with this cluster name and identity is that member of our store."""
         ours = self.identities.own()
         if identity is None:  # Of release 1.0 nothing more can be known.
             peer = self.peers.peers.get(member)

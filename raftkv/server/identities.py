@@ -1,4 +1,4 @@
-"""What this member knows of the identity of its store (`raftkv.base.identity`)."""
+"""Tracks this member's view of its store's identity (see `raftkv.base.identity`)."""
 
 from __future__ import annotations
 

@@ -137,7 +137,7 @@ class Inbox:
         return len(self.messages) >= MESSAGES_MAX
 
     def take_messages(self, *, behind: bool) -> list[Message]:
-        """Take messages of other members; only one piece of them if this member is `behind`.
+        """Dequeue the messages from peers, or only one batch if this member is `behind`.
 
         Otherwise, its disk would be busy for long, which delays other members on the same disk.
         """
@@ -167,7 +167,7 @@ class Inbox:
                 self._waiting -= 1
 
     def emptied(self) -> None:
-        """Let producers continue, after the replica has taken all work or a piece of it."""
+        """Unblock producers after the replica has taken some or all of the queued work."""
         self._wakeup.clear()
         if self.messages:
             self._wakeup.set()

@@ -36,7 +36,7 @@ class Incarnations:
 
     @property
     def known(self) -> Mapping[int, int]:
-        """The recorded incarnations by member id, also those of removed members."""
+        """The recorded incarnations by member ID, including removed members."""
         return self._known
 
     def observe(self, peer: int, incarnation: int) -> None:
@@ -60,8 +60,10 @@ class Incarnations:
             await write_incarnations(self._disk, self._known)
 
     async def learn(self, store: StoreIdentity | None) -> None:
-        """Record what an accepted peer knows besides. So the store stays recognisable for those
-        who knew it, also after all its members were replaced."""
+        """Record any additional incarnations that an accepted peer knows.
+
+        This keeps the store recognizable even after all its members have been replaced.
+        """
         if store is None or not store.is_established:
             return
         if not store.incarnations.keys() <= self._known.keys():

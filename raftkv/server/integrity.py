@@ -62,7 +62,7 @@ class Integrity:
             self._found.set()
 
     def check_heartbeats(self, messages: Sequence[Message], last_index: int) -> None:
-        """Notice a log that was cut short. A heartbeat commits only what we have acknowledged."""
+        """Detect a truncated log, since a heartbeat commits only entries that we acknowledged."""
         for message in messages:
             if type(message) is Heartbeat and message.commit > last_index:
                 self.report_loss(

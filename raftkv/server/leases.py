@@ -1,4 +1,4 @@
-"""The leader's part in leases: it proposes to revoke expired ones, and answers renewals.
+"""Manages leases on the leader: proposes to revoke expired leases, and answers renewals.
 
 Owns: the `Lessor`, and its proposals. Runs in the replica's task. A lease ends only by a committed
 entry, so proposals of a deposed leader have no effect.

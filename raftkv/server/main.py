@@ -170,7 +170,7 @@ class Server:
 
     @property
     def client_address(self) -> Address:
-        """Where clients are served, with the actual port."""
+        """The address that serves clients, with the port that was actually bound."""
         return self._client_address
 
     @property

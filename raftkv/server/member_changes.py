@@ -60,7 +60,7 @@ class MemberChanges:
         self._promotion_deadline = 0.0
 
     def ask(self, proposal: Proposal, listening: bool) -> None:
-        """Take a request, as the leader. Raises KvError."""
+        """Queue a membership change request on the leader. Raises KvError."""
         self._access.check(proposal.session, proposal.command)
         if len(self._waiting) >= WAITING_MAX:
             raise TooManyRequests

@@ -1,4 +1,4 @@
-"""What members tell each other when a stream begins, and what each remembers of another."""
+"""The peer handshake messages, and the state that a member keeps for each peer."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class Self:
     identity: Callable[[], StoreIdentity] | None = None
 
     def store(self) -> StoreIdentity:
-        """What this member knows of its store; without `identity`, only of itself."""
+        """Return the store's identity. Without `identity`, it covers only this member."""
         if self.identity is not None:
             return self.identity()
         return StoreIdentity(self.cluster, self.lineage(), {self.id: self.incarnation}, False)
@@ -109,7 +109,7 @@ class Peer:
     tls_problem: str = ""  # the last one that was logged
 
     def try_next_address(self) -> None:
-        """Go on to the next address that is known for it, after a failure to connect."""
+        """Switch to the peer's next known address after a failed connection attempt."""
         if self.other_addresses is None:
             if self.receiving and self.told_address != str(self.address) and not self.was_reported:
                 self.was_reported = True
@@ -151,7 +151,7 @@ class Peer:
 
 
 class Greeting(NamedTuple):
-    """A hello or its answer, with the sender's version and what it knows of its store."""
+    """A hello message or its reply, with the sender's version and store identity."""
 
     message: list[Any]
     version: int

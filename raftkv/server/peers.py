@@ -75,7 +75,7 @@ UNOPENED = (*GONE, ProtocolError, WrongCluster, trio.TooSlowError)
 
 
 class PeerHost(Protocol):
-    """What the streams need from the server."""
+    """The interface that peer streams need from the server."""
 
     def receive(self, messages: list[Message]) -> None: ...
     @property

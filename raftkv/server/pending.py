@@ -59,8 +59,10 @@ class Pending:
         self._batches[index] = batch
 
     def take(self, index: int, term: int) -> Batch | None:
-        """The batch of the entry applied at `index`. If the entry has another term, the batch is
-        failed and None returned."""
+        """The batch of the entry applied at `index`.
+
+        If the entry has another term, the batch is failed and None returned.
+        """
         batch = self._batches.pop(index, None)
         if batch is None or batch.term == term:
             return batch

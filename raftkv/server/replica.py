@@ -411,7 +411,7 @@ class Replica:
 
     @property
     def sync_stall(self) -> float:
-        """For how many seconds the current sync has been running."""
+        """Return how many seconds the current sync has been running, or 0 if there is none."""
         return 0.0 if self._sync_since is None else trio.current_time() - self._sync_since
 
     # --- snapshots ------------------------------------------------------------------------------

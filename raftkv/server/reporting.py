@@ -46,7 +46,7 @@ class Reporter:
             report("role", role=role.value, term=term, leader=node.leader, reason=reason)
 
     def applied(self, entry: Entry, machine: Machine) -> None:
-        """After an entry is applied, report a leader's first commit, and checksums that are due."""
+        """Report a leader's first commit and any due checksum, after an entry is applied."""
         if entry.term == self._first_commit_due:
             self._first_commit_due = 0
             report("firstCommit", term=entry.term, entry=entry.index)

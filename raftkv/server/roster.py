@@ -99,14 +99,14 @@ class Roster(ReplyTo):
         return None
 
     def _given(self, member: int, table: MemberTable) -> Address | None:
-        """The address from the command line, unless it is that of a member with another id."""
+        """Return the address from the command line, unless it belongs to another member ID."""
         name = self._config.peer_names.get(member)
         if name and any(info.name == name and info.id != member for info in table):
             return None
         return self._config.peers.get(member)
 
     def describe(self, member: int, table: MemberTable) -> MemberInfo:
-        """What is known of a member: its own announcement, otherwise the member table."""
+        """Describe a member from its own announcement, or else from the member table."""
         told = self._told(member)
         if told is not None:
             return told
@@ -135,7 +135,7 @@ class Roster(ReplyTo):
                 inbox.propose([Proposal(self, command[1], command)])
 
     def reply(self, request_id: int, result: Any) -> None:
-        """Note that a `member_info` command has finished. A failed one is proposed again."""
+        """Handle the result of a `member_info` command. A failed command is proposed again."""
         self._publishing.discard(request_id)
 
     def unpublished(self, members: Sequence[int], table: MemberTable) -> list[MemberPublish]:

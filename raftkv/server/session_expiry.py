@@ -1,4 +1,4 @@
-"""The leader's part in the expiry of client sessions: it proposes a sweep periodically.
+"""Expires client sessions by having the leader propose a periodic sweep.
 
 Only the sweeps in the log age a session (`raftkv.mvcc.sessions`), so no clock decides what a
 replica applies. A lost sweep, or a change of leader, only lets sessions live longer.

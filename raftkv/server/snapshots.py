@@ -126,8 +126,10 @@ class Snapshots:
         self._wakeup.set()
 
     async def run(self, wake: Callable[[], None]) -> None:
-        """Write the snapshots that were begun, until cancelled. `wake`: wakes the replica, which
-        then calls `finish`."""
+        """Write the snapshots that were begun, until cancelled.
+
+        `wake`: wakes the replica, which then calls `finish`.
+        """
         while True:
             await self._wakeup.wait()
             if self._job is not None:
@@ -176,7 +178,7 @@ class Snapshots:
         log.info("snapshot index=%d bytes=%d", meta.index, size)
 
     def _first_needed(self, node: RaftNode, usual: int) -> int:
-        """The index after which the log must stay for those who catch up from a snapshot."""
+        """Find the index after which members catching up from a snapshot still need the log."""
         progress, whole = node.status().progress, node.log_bytes(node.last_index)
         needed = {
             id_: max(sent, progress[id_].match)
@@ -228,8 +230,10 @@ class Snapshots:
         self._bytes = 0
 
     async def read_newest(self) -> Snapshot | None:
-        """The newest snapshot, for a follower that lags too far. None if there is none, or if it
-        cannot be read."""
+        """The newest snapshot, for a follower that lags too far.
+
+        None if there is none, or if it cannot be read.
+        """
         if self.newest is None:
             return None
         try:

@@ -1,4 +1,4 @@
-"""Issues tokens and finds out whose they are. Pure.
+"""Issues auth tokens and resolves them to users (pure).
 
 A simple token is signed with the store's secret, so every member can verify it, and a login needs
 no log entry. It ends at a member that has not seen it for its time to live.

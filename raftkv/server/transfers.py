@@ -35,7 +35,7 @@ BIN_32_HEAD_BYTES: Final = 5
 
 
 class SnapshotEnds(Protocol):
-    """Where a member's snapshots come from, and where those that arrive go."""
+    """The source of a member's outgoing snapshots, and the destination of incoming ones."""
 
     def open_for(self, peer: int) -> contextlib.AbstractAsyncContextManager[Stored | None]:
         """The newest snapshot, which is about to be sent to that member. Raises SnapshotDamaged."""

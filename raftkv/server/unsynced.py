@@ -25,10 +25,10 @@ class UnsyncedFile:
         self.file.append(data)
 
     def begin_sync(self) -> None:
-        """Nothing, see `sync`."""
+        """Do nothing, since this file is never synced."""
 
     async def sync(self) -> None:
-        """Only yield to other tasks, so that proposals gather as with a real disk.
+        """Yield to other tasks without syncing, so proposals still batch as on a real disk.
 
         Data survives the end of the process, but not of the machine.
         """
@@ -64,4 +64,4 @@ class UnsyncedDisk:
         self.disk.delete(name)
 
     async def sync_directory(self) -> None:
-        """Nothing, see `UnsyncedFile.sync`."""
+        """Do nothing, since this disk is never synced."""

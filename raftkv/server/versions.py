@@ -1,4 +1,4 @@
-"""Raises the version of the store, once every member has said that it knows the new one.
+"""Upgrades the store's version once every member has announced support for the new one.
 
 Until then the log has only commands that all members can apply, and any member may return to the
 older program. Afterwards that program opens no data directory, and the peers tell it to stop.

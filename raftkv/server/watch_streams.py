@@ -305,8 +305,11 @@ class WatchStreams:
         return True
 
     def _send_common_progress(self, session: Session) -> bool:
-        """Send the common progress of all watches of a connection. False if any of them is behind.
-        A watch that starts at a future revision cannot miss events by it."""
+        """Send the common progress of all watches of a connection.
+
+        False if any of them is behind. A watch that starts at a future revision cannot miss events
+        by it.
+        """
         if self._is_notifying or any(each in self._behind for each in session.watches.values()):
             return False
         session.outbox.add([0, ALL_WATCHES, PROGRESS_PUSH, self.hub.revision])

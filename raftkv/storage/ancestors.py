@@ -21,7 +21,10 @@ VERSION: Final = 1
 
 
 def read_ancestors(disk: Disk) -> tuple[int, ...]:
-    """Empty without the file. A damaged one is no reason not to serve."""
+    """Read the ancestors file, treating it as empty if missing or damaged.
+
+    A damaged file only causes a warning, since the member can still serve.
+    """
     if FILE not in disk.names():
         return ()
     try:

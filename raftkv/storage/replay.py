@@ -63,8 +63,11 @@ NO_TAIL: Final = Tail(0, CHAIN_START, False)
 
 
 class Identity(NamedTuple):
-    """The owner of a log. `incarnation`: a random number created with the log. A member that lost
-    its data has a new one, so that the cluster can refuse it."""
+    """The owner of a log.
+
+    `incarnation`: a random number created with the log. A member that lost its data has a new one,
+    so that the cluster can refuse it.
+    """
 
     cluster: int
     member: int

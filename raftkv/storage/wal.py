@@ -158,9 +158,9 @@ class Wal:
             await self._finish()
 
     def begin_sync(self) -> None:
-        """Write everything appended and start its sync. `sync` must be called before any other
-        method.
-        Raises StorageFailed.
+        """Write everything appended and start its sync.
+
+        `sync` must be called before any other method. Raises StorageFailed.
         """
         if self._pending_state is not None or self._pending:
             self._put(None)
@@ -269,8 +269,11 @@ class Wal:
         await self._rotate()
 
     async def _rotate(self) -> None:
-        """Continue in a new segment. The old one is complete and durable. The new file appears
-        atomically with its head, so the log is readable after a crash at any point."""
+        """Continue in a new segment.
+
+        The old one is complete and durable. The new file appears atomically with its head, so the
+        log is readable after a crash at any point.
+        """
         now = Recovered(
             identity=self.identity,
             hard_state=self.hard_state,

@@ -56,8 +56,10 @@ def frame(payload: bytes) -> bytes:
 
 
 def frame_head(message: Sequence[Any], size: int) -> bytes:
-    """The beginning of a frame with one message, whose last item must be empty bytes. The caller
-    sends `size` bytes after it, which replace them. So large data is not copied into a frame.
+    """The beginning of a frame with one message, whose last item must be empty bytes.
+
+    The caller sends `size` bytes after it, which replace them. So large data is not copied into a
+    frame.
     """
     packed = pack([message])
     assert packed.endswith(EMPTY_BYTES)

@@ -31,7 +31,7 @@ BLOCK_BYTES: Final = 4096
 
 @attrs.frozen
 class Contents:
-    """All of a backup except for its trees. `files`: by their names in the archive."""
+    """A backup's contents, without its directory trees. `files` is keyed by archive name."""
 
     manifest: Manifest
     files: Mapping[str, bytes]
@@ -112,7 +112,7 @@ def _below(files: Mapping[str, bytes], directory: str) -> dict[str, bytes]:
 
 
 def read_contents(file: IO[bytes], room: int) -> Contents:
-    """Check a backup. `room`: the bytes that are free for it. Raises BadBackup, OSError."""
+    """Read and validate a backup that must fit in `room` bytes. Raises BadBackup or OSError."""
     files: dict[str, bytes] = {}
     needed = 0
     for entry, content in archive.entries(file):

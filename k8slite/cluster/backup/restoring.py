@@ -43,8 +43,10 @@ class CannotRestore(Exception):
 
 
 def on_raftkv(spec: ClusterSpec) -> ClusterSpec:
-    """The spec with a store of its own: memory would lose the objects, and an etcd still has the
-    original's.
+    """Return the spec with raftkv as its store.
+
+    An in-memory store would lose the objects, and an external etcd still holds the original
+    cluster's objects.
     """
     files: dict[str, Any] = dict.fromkeys(ETCD_FILES, "")
     return attrs.evolve(spec, store="raftkv", etcd_servers="", etcd_prefix="/registry", **files)

@@ -92,7 +92,7 @@ def gather(
 def install(
     spec: ClusterSpec, files: Mapping[str, bytes], directory: Path
 ) -> tuple[ClusterSpec, dict[str, bytes]]:
-    """The spec and the files as they must be to work in `directory`. Pure. Raises BadBackup."""
+    """Rewrite the spec and its files to work in `directory`, without I/O. Raises BadBackup."""
     installed: dict[str, bytes] = {}
     kinds: dict[str, str] = {}
 

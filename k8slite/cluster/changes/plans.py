@@ -132,7 +132,10 @@ def _wait_until_dispensable(view: View, process: Process) -> Step | None:
 
 
 def plan_repair(view: View, *, force: bool) -> Step | None:
-    """Replace one member at a time. `force`: force a new quorum if the store has no majority."""
+    """Plan the next repair step, replacing one member at a time.
+
+    With `force`, a store that has no majority gets a new quorum.
+    """
     if view.forcing:
         return ForceQuorum("forcing a new quorum") if force else Refuse(FORCE_INTERRUPTED)
     if why := _why_no_majority(view):

@@ -15,7 +15,7 @@ __all__ = [
 
 @attrs.frozen
 class Pod:
-    """A pod that a drain must remove. `managed`: a controller will replace it."""
+    """A pod that a drain must remove. It is `managed` if a controller will replace it."""
 
     namespace: str
     name: str
@@ -35,7 +35,7 @@ class Step:
 
 @attrs.frozen
 class Wait(Step):
-    """Observe again. `draining`: it waits for pods to end."""
+    """A step that waits and observes again. `draining` means it is waiting for pods to exit."""
 
     draining: bool = False
 

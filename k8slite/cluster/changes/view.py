@@ -59,7 +59,10 @@ class Process:
 
 @attrs.frozen(kw_only=True)
 class Node:
-    """A Node object. `ready`: True, False or Unknown. `draining`: `scale` has cordoned it."""
+    """The observed state of a Node.
+
+    `ready` is "True", "False" or "Unknown". `draining` means that `scale` has cordoned it.
+    """
 
     name: str
     ready: str = "True"

@@ -53,7 +53,7 @@ class UnsupportedOption(Exception):
 
 
 def choose(runtime: str, proxy: str, directory: Path) -> Choice:
-    """Resolve "auto". `directory`: where the cluster's files will be.
+    """Resolve an "auto" runtime or proxy mode, for a cluster stored in `directory`.
 
     Raises UnsupportedOption if `oci` is requested and not possible here. Other explicit options are
     not checked.

@@ -95,7 +95,7 @@ def loopback_problem() -> Problem | None:
 
 
 def directory_problem(directory: Path, *, programs: bool) -> Problem | None:
-    """The problem if no cluster can be kept in the directory. `programs`: pods must run from it."""
+    """Check that a directory can hold a cluster and, with `programs`, run pod executables."""
     there = file_systems.nearest_directory(directory)
     if why := file_systems.why_unusable(there):
         kind = file_systems.file_system_of(there)
@@ -162,8 +162,9 @@ def limits_problem() -> Problem | None:
 
 
 def _restriction() -> Problem | None:
-    """The setting that forbids user namespaces. With Ubuntu's they can be created, but whatever is
-    tried inside fails.
+    """Find the setting that forbids user namespaces, if any.
+
+    Ubuntu's restriction allows creating one, but makes operations inside it fail.
     """
     for name, forbidding, allowing, effect in RESTRICTIONS:
         if read_host_file(SYSCTLS / name.replace(".", "/")).strip() == forbidding:

@@ -241,8 +241,10 @@ def _bind_entry(source: str, target: Path) -> None:
 
 
 def as_root(work: Callable[[], None]) -> None:
-    """Run a function with root's rights over the user's clusters, including files with other
-    owners. Without user namespaces, and for root, it is called directly.
+    """Run a function with root's privileges over the user's clusters.
+
+    This includes files with other owners. The function is called directly for root, or if user
+    namespaces are unavailable.
 
     Raises OSError with the message of the original error.
     """

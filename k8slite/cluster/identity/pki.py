@@ -54,9 +54,11 @@ KUBELET_CLIENT: Final = "kube-apiserver-kubelet-client"
 
 
 class Identity(NamedTuple):
-    """A certificate to create. `file`: the name of its files. `user` and `groups`: common name and
-    organisations, from which API servers take user and groups. `names`: DNS names and addresses for
-    serving.
+    """The specification of a certificate to create.
+
+    `file` is the base name of its files. `user` and `groups` become the common name and
+    organisations, which API servers use for authentication. `names` lists the DNS names and
+    addresses that it can serve.
     """
 
     authority: str
@@ -70,7 +72,7 @@ admin: Final = Identity(CLUSTER_CA, "admin", "kubernetes-admin", (MASTERS,))
 
 
 def identities(spec: ClusterSpec, addresses: Sequence[str], nodes: Sequence[str]) -> list[Identity]:
-    """All certificates of a cluster. `addresses`: of API servers; `nodes`: of nodes."""
+    """List a cluster's certificates, given the addresses of its API servers and nodes."""
     served = (
         "localhost",
         "kubernetes",

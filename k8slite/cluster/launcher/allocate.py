@@ -41,8 +41,9 @@ BACKLOG: Final = 1024
 
 @attrs.frozen
 class Held:
-    """A place and the sockets that reserve it while they are open: the API servers' listening
-    socket, and one bound to the last port of the block.
+    """A place, and the sockets that reserve it for as long as they are open.
+
+    `api` is the API servers' listening socket, and `block` is bound to the last port of the block.
     """
 
     place: Place
@@ -168,8 +169,10 @@ def _holder_of(port: int, others: dict[str, Place]) -> str:
 
 
 def _hold_slot(layout: Layout, others: dict[str, Place]) -> tuple[int, socket.socket]:
-    """Reserve a free block. The search starts at a number derived from the directory, so that
-    stopped clusters in other homes, which are unknown here, rarely lose theirs.
+    """Reserve a free block.
+
+    The search starts at a number derived from the directory, so that stopped clusters in other
+    homes, which are unknown here, rarely lose theirs.
     """
     taken = {place.slot for place in others.values()}
     first = hashlib.sha256(str(layout.root).encode()).digest()[0]

@@ -65,8 +65,9 @@ def end_strays(layout: Layout) -> int:
 
 
 def clean_nodes(layout: Layout, nodes: list[str] | None = None) -> None:
-    """Remove pods, mounts and cgroups of these nodes (None: all). With all of them, the disks of
-    volumes become plain directories. Raises OSError.
+    """Remove the pods, mounts and cgroups of these nodes, or of all nodes if None.
+
+    When all nodes are cleaned, volume disks also become plain directories. Raises OSError.
     """
     if nodes is None:
         disks.heal_all(disks.home_of(layout.volumes))

@@ -115,8 +115,10 @@ class Started:
     _buffer: bytes = b""
 
     def wait_ready(self, show: Step = lambda seconds, step: None) -> list[str]:
-        """Wait until the cluster is ready. Returns notices for the user. Raises CannotStart after
-        undoing everything except for the logs.
+        """Wait until the cluster is ready.
+
+        Returns notices for the user. Raises CannotStart after undoing everything except for the
+        logs.
         """
         while True:
             progress = self._next()
@@ -147,8 +149,10 @@ class Started:
         self._end(keep_logs=True)
 
     def stop(self) -> str:
-        """Stop the cluster. Its data is kept if it was ever ready. Returns a note for the user if
-        something could not be undone.
+        """Stop the cluster.
+
+        Its data is kept if it was ever ready. Returns a note for the user if something could not be
+        undone.
         """
         return self._end(keep_logs=False)
 

@@ -178,9 +178,7 @@ def _followers(
 
 @asynccontextmanager
 async def _open_front(context: Context, abroad: NetnsThread) -> AsyncIterator[PostSyncHook]:
-    """Relays Services of nodes in a user namespace, so that the machine can reach them at loopback
-    addresses.
-    """
+    """Relay a rootless cluster's Services, so that the host can reach them on loopback."""
     from k8slite.proxy.modes.userspace.writer import open_userspace_writer
 
     addresses = (context.place.outer_address(context.component.number),)
@@ -269,8 +267,9 @@ class _Names:
 
 
 def _outer_socket(family: int, kind: int) -> socket.socket:
-    """A socket in the machine's network, from which its name servers can be reached. The parent
-    process, the zygote, is in that network.
+    """Create a socket in the host network, from which the host's name servers are reachable.
+
+    The parent process, the zygote, is in that network.
     """
     from k8slite.network.namespaces import inside
 

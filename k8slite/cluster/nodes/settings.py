@@ -21,7 +21,7 @@ CREDENTIALS: Final = "/var/lib/kubelet/config.json"
 
 
 def configured(spec: ClusterSpec, number: int, config: KubeletConfig) -> KubeletConfig:
-    """The configuration with the settings of this node. Pure.
+    """Return a copy of the kubelet configuration with this node's settings applied.
 
     Kubelets may not set all labels, so the cloud does. Until then a taint keeps pods away.
     """

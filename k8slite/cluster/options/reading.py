@@ -59,7 +59,7 @@ def parse_options(name: str | None, options: Mapping[str, Any]) -> argparse.Name
 
 
 def with_config(options: Mapping[str, Any]) -> dict[str, Any]:
-    """The options, completed from their `config`: the path of a description, or its data.
+    """Fill in options from `config`, which is a config file's path or its parsed data.
 
     If `nodes` is a list, as in a file, it becomes its length and `node_settings`. Raises
     InvalidSpec.

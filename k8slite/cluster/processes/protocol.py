@@ -78,8 +78,10 @@ class JobResult:
 
 
 class Publish(Request[None]):
-    """Relays published ports until it is killed. Its descriptor is a channel, on which it sends a
-    byte when it starts, and then gets each `ports.Port` as a list of JSON, with its socket.
+    """A job that relays published ports until it is killed.
+
+    It sends one byte on its descriptor at startup, and then receives each `ports.Port` as a JSON
+    list, together with its socket.
     """
 
     op = "publish"
@@ -101,8 +103,10 @@ class Network:
 
 
 class MakeNetwork(Request[Network]):
-    """Creates the switch and the nodes again. In a user namespace, the job also sends the API
-    servers' listening socket through the descriptor that it was given.
+    """Creates the switch and the nodes again.
+
+    In a user namespace, the job also sends the API servers' listening socket through the descriptor
+    that it was given.
     """
 
     op = "network"

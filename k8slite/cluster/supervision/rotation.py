@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 async def balance_apiservers(
     components: Callable[[], Iterable[SupervisedProcess]], port: int, timings: Timings
 ) -> None:
-    """Run until cancelled. `port`: the one that the API servers share."""
+    """Balance the API servers that share `port`, until cancelled."""
     known: dict[SupervisedProcess, _Server] = {}
 
     def has_other(child: SupervisedProcess) -> bool:

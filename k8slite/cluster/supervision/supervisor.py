@@ -140,8 +140,9 @@ class Supervisor:
         self._listeners.append(sock)
 
     def share(self, sock: socket.socket, machine: str) -> None:
-        """Add a shared listening socket in the network of a user namespace, replacing the previous
-        one. `machine`: the namespace that replaces the machine's network there.
+        """Replace the shared listening socket in a user namespace's network.
+
+        `machine` is the namespace that stands in for the host network there.
         """
         if self._inner is not None:
             self._listeners.remove(self._inner)
@@ -280,8 +281,10 @@ class Supervisor:
         self._failed.set()
 
     def settled(self) -> list[str]:
-        """End the starting phase. Returns messages about components that were given up. From now
-        on, dead components are always restarted.
+        """End the starting phase.
+
+        Returns messages about components that were given up. From now on, dead components are
+        always restarted.
         """
         self._starting = False
         return [self.why(child) for child in self.children.values() if child.given_up]

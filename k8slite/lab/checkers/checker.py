@@ -72,8 +72,11 @@ class Checker(ABC):
         remark: str = "",
         cause: Cause | None = None,
     ) -> Check:
-        """A check that fails with its first violation, is inconclusive if there is a `doubt`, and
-        otherwise passes with the `claim`. `cause` is the kind of the doubt."""
+        """Build a check from a checker's findings.
+
+        It fails with the first violation, is inconclusive if there is a `doubt`, and otherwise
+        passes with `claim`. `cause` classifies the doubt.
+        """
         check = conclude(self.name or self.kind, claim, violations, measurements, doubt, cause)
         return attrs.evolve(check, subject=self.subject, timed=self.timed, remark=remark)
 

@@ -187,7 +187,7 @@ def _searched(changes: Changes, keys: dict[str, None]) -> Iterator[Violation]:
 
 
 def _history(ops: list[Op]) -> History:
-    """The operations of one key as a `History` without revisions, each from a client of its own."""
+    """Convert one key's operations to a `History` without revisions, one client per operation."""
     history = History()
     for number, op in enumerate(ops):
         if op.outcome == "fail" or (op.kind == "cas" and op.rejected):

@@ -51,7 +51,7 @@ class Scope(NamedTuple):
 
     @property
     def ops(self) -> Sequence[Op]:
-        """All operations of the load, also outside of the window."""
+        """All of the load's operations, including those outside the window."""
         own = self.journal.ops.get(self.load, ())
         return self.journal.derived(_as_planned).get(self.load, own) if self.planned else own
 

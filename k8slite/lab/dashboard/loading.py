@@ -42,7 +42,7 @@ class Loading:
         self._problem = "the clients have not started yet"
 
     async def run(self, loads: Sequence[Workload], scenario: Scenario) -> None:
-        """Run round after round, also after errors: the cluster may be broken on purpose."""
+        """Run rounds of load even after errors, since the cluster may be broken on purpose."""
         if scenario.apps:
             self._journal.listeners.append(self._keep)
         while True:

@@ -180,7 +180,7 @@ def _clear(folder: Path, plan_file: Path | None) -> None:
 
 
 def _run_in_thread(main: Callable[[], Awaitable[T]]) -> T:
-    """Run trio beside any event loop of the caller. Ctrl-C cancels it, and waits for its end."""
+    """Run trio in a thread, apart from the caller's event loop. Ctrl-C cancels and joins it."""
     interrupted = threading.Event()
 
     async def run() -> T:

@@ -65,8 +65,11 @@ class OperatorSpec:
 
     @property
     def steps(self) -> tuple[WorkloadStep, ...]:
-        """The steps of an undisturbed run. The first manifest is applied again after the deletion,
-        so that plans can confuse two objects of one name."""
+        """The steps of an undisturbed run.
+
+        The first manifest is applied again after the deletion, so that plans can confuse two
+        objects of one name.
+        """
         first = self.workload[0]
         return (
             WorkloadStep("start", "the operator's start"),

@@ -45,7 +45,7 @@ class Handlers:
         }
 
     async def handle(self, request: Json) -> object:
-        """Answer a request, also one in the form of an earlier release. Raises control.Refused."""
+        """Answer a request in the current or an older format. Raises control.Refused."""
         try:
             is_former = request.get("op") in FORMER_OPS
             return await self._route(present_form(request) if is_former else request)

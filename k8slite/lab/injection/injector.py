@@ -131,7 +131,7 @@ class Injector(abc.ABC, Generic[C]):
         active.ended.set()
 
     def find(self, number: int) -> Active[C]:
-        """The fault with this id, also if it has ended. Raises NoTarget."""
+        """Look up an active or ended fault by ID. Raises NoTarget."""
         found = self._active.get(number) or next((a for a in self._ended if a.id == number), None)
         if found is None:
             raise NoTarget(f"there is no fault with the id {number}")

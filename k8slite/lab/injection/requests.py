@@ -78,7 +78,7 @@ class FaultRecord(_Answer):
 
 @attrs.frozen
 class Inspect(Request[FaultRecord]):
-    """Get the record of a fault, also after its end."""
+    """A request for the record of an active or ended fault."""
 
     op = "inspect"
 

@@ -44,7 +44,10 @@ class History(NamedTuple):
 
     @classmethod
     def read(cls, data: bytes, load: str) -> History:
-        """Read EDN, JSON or Jepsen's log, also gzipped. Raises HistoryError."""
+        """Read a history in EDN, JSON or Jepsen's log format, optionally gzipped.
+
+        Raises HistoryError.
+        """
         text, pairing = text_of(data), _Pairing(load)
         del data
         for line, entry in entries(text):

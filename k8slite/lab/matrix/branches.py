@@ -69,8 +69,11 @@ class Branches(Generic[T]):
 
 
 def _unshare_epoll() -> None:
-    """Replace the inherited epoll instances with copies. Otherwise a branch whose trio run ends
-    would remove the registrations of its parent, which then could not end."""
+    """Replace the inherited epoll instances with copies.
+
+    Otherwise a branch whose trio run ends would remove the registrations of its parent, which then
+    could not end.
+    """
     for entry in list(Path("/proc/self/fd").iterdir()):
         if entry.is_symlink() and entry.readlink().name == "anon_inode:[eventpoll]":
             info = Path("/proc/self/fdinfo", entry.name).read_text(encoding="ascii")

@@ -34,7 +34,7 @@ PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
 
 @attrs.define
 class Remover:
-    """Lists and deletes objects. It retries while the API is away, so callers limit the time."""
+    """Lists and deletes objects, retrying through API outages. Callers must set a timeout."""
 
     _client: Client
     _is_on_node: Callable[[Obj], bool]
@@ -46,7 +46,7 @@ class Remover:
     _kinds: dict[tuple[str, str], Kind] = attrs.Factory(dict)
 
     async def inventory(self) -> Inventory:
-        """All objects that can be deleted, also the custom ones."""
+        """List all deletable objects, including custom resources."""
         while True:
             try:
                 await self._discover()

@@ -310,7 +310,7 @@ def size(steps: tuple[Step, ...]) -> int:
 
 
 def walk(steps: tuple[Step, ...], *path: Key) -> Iterator[tuple[tuple[Key, ...], Step]]:
-    """All steps, also the nested ones, each with its path in the file."""
+    """Yield every step, including nested steps, with its path in the file."""
     for index, step in enumerate(steps):
         yield (*path, index), step
         match step:

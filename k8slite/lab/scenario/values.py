@@ -105,8 +105,11 @@ class Scenario:
 
     @property
     def loads(self) -> tuple[Workload, ...]:
-        """The loads that run. What is always checked needs writes, so a light load on the API is
-        added if none writes. Only `load: []` means no load at all."""
+        """The loads that run.
+
+        What is always checked needs writes, so a light load on the API is added if none writes.
+        Only `load: []` means no load at all.
+        """
         given = self.load or ()
         if self.load == () or any(Writes() in load.checkers() for load in given):
             return given

@@ -110,7 +110,7 @@ def _check_lists(operations: list[Operation], changes: list[Change]) -> None:
 
 
 def _check_real_time(history: History) -> None:
-    """A response is never older than one received before the request was sent."""
+    """Check that no response is older than one received before its request was sent."""
     answered = [o for o in history.operations if o.revision is not None and o.kind != "peek"]
     answered.sort(key=lambda o: o.called)
     by_return = sorted(answered, key=lambda o: o.returned)

@@ -110,8 +110,11 @@ class LoadClient(ABC):
     """The application whose data its `Call`s show."""
 
     async def warm_up(self) -> None:  # noqa: B027
-        """Use the time in which the setup gets ready, without sending anything. It is cancelled
-        then, and only called for a workload that `opens_early`."""
+        """Prepare, without sending requests, while the setup becomes ready.
+
+        This is called only for a workload that sets `opens_early`, and is cancelled once the setup
+        is ready.
+        """
 
     async def prepare(self) -> None:  # noqa: B027
         """Make requests possible. It is called again as long as it raises Failed."""

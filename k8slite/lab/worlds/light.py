@@ -219,7 +219,7 @@ class LightWorld(ProcessWorld):
 
 
 def _hide_values(secret: Obj) -> None:
-    """Replace a Secret's values by digests, also the copies of kubectl and kopf in annotations."""
+    """Replace a Secret's values with digests, including kubectl's and kopf's annotation copies."""
     data, notes = secret.get("data", {}), secret["metadata"].get("annotations", {})
     for values, keys in ((data, data), (notes, [k for k in notes if k.endswith("-configuration")])):
         for key in keys:

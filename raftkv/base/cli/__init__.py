@@ -1,1 +1,1 @@
-"""What the commands have in common: parser, tables, progress and colour."""
+"""Shared command-line utilities: argument parsing, tables, progress bars and colour."""

@@ -68,7 +68,7 @@ def is_asked() -> bool:
 
 
 def typed_command() -> str:
-    """On TAB, the program's first argument; "" if that is still being typed."""
+    """Return the subcommand on the line being completed, or "" if it is still being typed."""
     from argcomplete.lexers import split_line
 
     _, _, _, words, _ = split_line(os.environ["COMP_LINE"], int(os.environ["COMP_POINT"]))
@@ -76,7 +76,7 @@ def typed_command() -> str:
 
 
 def answer(program: argparse.ArgumentParser, values: Values) -> None:
-    """On TAB, tell the shell what can follow, and end the process.
+    """Send the completions for the current command line to the shell, and exit.
 
     Besides commands, flags and `choices`, it offers what `values` lists, and else what a metavar
     says: files for FILE, directories for DIR, and the words of {a,b}.
@@ -102,7 +102,7 @@ def answer(program: argparse.ArgumentParser, values: Values) -> None:
 
 
 def _convert_nothing(parser: argparse.ArgumentParser) -> None:
-    """Take the types from the arguments, since some read standard input or make directories."""
+    """Disable argument type converters, since some read stdin or create directories."""
     for action in parser._actions:
         if isinstance(action, argparse._SubParsersAction):
             for command in action.choices.values():

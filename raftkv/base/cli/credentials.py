@@ -1,4 +1,4 @@
-"""The flags with which a command logs in to the store, as etcdctl has them."""
+"""The etcdctl-compatible flags for logging in to the store."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The parser of command lines, the error for a wrong one, and checks of arguments."""
+"""Command-line parsing, usage errors and argument validation."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ __all__ = ["Parser", "UsageError", "check_writable", "seconds", "whole_units"]
 
 
 class UsageError(Exception):
-    """The command line is wrong; the message says what to do. Exit code 2."""
+    """Raised for an invalid command line (exit code 2). The message explains how to fix it."""
 
 
 class Parser(argparse.ArgumentParser):
@@ -26,7 +26,7 @@ class Parser(argparse.ArgumentParser):
 
 
 def seconds(text: str, *, unit: str = "s", endless: bool = False) -> float:
-    """The type of an argument that is a duration. The options are those of `seconds_of`."""
+    """Parse a duration argument for argparse. See `seconds_of` for the options."""
     try:
         return seconds_of(text, unit=unit, endless=endless)
     except ValueError as error:

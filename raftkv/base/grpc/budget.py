@@ -1,4 +1,4 @@
-"""Limits the memory that the responses of one connection take until the client has read them."""
+"""Limits the memory held by a connection's responses until the client reads them."""
 
 from __future__ import annotations
 

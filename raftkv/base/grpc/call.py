@@ -1,4 +1,4 @@
-"""A gRPC call of the client."""
+"""The client side of a single gRPC call."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class Call:
         self._news = trio.Event()
 
     async def send(self, request: Any, *, last: bool = False) -> None:
-        """Send a request; waits for the server's flow control. `last`: no more requests follow."""
+        """Send a request, waiting for flow control. Set `last` if no more requests follow."""
         if self._ended:
             await self._fail()
         await self._carrier.send(self, frame(request), end=last)
@@ -121,8 +121,9 @@ class Call:
         self._headers.update(headers)
 
     def take(self, data: bytes, controlled: int) -> bool:
-        """Handle received data; return whether to extend the flow control window at once. Raises
-        GrpcError.
+        """Handle received data; return whether to extend the flow control window at once.
+
+        Raises GrpcError.
         """
         is_behind = bool(self._answers)
         self._answers += self._gathered.add(data)

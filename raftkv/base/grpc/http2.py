@@ -45,12 +45,12 @@ class Violation(Exception):
 
 
 class Receiver(Protocol):
-    """The callbacks by which `Http2Server.feed` reports what a client does."""
+    """The callbacks through which `Http2Server.feed` reports client events."""
 
     def opened(self, stream: int, headers: Mapping[bytes, bytes]) -> None: ...
 
     def received(self, stream: int, data: bytes, cost: int, ended: bool) -> None:
-        """Take data of an open stream. Pass its `cost` to `acknowledge` once it is consumed."""
+        """Handle data on an open stream. Pass its `cost` to `acknowledge` once it is consumed."""
 
     def cancelled(self, stream: int) -> None: ...
 
@@ -75,7 +75,11 @@ def _string(text: bytes) -> bytes:
 
 
 class Http2Server:
-    """Takes bytes by `feed`, and gives bytes by `take_output`. `unsent` counts those that wait."""
+    """A sans-I/O HTTP/2 server connection.
+
+    Pass received bytes to `feed`, and send the result of `take_output`. `unsent` counts the bytes
+    waiting to be sent.
+    """
 
     def __init__(self, receiver: Receiver) -> None:
         self.unsent = 0
@@ -242,7 +246,7 @@ class Http2Server:
     # --- sending --------------------------------------------------------------------------------
 
     def room(self, stream: int) -> int:
-        """How many bytes `send_data` takes now."""
+        """Return how many bytes `send_data` can accept now."""
         return min(self._window, self._windows[stream], FRAME_BYTES_MAX)
 
     def send_headers(self, stream: int, block: bytes) -> None:
@@ -255,7 +259,7 @@ class Http2Server:
         self._frame(DATA, 0, stream, data)
 
     def end(self, stream: int, trailers: bytes, *, client_ended: bool) -> None:
-        """End a stream with a block of headers. A client that still sends is told to stop."""
+        """End a stream with trailers, and ask the client to stop if it is still sending."""
         del self._windows[stream]
         self._frame(HEADERS, END_HEADERS | END_STREAM, stream, self._table_update + trailers)
         self._table_update = b""

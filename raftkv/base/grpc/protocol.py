@@ -118,8 +118,11 @@ def frame_bytes(data: bytes) -> bytes:
 
 
 class Parts(deque[bytes]):
-    """A large message, encoded in parts: the encoding of a protobuf message is the concatenation of
-    those of its parts. A server sends them without joining them, and frees each when it is sent."""
+    """A large protobuf message, encoded as separate parts.
+
+    Concatenating the parts gives the whole message's encoding, so a server can send them without
+    joining them, and free each one once it is sent.
+    """
 
     @property
     def size(self) -> int:

@@ -1,4 +1,4 @@
-"""The server's side of a connection with gRPC calls.
+"""The server side of a gRPC connection.
 
 One task reads and passes messages to calls, one writes what the socket did not accept at once, and
 a call has a task for its handler, unless its method's `start` can do without. All run in one
@@ -127,7 +127,7 @@ class Call:
         return request
 
     async def wait_room(self) -> None:
-        """Wait before making a large response, while the client has not read those of others."""
+        """Wait until the client has read enough earlier responses to make room for a large one."""
         await self.budget.wait_room()
 
     async def send(self, response: Any) -> None:
@@ -194,7 +194,7 @@ class GrpcConnection:
         self._heard = True
 
     async def run(self, first: bytes = b"") -> None:
-        """Serve the connection until it ends. `first`: bytes that were read from it already."""
+        """Serve the connection until it closes. `first` holds any bytes already read from it."""
         try:
             async with trio.open_nursery() as self._nursery:
                 self._nursery.start_soon(self._write)
@@ -436,7 +436,7 @@ class GrpcConnection:
                 self._flusher.mark(self)
 
     def flush(self) -> None:
-        """Send what the socket accepts at once. `_write` sends the rest."""
+        """Send as much as possible without blocking. `_write` sends the rest."""
         self._marked = False
         if self._rest is None and self._http2.unsent:
             self._rest = send_nowait(self._stream, self._http2.take_output())

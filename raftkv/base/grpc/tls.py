@@ -10,8 +10,10 @@ __all__ = ["client_context"]
 
 
 def client_context(ca: str = "", certificate: str = "", key: str = "") -> ssl.SSLContext:
-    """A client context from PEM files: the CA ("": the system's), and the client certificate ("":
-    none). Raises OSError, ssl.SSLError.
+    """Create a client TLS context from PEM files.
+
+    An empty `ca` uses the system's CAs, and an empty `certificate` sends no client certificate.
+    Raises OSError or ssl.SSLError.
     """
     context = verifying_context(cafile=ca or None)
     context.set_alpn_protocols(["h2"])

@@ -51,7 +51,7 @@ STREAM_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 
 
 class ConnectionLost(Exception):
-    """The stream failed. `sent`: the whole request was sent, so it may have been executed."""
+    """Raised when the stream fails. If `sent` is true, the request may have been executed."""
 
     def __init__(self, reason: str, *, sent: bool) -> None:
         super().__init__(reason)
@@ -85,7 +85,7 @@ def encode_request(
     headers: Sequence[tuple[str, str]],
     body: bytes | None,
 ) -> bytes:
-    """Encode a request. `target`: the path with its query, percent-encoded.
+    """Encode a request. `target` is the percent-encoded path and query.
 
     Whatever the arguments contain, the result is one request with these headers.
     """
@@ -99,8 +99,9 @@ def encode_request(
 
 
 def response_parser(callbacks: object) -> httptools.HttpResponseParser:
-    """A lenient parser, like those of other Kubernetes clients: some servers end lines with line
-    feeds only.
+    """Create a response parser that is as lenient as other Kubernetes clients.
+
+    Some servers end lines with a bare line feed.
     """
     parser = httptools.HttpResponseParser(callbacks)
     parser.set_dangerous_leniencies(lenient_headers=True, lenient_optional_cr_before_lf=True)

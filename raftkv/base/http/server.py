@@ -45,7 +45,7 @@ STREAM_ERRORS = (trio.BrokenResourceError, trio.ClosedResourceError, ssl.SSLErro
 
 
 class Listener(Protocol):
-    """What the server needs of a bound socket."""
+    """The interface that the server needs from a listening socket."""
 
     async def accept(self) -> trio.abc.Stream:
         """The next connection. Raises trio.ClosedResourceError when the listener is closed."""
@@ -54,7 +54,7 @@ class Listener(Protocol):
 
 @attrs.frozen(kw_only=True)
 class Limits:
-    """What a server allows its clients."""
+    """The limits that a server imposes on its clients."""
 
     connections: int = 256
     """Further connections wait in the listen queue."""
@@ -100,7 +100,7 @@ class Request:
 
 @attrs.frozen
 class Answer:
-    """A handler's response. `body`: complete, or a generator of chunks."""
+    """A handler's response. `body` is either bytes or an async generator of chunks."""
 
     status: int = 200
     body: bytes | AsyncGenerator[bytes] = b""

@@ -30,7 +30,7 @@ QUICK_SECONDS: Final = 0.002
 
 
 def _lock(fd: int, lock: Callable[[int, int], object]) -> None:
-    """Take an exclusive lock. If somebody else has it, close the descriptor and raise OSError."""
+    """Take an exclusive lock. If it is already held, close the descriptor and raise OSError."""
     try:
         lock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError as error:  # other errors: the file system has no locks
@@ -83,8 +83,11 @@ class OsFile:
         self._begun_at = time.perf_counter()
 
     async def sync(self) -> None:
-        """Make the data durable. If the last sync was quick and this one was not begun, it blocks
-        the event loop, since handing it over would take as long as the sync itself."""
+        """Make the data durable.
+
+        If the last sync was quick and this one was not begun, it blocks the event loop, since
+        handing it over would take as long as the sync itself.
+        """
         if self._syncer is None:
             self._syncer = open_syncer(self._fd)
         begun_at = self._begun_at or time.perf_counter()

@@ -31,8 +31,10 @@ class Syncer(Protocol):
         ...
 
     async def sync(self) -> None:
-        """Wait for the sync that was begun, or do one. It cannot be cancelled, as the kernel does
-        not support that. Raises OSError."""
+        """Wait for the sync that was begun, or do one.
+
+        It cannot be cancelled, as the kernel does not support that. Raises OSError.
+        """
         ...
 
     def close(self) -> None:
@@ -41,8 +43,10 @@ class Syncer(Protocol):
 
 
 def open_syncer(fd: int) -> Syncer:
-    """The best syncer for this file. Its first sync is begun, since only that shows whether the
-    kernel supports it."""
+    """Open the best available syncer for a file.
+
+    This also begins the first sync, which is the only way to test for kernel support.
+    """
     with contextlib.suppress(OSError):
         return _begun(KernelSync(fd))
     return _begun(ThreadSync(fd))

@@ -1,4 +1,4 @@
-"""Sleeps to within microseconds. trio's timeouts are those of epoll, rounded up to milliseconds."""
+"""Sleeps with microsecond precision, since trio's epoll timeouts round up to milliseconds."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Builds HTML and SVG elements in which text stays text. Pure."""
+"""Builds HTML and SVG elements, escaping all text (pure)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _UNPRINTABLE: Final = re.compile(
 
 @attrs.frozen
 class Html:
-    """Markup that is inserted as it is. It is no `str`, so that text cannot be mistaken for it."""
+    """Trusted markup, inserted unescaped. It is not a `str`, so text cannot be mistaken for it."""
 
     markup: str
 

@@ -43,8 +43,11 @@ PAUSE_SECONDS = 0.002
 
 @attrs.frozen
 class Plan:
-    """The load. `endpoints`: connections are distributed over them. `follow`: a connection that is
-    lost or refused continues at the next endpoint, and the summary has the acknowledged puts."""
+    """The settings of a closed-loop load.
+
+    Connections are spread over `endpoints`. With `follow`, a lost or refused connection moves to
+    the next endpoint, and the summary lists the acknowledged puts.
+    """
 
     store: str
     op: str
@@ -68,8 +71,11 @@ class Plan:
 
 @attrs.define
 class Load:
-    """The result of a load. `latencies`: in seconds, in order of completion. `asked`: all requests,
-    including the warm-up. `moments`: times of responses, only with `follow`."""
+    """The result of a load.
+
+    `latencies` are in seconds, in order of completion. `asked` counts all requests, including the
+    warm-up. `moments` holds the time of each response, but only with `follow`.
+    """
 
     plan: Plan
     counting_from: float

@@ -131,8 +131,11 @@ class Connection:
         return answers, b"".join(back)
 
     def _read_headers(self, block: bytes) -> None:
-        """Note an error's text. Successes after the first add nothing to the table, so their
-        headers need not be decoded."""
+        """Extract an error's message from a header block.
+
+        Successes after the first add nothing to the HPACK table, so their headers need not be
+        decoded.
+        """
         with contextlib.suppress(HPACKError):
             headers = {str(name): str(value) for name, value in self._decoder.decode(block)}
             self._message = unquote(headers.get("grpc-message", ""))

@@ -80,7 +80,7 @@ class Source:
 
 
 class CheckedSource(Source):
-    """Puts whose values contain a counter, with a record of those acknowledged.
+    """Generates puts whose values contain a counter, and records which were acknowledged.
 
     A put of a key is sent only after the previous one was answered or its connection was lost. So
     the stored counter must never be less than the last acknowledged one.

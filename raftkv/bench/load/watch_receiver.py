@@ -42,7 +42,7 @@ class WatchViolation(Exception):
 
 @attrs.define
 class Received:
-    """Results of this process. `latencies`: from the put until the event is decoded (seconds)."""
+    """This receiver's results. `latencies` are seconds from a put until its event is decoded."""
 
     events: int = 0
     pushes: int = 0

@@ -1,4 +1,4 @@
-"""Compares rows of results: with those of another store, and of the previous cluster. Pure."""
+"""Compares result rows against another store and against the previous cluster (pure)."""
 
 from __future__ import annotations
 

@@ -95,7 +95,7 @@ def conditions(results: dict[str, Any]) -> str:
 
 
 def advice(rows: Sequence[Row]) -> list[str]:
-    """Say what each larger size of raftkv buys and costs, after any lost writes."""
+    """Report any lost writes, then the benefit and cost of each larger raftkv cluster."""
     losses = [
         f"{row['store']} with {row['members']} members LOST "
         f"{count(row['lost'], 'acknowledged write')}."

@@ -58,8 +58,12 @@ STYLE = (
 
 @attrs.frozen
 class Series:
-    """One line. `values`: one per category, None if missing. `colour`: 0 to 5. `second`: use a
-    dashed line and open dots. `rounds`: for each category, the values whose range gets a bar."""
+    """One line of a plot.
+
+    `values` has one entry per category, or None if it is missing. `colour` ranges from 0 to 5.
+    `second` selects a dashed line with open dots. `rounds` holds each category's individual values,
+    whose range is drawn as a bar.
+    """
 
     name: str
     values: Sequence[float | None]
@@ -71,7 +75,7 @@ class Series:
 
 @attrs.frozen
 class Panel:
-    """One plot of a picture. `heading`: quantity and unit of the vertical axis."""
+    """One plot within an image. `heading` names the vertical axis's quantity and unit."""
 
     heading: str
     series: Sequence[Series]
@@ -104,8 +108,11 @@ def render(
     panels: Sequence[Panel],
     legend: Sequence[tuple[str, bool]] = (),
 ) -> str:
-    """Create an SVG file. `categories`: name -> labels below the horizontal axis, one line each.
-    `legend`: (text, whether its lines are dashed)."""
+    """Render the panels as an SVG document.
+
+    `categories` maps each name to a row of labels below the horizontal axis. Each `legend` entry is
+    a text and whether its lines are dashed.
+    """
     width = (WIDTH - LEFT - RIGHT - (len(panels) - 1) * (BETWEEN + RIGHT)) / len(panels)
     places = max(map(len, categories.values()))
     labels = [[series.label for series in panel.series if series.label] for panel in panels]
@@ -134,7 +141,7 @@ def render(
 def _shortened(
     categories: Mapping[str, Sequence[str]], room: float
 ) -> tuple[Mapping[str, Sequence[str]], list[str]]:
-    """The categories with numbers in place of long names, and the lines that explain those."""
+    """Replace long category names with numbers, and return a legend for them."""
     (name, words), *_ = categories.items()
     longest = max(map(len, words), default=0)
     if longest <= len("12.5k") or longest * BOLD_CHARACTER < room:

@@ -30,7 +30,7 @@ INTERVAL_FACTOR_MAX: Final = {False: 2, True: 10}
 
 
 class Cost(NamedTuple):
-    """One figure of a size, beside that of the next smaller size."""
+    """One metric of a cluster size, compared with the next smaller size."""
 
     field: str
     row: Row

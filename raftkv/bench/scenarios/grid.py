@@ -48,7 +48,7 @@ class Remote:
 
 @attrs.frozen
 class Setup:
-    """One cell. `cluster`: a number of members, a placement, or a remote cluster."""
+    """The setup of one benchmark cell. `cluster` is a size, a placement or a remote cluster."""
 
     cluster: int | Placement | Remote
     store: str

@@ -47,7 +47,7 @@ COLUMNS = {
 
 @attrs.frozen
 class Starts:
-    """The settings. `keys`: the numbers of keys to measure. `runs`: restarts for each."""
+    """The startup benchmark's settings: the key counts, and the restarts (`runs`) for each."""
 
     keys: list[int]
     members: int = attrs.field(default=1, validator=POSITIVE)

@@ -53,8 +53,11 @@ COLUMNS = {
 
 @attrs.frozen
 class Crowd:
-    """The watchers and the writer. `rate`: puts per second, 0: without a limit. `at_leader`: watch
-    only at the leader instead of at all members."""
+    """The watch benchmark's settings.
+
+    `rate` is in puts per second, where 0 means unlimited. With `at_leader`, all watchers connect to
+    the leader instead of to every member.
+    """
 
     members: int = 3
     watchers: int = 1000

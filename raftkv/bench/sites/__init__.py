@@ -1,1 +1,1 @@
-"""Members and clients in sites that are far apart, for benchmarks and for `raftkv plan`."""
+"""Models geographically distributed members and clients, for benchmarks and `raftkv plan`."""

@@ -14,7 +14,7 @@ __all__ = ["Member", "Placement", "place"]
 
 @attrs.frozen
 class Member:
-    """A member in a site, named like london-2. `slow_seconds`: the extra time of its syncs."""
+    """A member at a site, with a name like london-2. `slow_seconds` is added to each sync."""
 
     name: str
     site: str
@@ -60,8 +60,10 @@ def place(
     slow_disks: Mapping[str, float],
     round_trips: RoundTrips,
 ) -> Placement:
-    """Make a placement from numbers of members by site. `slow_disks` are by member or by site.
-    Raises ValueError if a round trip is not known."""
+    """Make a placement from numbers of members by site.
+
+    `slow_disks` are by member or by site. Raises ValueError if a round trip is not known.
+    """
     numbers: Counter[str] = Counter()
     members = []
     for counts, votes in ((voters, True), (learners, False)):

@@ -1,4 +1,4 @@
-"""The regions of AWS, Google Cloud and Azure: their published round trips, and estimates.
+"""Published and estimated round-trip times between AWS, Google Cloud and Azure regions.
 
 The figures are in `published/`, in milliseconds, with one direction of each pair.
 """

@@ -57,7 +57,7 @@ class RoundTrips:
         return found.source if found else self.sources.get(pair, "your own table")
 
     def with_own(self, own: RoundTrips) -> RoundTrips:
-        """These round trips, with those of a user's table added or in their place."""
+        """Return a copy in which a user's table adds to or overrides these round-trip times."""
         sources = {pair: text for pair, text in self.sources.items() if pair not in own.seconds}
         return attrs.evolve(self, seconds={**self.seconds, **own.seconds}, sources=sources)
 

@@ -1,4 +1,4 @@
-"""Finds the round trips in the text of a table: a matrix, or a line for each pair. Pure.
+"""Parses a table of round-trip times, written as a matrix or as one line per pair (pure).
 
 This module knows layouts. What a value means is decided in `round_trips.py`.
 """

@@ -41,8 +41,10 @@ async def open_remote(
     user: str | None = None,
     password: str = "",
 ) -> AsyncIterator[Running]:
-    """Use a running cluster during the block, and then delete the load's keys. `protocol`: raftkv,
-    etcd, or auto. Raises BenchFailed."""
+    """Use a running cluster during the block, and then delete the load's keys.
+
+    `protocol`: raftkv, etcd, or auto. Raises BenchFailed.
+    """
     running = Running("etcd", list(endpoints), [], [], Path(), tls=tls)
     running.prefix = f"raftkv-bench-{secrets.token_hex(4)}/"
     if protocol != "etcd":

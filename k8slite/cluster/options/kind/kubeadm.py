@@ -56,7 +56,7 @@ HOLDS_ANYWAY: Final = {
 
 
 class Setting(NamedTuple):
-    """One value of a patch. `where`: the path of the patch in the file."""
+    """One value from a kubeadm patch. `where` is the patch's path within the file."""
 
     kind: str
     path: tuple[str, ...]

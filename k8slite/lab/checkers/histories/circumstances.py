@@ -49,7 +49,7 @@ class _Tie(NamedTuple):
 
 
 def pods_by_process(journal: Journal, load: LoadStarted) -> dict[str, str]:
-    """The pod beside which each client process of a load ran."""
+    """Map each of a load's client processes to the pod that it ran next to."""
     return {each.process: each.pod for each in journal.of(ClientStarted) if each.load == load.load}
 
 

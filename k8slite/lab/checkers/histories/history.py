@@ -72,7 +72,7 @@ class HistoryChecker(Checker):
 
     @classmethod
     def options(cls) -> list[attrs.Attribute[Any]]:
-        """The fields of its own options, which its load and `chaos check` offer."""
+        """List this checker's own option fields, which its load and `chaos check` expose."""
         inherited = {each.name for each in attrs.fields(Checker)}
         return [each for each in attrs.fields(cls) if each.metadata and each.name not in inherited]
 

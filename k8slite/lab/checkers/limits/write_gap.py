@@ -70,8 +70,10 @@ class WriteGap(Limit):
         return evolve(self.conclude(claim, found, measured, doubt, remark), timed=is_timed)
 
     def _was_refused(self, scope: Scope, gap: Interval) -> bool:
-        """Whether the application answered in time, but only with errors, for longer than the
-        limit. Such a gap is not a matter of speed."""
+        """Whether the application returned only prompt errors for longer than the limit.
+
+        Such a gap is not caused by slowness.
+        """
         ops = due_in(scope.ops, [gap])
         prompt = [op for op in ops if op.outcome == "fail" and op.end - op.t < self.longest]
         is_long = 2 * len(prompt) > len(ops) and prompt[-1].t - prompt[0].t > self.longest

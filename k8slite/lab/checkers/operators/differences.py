@@ -125,7 +125,7 @@ class Comparison(NamedTuple):
 def compare(
     history: History, view: View, expected: Iterable[Expected], ignore: Sequence[str], missed: bool
 ) -> Comparison:
-    """Compare a view of the history. `missed`: the operator could not see an earlier step."""
+    """Compare a view with `expected`. `missed` means the operator missed an earlier step."""
     result = Comparison([], [], [])
     for wanted in expected:
         for each in (*_of_objects(wanted, view, ignore), *_of_effects(wanted, view)):

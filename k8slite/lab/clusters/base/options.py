@@ -43,7 +43,7 @@ def plan_cluster(name: str, options: Mapping[str, Any]) -> tuple[Layout, Cluster
 
 
 def _unused_name() -> str:
-    """A kept cluster may be of an earlier process with the same id."""
+    """Pick an unused cluster name. An earlier process with our PID may have kept a cluster."""
     while find(name := f"test-{os.getpid()}-{next(_numbers)}").root.exists():
         continue
     return name

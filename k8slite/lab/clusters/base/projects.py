@@ -43,8 +43,11 @@ def placeholder_definition(obj: Obj) -> Obj | None:
 
 
 def without_placeholder_bundle(obj: Obj) -> Obj:
-    """Older projects have an empty line as the caBundle of a conversion, for cert-manager to
-    replace. With it, the definition would never be established."""
+    """Remove the placeholder caBundle from a CRD's conversion webhook.
+
+    Older projects set it to an empty line for cert-manager to replace. With that value, the CRD
+    would never become established.
+    """
     path = "spec", "conversion", "webhook", "clientConfig"
     if obj["kind"] == DEFINITION and _at(obj, *path).get("caBundle") == "Cg==":
         obj = copy(obj)

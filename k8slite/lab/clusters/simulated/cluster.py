@@ -317,8 +317,10 @@ class SimCluster(FaultMethods):
         return leader
 
     def crash(self, host: str, *, power: bool = True) -> None:
-        """Cut a host's power; with `power=False`, only kill its process. It stays down until
-        `await start_again(host)`."""
+        """Cut a host's power; with `power=False`, only kill its process.
+
+        It stays down until `await start_again(host)`.
+        """
         self.world.crash(host, power=power)
 
     def isolate(self, host: str) -> AbstractContextManager[None]:

@@ -125,7 +125,7 @@ class FaultTable:
         return aimed
 
     async def record(self, user: str) -> None:
-        """Record the requests of a user from now on, also while it has no faults."""
+        """Start recording a user's requests, even while no fault targets that user."""
         if not self._cache.get("", name := _RECORD + user.encode().hex()):
             await self._write(name, {"user": user}, ANY)
 

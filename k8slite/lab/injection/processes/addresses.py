@@ -42,8 +42,9 @@ def _number(node: str, spec: ClusterSpec | None) -> int:
 
 
 def source_of(host: str, spec: ClusterSpec, place: Place) -> str:
-    """The source address of a host's connections, by which others recognise it. Empty for nodes
-    with their own network, and thus their own address.
+    """The source address of a host's connections, by which others recognise it.
+
+    Empty for nodes with their own network, and thus their own address.
     """
     component = _component(host)
     if component is not None:
@@ -52,8 +53,9 @@ def source_of(host: str, spec: ClusterSpec, place: Place) -> str:
 
 
 def listeners_of(host: str, place: Place, spec: ClusterSpec | None = None) -> list[Address]:
-    """The addresses on which a host accepts connections from its peers. The spec is needed for
-    nodes with names of their own.
+    """The addresses on which a host accepts connections from its peers.
+
+    The spec is needed for nodes with names of their own.
     """
     component = _component(host)
     if component is None:

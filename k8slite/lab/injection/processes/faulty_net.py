@@ -80,8 +80,9 @@ def can_filter() -> bool:
 
 
 class FaultyNet(InheritingNet):
-    """The network of one component. `listeners`: shared sockets for users and pods, which have no
-    faults.
+    """A component's network, with fault injection.
+
+    `listeners` are the shared sockets for users and pods, which are exempt from faults.
     """
 
     def __init__(self, context: Context, listeners: Sequence[int], nursery: trio.Nursery) -> None:

@@ -20,8 +20,9 @@ __all__ = ["JOBS", "SetSwitchRules", "SignalNodePods"]
 
 @attrs.frozen
 class SetSwitchRules(Request[str]):
-    """Replaces the rules of the nodes' switch, unless `rules` is None. With `count`, the answer
-    has the former rules that drop packets, with their counters.
+    """Replaces the rules of the nodes' switch, unless `rules` is None.
+
+    With `count`, the answer has the former rules that drop packets, with their counters.
     """
 
     op = "switch"

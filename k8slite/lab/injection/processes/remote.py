@@ -59,9 +59,10 @@ class RemoteFaults(FaultMethods):
         self._blocks: dict[int, control.Line[r.Owner]] = {}
 
     def connect(self, *, pods: bool = False, disks: bool = False) -> int:
-        """Become the owner of the faults that follow, and return the owner's id. This happens by
-        itself, but the supervisor takes a moment the first time. With `pods`, it also prepares for
-        faults of pods, and with `disks` for those of their volumes.
+        """Register as the owner of subsequent faults, and return the owner ID.
+
+        This happens automatically, but the first time takes the supervisor a moment. `pods` also
+        prepares for pod faults, and `disks` for pod disk faults.
         """
         with self._turn:
             if self._line is None or not self._line.is_open():

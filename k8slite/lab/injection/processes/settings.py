@@ -82,6 +82,7 @@ class Settings(Mechanism):
 
     async def silence(self, nodes: Collection[str]) -> None:
         """Cut off these nodes, which are off: their networks would otherwise still forward packets.
+
         A failure is only logged.
         """
         before, self._silent = self._silent, set(nodes)

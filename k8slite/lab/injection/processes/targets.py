@@ -123,7 +123,10 @@ async def _patiently(
     *,
     with_pods: bool = False,
 ) -> T:
-    """Decide on a new snapshot until the targets exist. `with_pods`: also resolve pods here."""
+    """Retry `decide` on fresh snapshots until the targets exist.
+
+    With `with_pods`, pod targets are resolved here too.
+    """
     listed = (LeaseHolder, Pods) if with_pods else LeaseHolder
     deadline = trio.current_time() + PATIENCE_SECONDS
     while True:

@@ -17,8 +17,11 @@ __all__ = ["write_junit", "write_results"]
 
 
 def write_results(journal: Journal, verdict: Verdict, directory: str | Path) -> Path:
-    """Write `junit.xml`, `trace.json`, the history of each load on an application, and
-    `report.html`; return the last path. Raises OSError."""
+    """Write a run's result files, and return the path of `report.html`.
+
+    The others are `junit.xml`, `trace.json` and the history of each application load. Raises
+    OSError.
+    """
     report_files(directory).check(*RESULTS)
     write_junit([verdict], directory)
     page, files = write_report(journal, verdict, directory), report_files(directory)

@@ -25,7 +25,7 @@ READ_BYTES: Final = 4 * 1024 * 1024
 
 
 class _Tail:
-    """Follows a file, also when it is rotated."""
+    """Follows a growing file across log rotation."""
 
     def __init__(self, path: Path, *, from_end: bool) -> None:
         self._path = path

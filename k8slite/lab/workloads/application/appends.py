@@ -138,7 +138,7 @@ class _AppendDriver(SettlingDriver):
         return self._base + self._count
 
     def new_write(self) -> Operation:
-        """An append to a key of its own, which conflicts with nothing."""
+        """Create an append to a fresh key, so that it cannot conflict."""
         return _transaction([["append", self._new_key(), self.new_value()]])
 
     def choose(self, client: Client) -> Operation:
@@ -184,7 +184,7 @@ class _AppendDriver(SettlingDriver):
             await self.leave_undecided(text)
 
     async def _round(self) -> tuple[State, Reading]:
-        """Read all keys beside every pod, decide, and record the very reads that have decided."""
+        """Read all keys through every pod, decide the result, and record the deciding reads."""
         t, is_last, clients = trio.current_time(), self.is_overdue, self.one_for_each_pod()
         groups = await self._read_beside(clients)
         views: dict[str, set[int | str]] = {}

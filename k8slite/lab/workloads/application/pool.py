@@ -76,7 +76,7 @@ class Reply(NamedTuple):
 
 
 def assign(present: Sequence[str], pods: Sequence[str]) -> list[str]:
-    """The pod of each client: an equal number beside each, with as few changes as possible."""
+    """Spread the clients evenly over the pods, moving as few clients as possible."""
     if not pods:
         return list(present)
     assigned, counts = list(present), Counter({pod: present.count(pod) for pod in pods})
@@ -185,8 +185,11 @@ class Pool:
         self.journal.write(call)
 
     async def start_early(self) -> None:
-        """Start programs before the application is ready. The last one is left for later, since
-        only the time until a first answer shows how long a start takes."""
+        """Start programs before the application is ready.
+
+        The last one is left for later, since only the time until a first answer shows how long a
+        start takes.
+        """
         for client in self.clients[:-1]:
             with contextlib.suppress(NotSent), trio.CancelScope(shield=True):
                 await self._start(client)

@@ -56,7 +56,7 @@ class Answer(NamedTuple):
 
     @property
     def reason(self) -> str:
-        """Why it did not succeed, also if the client gave no error."""
+        """The reason for the failure, with a fallback if the client gave no error."""
         return self.error or f"the client answered {self.outcome}"
 
 

@@ -128,7 +128,7 @@ class _SetDriver(SettlingDriver):
             pause = min(2 * pause, ROUND_SECONDS)
 
     async def _round(self) -> bool:
-        """Read beside every pod. Returns whether the wait is over."""
+        """Read the set through every pod, and return whether the wait is over."""
         t, is_last = trio.current_time(), self.is_overdue
         replies = await for_each(self.one_for_each_pod(), self._peek)
         heard = [each for each in replies if each.answer.outcome == "ok"]

@@ -49,8 +49,11 @@ def removals(count: int) -> Iterator[range]:
 
 
 def _smaller(steps: Steps) -> Iterator[Steps]:
-    """Simpler steps, the simplest first: with fewer faults, then without the waits at the end and
-    at the start, and with neighbouring waits joined."""
+    """Yield simpler versions of the steps, simplest first.
+
+    Versions with fewer faults come first, then versions without trailing and leading waits, and
+    with adjacent waits merged.
+    """
     for removed in removals(len(faults_of(steps))):
         yield _without(steps, removed) or (s.Wait(1.0),)
     joined = _joined(steps)

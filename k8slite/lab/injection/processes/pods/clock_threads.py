@@ -264,8 +264,10 @@ def leave_call(tid: int, let_run: Callable[[Stop], None]) -> None:
 
 
 def read_skew(vdso: Vdso, tid: int) -> int | None:
-    """Make a held thread read the kernel's clock and then its own, and return the difference in
-    nanoseconds; None if the thread is paused or gets a signal. Raises OSError.
+    """Measure a held thread's clock skew in nanoseconds.
+
+    The thread is made to read the kernel's clock and then its own. Returns None if it is paused or
+    receives a signal. Raises OSError.
     """
     if not (_await_stop(tid, time.monotonic() + STOP_SECONDS / 10)).is_interruption:
         return None

@@ -244,7 +244,7 @@ class _PodInjector:
         return await self._evidence(ReadEvidence(request.id))
 
     async def _until_reached(self, fault_id: int, count: int) -> None:
-        """Wait until so many pods have reached the point of a fault, or that has ended."""
+        """Wait until `count` pods have reached a fault's crash point, or the fault has ended."""
         while fault_id in self._faults and len(self._ledger.calls[fault_id].pods) < count:
             await self._reconciled.wait()
 

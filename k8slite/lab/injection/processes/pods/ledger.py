@@ -56,9 +56,7 @@ class Ledger:
                 self.calls[saved.id] = saved.calls
 
     def count_once(self, fault_id: int, counter: str, key: str) -> bool:
-        """Count something, such as a container by its id, unless this fault has counted it.
-        Returns whether it is new.
-        """
+        """Count `key`, such as a container ID, once per fault. Return whether it was new."""
         is_new = key not in self._counted[fault_id]
         self.counters[fault_id][counter] += is_new
         self._counted[fault_id].add(key)

@@ -131,7 +131,7 @@ def _parts(path: str) -> list[str]:
 
 
 def _top(tid: int) -> str:
-    """The root of a thread's mount namespace, also if the thread has called chroot."""
+    """Return the root of a thread's mount namespace, even if the thread has called chroot."""
     root = f"/proc/{tid}/root"
     return root + "/.." * len(_parts(os.readlink(root)))
 

@@ -94,7 +94,7 @@ class Tracers:
         return self._nodes / pod.node / "runtime"
 
     async def _start(self, pod: PodInfo) -> _Tracer:
-        """Start a tracer. In a session of its own, it can heal its pod after our death."""
+        """Start a tracer in its own session, so that it can heal its pod if this process dies."""
         path = Path(tracer_socket(str(self._runtime_directory(pod)), pod.uid))
         path.parent.mkdir(parents=True, exist_ok=True)
         events, events_of_tracer = os.pipe()
@@ -125,8 +125,10 @@ class Tracers:
         tracer.asked, tracer.answer = fields, await _ask(tracer.process, request)
 
     def _processes(self, container: Container, directory: Path, is_new: bool) -> list[int]:
-        """The processes of a container. Commands of `exec` are not below its shim, so they are
-        searched when a fault is new. Later ones announce themselves to the tracer.
+        """The processes of a container.
+
+        Commands of `exec` are not below its shim, so they are searched when a fault is new. Later
+        ones announce themselves to the tracer.
         """
         if self._runtime == "oci":
             return _inside(container, _commands_of(directory) if is_new else [])
