@@ -55,7 +55,7 @@ def require_hooks() -> None:
 
 @contextlib.contextmanager
 def seeded_scheduler(seed: int) -> Iterator[None]:
-    """Within the block, `trio.run` orders its tasks by the seed alone."""
+    """Make trio's task order depend only on `seed` within the block."""
     require_hooks()
     shuffler = cast(random.Random, getattr(trio_run, _RANDOM))
     flag, state = getattr(trio_run, _FLAG), shuffler.getstate()

@@ -266,7 +266,7 @@ def _apply(names: dict[str, _Inode], changes: list[tuple[str, _Inode | None]]) -
 
 
 class SimFile:
-    """An append-only file, opened by one incarnation of a process. It ignores writes after that."""
+    """An append-only file that ignores writes once the process that opened it has ended."""
 
     __slots__ = ("_closed", "_disk", "_inode", "_life")
 

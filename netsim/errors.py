@@ -13,19 +13,19 @@ class NetsimError(Exception):
 
 
 class UnknownHost(NetsimError, KeyError):
-    """The world has no host of this name."""
+    """Raised when the world has no host with the given name."""
 
     def __str__(self) -> str:
         return str(self.args[0])  # KeyError would put the message in quotes
 
 
 class HostDown(NetsimError, RuntimeError):
-    """A program cannot be started on a host that has crashed."""
+    """Raised when starting a program on a host that has crashed."""
 
 
 class AddressTaken(NetsimError, ValueError):
-    """The address belongs to another host."""
+    """Raised when an address already belongs to another host."""
 
 
 class UnsupportedTrio(NetsimError, RuntimeError):
-    """The installed trio lacks a private name that simulations need."""
+    """Raised when the installed trio lacks a private API that simulations need."""

@@ -53,7 +53,7 @@ class Fabric:
         self.trace.add_event(self.now(), line)
 
     def note_detail(self, line: str) -> None:
-        """Write a line to the trace that is too frequent to explain anything."""
+        """Trace a high-frequency event, if detailed tracing is enabled."""
         if self.detailed:
             self.trace.add(self.now(), line)
 

@@ -139,7 +139,7 @@ class Faults(NetworkFaults):
 
     @contextlib.contextmanager
     def sync_errors(self, host: HostLike) -> Iterator[None]:
-        """Every sync on the host fails with EIO."""
+        """Make every sync on the host fail with EIO during the block."""
         disks = self._disks(host)
         for disk in disks:
             disk.sync_fails += 1
@@ -151,7 +151,7 @@ class Faults(NetworkFaults):
 
     @contextlib.contextmanager
     def slow_disk(self, host: HostLike, seconds: float) -> Iterator[None]:
-        """Every sync on the host takes longer."""
+        """Add `seconds` to every sync on the host during the block."""
         disks = self._disks(host)
         for disk in disks:
             disk.slowdown += seconds
@@ -163,7 +163,7 @@ class Faults(NetworkFaults):
 
     @contextlib.contextmanager
     def hung_disk(self, host: HostLike) -> Iterator[None]:
-        """Syncs on the host do not return."""
+        """Make every sync on the host hang until the block ends."""
         disks = self._disks(host)
         for disk in disks:
             disk.hangs += 1
@@ -180,7 +180,7 @@ class Faults(NetworkFaults):
 
     @contextlib.contextmanager
     def full_disk(self, host: HostLike, capacity: float = 0.0) -> Iterator[None]:
-        """Appends beyond `capacity` bytes fail with ENOSPC."""
+        """Make appends beyond `capacity` bytes fail with ENOSPC during the block."""
         disks = self._disks(host)
         for disk in disks:
             disk.limits.append(capacity)

@@ -124,7 +124,7 @@ class SimHost:
 
     @property
     def alive(self) -> bool:
-        """Whether its process runs."""
+        """Whether the host's process is running."""
         return self.life.alive
 
     @property
@@ -219,7 +219,7 @@ class SimHost:
                 self.life.frozen.append(task)
 
     def thaw(self) -> None:
-        """Put the removed tasks back."""
+        """Return this host's frozen tasks to the scheduler's queue."""
         frozen, self.life.frozen = self.life.frozen, []
         run_queue().extend(frozen)
 

@@ -150,7 +150,7 @@ async def _wait_open(link: Link) -> None:
 async def open_relay(
     seed: int, net: RelayNet, sleep_until: SleepUntil = trio.sleep_until
 ) -> AsyncIterator[Relay]:
-    """A relay on the given network. At the end, all its connections are closed.
+    """Open a relay on the given network, and close all its connections on exit.
 
     With trio's own `sleep_until`, each delay is up to a millisecond too long.
     """

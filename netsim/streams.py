@@ -361,14 +361,14 @@ class SimStream(trio.abc.HalfCloseableStream):
     # Faults
 
     def end_with_process(self) -> None:
-        """The process was killed: reset the connection after the data that was sent."""
+        """Reset the connection after the data already sent, as when the process is killed."""
         if not self._closed:
             self._closed = True
             self._send_reset()
             self._let_go()
 
     def end_with_machine(self, rng: random.Random) -> None:
-        """The machine lost power: a random part of the sent data is still delivered."""
+        """Simulate power loss, which still delivers a random part of the data already sent."""
         if not self._closed:
             self._closed = True
             self._cut_short(rng)

@@ -68,7 +68,7 @@ class World(Faults):
         return self.fabric.now() - self._began
 
     def rng(self, purpose: str) -> random.Random:
-        """A separate random stream for a part of the scenario."""
+        """Return an independent, seeded random number generator for `purpose`."""
         return self.fabric.random(purpose)
 
     def note(self, line: str) -> None:

@@ -158,7 +158,7 @@ class ProtocolError(InvalidRequest):
 
 
 class Compacted(KvError):
-    """The revision was compacted. `compact_revision`: the oldest readable one; 0 if unknown."""
+    """Raised for a compacted revision. `compact_revision` is the oldest left, or 0 if unknown."""
 
     code = "Compacted"
     text = "etcdserver: mvcc: required revision has been compacted"
@@ -229,8 +229,8 @@ class NoLeader(NotApplied):
 
 
 class NotLeader(NotApplied):
-    """This member does not lead. `leader`: the id of the leader, 0 if unknown. `address`: its
-    address for clients (`HOST:PORT`), empty if unknown."""
+    """Raised by a member that is not the leader. `leader` is the leader's ID (0 if unknown), and
+    `address` is its client address as `HOST:PORT` (empty if unknown)."""
 
     code = "NotLeader"
     text = "etcdserver: not leader"
@@ -269,7 +269,7 @@ class LeaderChanged(KvError):
 
 
 class SessionExpired(KvError):
-    """This attempt had no effect, but the store no longer knows whether an earlier one had."""
+    """Raised if the session expired. This attempt had no effect, but an earlier one may have."""
 
     code = "SessionExpired"
     text = "the client's session has expired"

@@ -39,7 +39,7 @@ SCENARIO: Final = Path(__file__).with_name("simulated.yaml")
 
 
 async def _cluster(tree: Tree, seconds: float, *, fast: bool) -> Figures:
-    """Start-up, idle cost and memory of three control planes and two nodes."""
+    """Measure startup time, idle CPU and memory with three control planes and two nodes."""
     up = ["--control-planes", "3", "--nodes", "2", *(["--fast"] if fast else [])]
     found = run_startup(1, up, SETTLE_SECONDS, lambda _: None, IDLE_TIMES * seconds, tree.k8slite)
     run, flag = found["runs"][0], " --fast" if fast else ""
@@ -73,7 +73,7 @@ async def _api(tree: Tree, seconds: float) -> Figures:
 
 
 async def _store(tree: Tree, seconds: float, *, grpc: bool) -> Figures:
-    """Three members. Through etcd's API, the clients are spread over all of them."""
+    """Benchmark a three-member store. With etcd's API, clients are spread over all members."""
     name = "etcd's API" if grpc else "store"
     options = partial(LoadOptions, seconds=seconds, keys=STORE_KEYS, everywhere=True)
     found: Figures = {}

@@ -220,7 +220,10 @@ async def _events(session: Session) -> None:
 
 
 async def _deliver(session: Session, writing: str, run: str, **arguments: Any) -> None:
-    """Writers and watchers run in separate processes, so neither waits for the other."""
+    """Measure how fast watchers receive the events of a write load.
+
+    Writers and watchers run in separate processes, so neither waits for the other.
+    """
     async with open_child(LOAD, [json.dumps(session.cluster.api.target)]) as receiver:
         for watchers in session.options.watchers:
             namespace = f"w{len(session.rows)}"

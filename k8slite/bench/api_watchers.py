@@ -1,6 +1,6 @@
 """The watchers of `k8slite.bench.api_load`: they read all events and check that none is missing.
 
-Each has its own connection. Processor time used here is missing on the server, so only one watcher
+Each has its own connection. CPU time used here is taken from the server, so only one watcher
 keeps its events, which are decoded after the run. All get the same events in the same order, so the
 others only note how many bytes they had at which time. An event counts when its last byte has been
 decrypted.

@@ -56,7 +56,7 @@ class Cluster:
         return {own: resident_bytes(pid) for own, pid in self.pids.items()}
 
     def processor_seconds(self) -> dict[str, float]:
-        """Processor time of each component since its start."""
+        """Return each component's total CPU time."""
         return {own: processor_seconds(pid) for own, pid in self.pids.items()}
 
 
@@ -149,7 +149,7 @@ class Arrivals:
         threading.Thread(target=self._follow, args=(api, selector, version), daemon=True).start()
 
     def _follow(self, api: Api, selector: str, version: str) -> None:
-        """Resumes the watch when it ends: kube-apiserver closes it if it is a few events behind."""
+        """Follow a watch, resuming it whenever kube-apiserver closes it for falling behind."""
         while True:
             query = urlencode({"watch": 1, "resourceVersion": version, "fieldSelector": selector})
             with closing(api.connect()) as connection:

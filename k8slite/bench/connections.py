@@ -1,6 +1,6 @@
 """HTTP/1.1 over TLS for load generators: many connections, one thread.
 
-Processor time used here is missing on the server, which runs on the same processors. So there are
+CPU time used here is taken from the server, which runs on the same CPUs. So there are
 no tasks and no threads, only non-blocking sockets and epoll.
 """
 

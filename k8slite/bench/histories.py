@@ -30,7 +30,7 @@ def register_history(
     values: int = 5,
     unknown: float = 0.01,
 ) -> Iterator[Line]:
-    """Reads, writes and compare-and-sets, of which the share `unknown` ends with `info`."""
+    """Generate a register history in which the fraction `unknown` of calls ends with `info`."""
     held: dict[int, int] = {}
     invoked: dict[int, Line] = {}
     answers: dict[int, Line] = {}

@@ -27,7 +27,7 @@ NODES: Final = 10
 
 
 def make_objects(services: int, endpoints: int, rng: random.Random) -> tuple[list[Obj], list[Obj]]:
-    """Services with one port, and an EndpointSlice for each."""
+    """Generate single-port Services, each with an EndpointSlice."""
     made = [_service(number) for number in range(services)]
     return made, [_slice(number, endpoints, rng) for number in range(services)]
 

@@ -200,7 +200,7 @@ def node_body(number: int) -> bytes:
 
 
 def pod_spec(app: str, shape: str) -> dict[str, Any]:
-    """Tolerates all taints, as the fake nodes will soon be considered dead."""
+    """Build a pod spec that tolerates all taints, as the fake nodes will soon count as dead."""
     selector = {"matchLabels": {"app": app}}
     resources = {"requests": {"cpu": "100m", "memory": "256Mi"}}
     spec: dict[str, Any] = {

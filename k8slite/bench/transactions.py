@@ -67,7 +67,7 @@ def append_history(
     lag: int = 0,
     unknown: float = 0.01,
 ) -> Iterator[Line]:
-    """Transactions on `keys` keys at a time, and then reads of all keys.
+    """Generate transactions on `keys` keys at a time, followed by reads of all keys.
 
     The share `unknown` ends with `info`, and goes on in the database.
     """

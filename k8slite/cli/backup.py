@@ -218,7 +218,7 @@ def _spec(
 
 
 def _runtime(arguments: argparse.Namespace, old: ClusterSpec, layout: Layout) -> tuple[Choice, str]:
-    """Runtime and proxy, and the socket of a container runtime. Raises CommandFailed.
+    """Choose the restored cluster's runtime, proxy and runtime socket. Raises CommandFailed.
 
     A socket is used only if the user names it: the original's pods may run there.
     """

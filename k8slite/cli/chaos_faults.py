@@ -209,7 +209,7 @@ def _follow(arguments: argparse.Namespace, injection: Injection) -> dict[str, An
 
 
 def _act(arguments: argparse.Namespace, fault: ScriptedFault) -> int:
-    """Stay until a scripted fault has ended, since its code runs in this process."""
+    """Run a scripted fault until it ends, since its code runs in this process."""
     import trio
 
     from k8slite.lab.journal import JournalWriter

@@ -15,7 +15,7 @@ INTERRUPTED: Final = 130
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run one command; its exit code."""
+    """Run one command and return its exit code."""
     if (system := sys.platform) != "linux":
         sys.stderr.write(
             f"error: k8slite is Linux only, and this is {system}: use the Dockerfile in "

@@ -26,7 +26,7 @@ PATIENCE_SECONDS: Final = 120.0
 def wanted_spec(
     arguments: argparse.Namespace, layout: Layout, spec: ClusterSpec, place: Place
 ) -> ClusterSpec:
-    """The spec that a file asks of a cluster. Raises InvalidSpec, UnsupportedOption.
+    """Compute a cluster's desired spec from a file. Raises InvalidSpec or UnsupportedOption.
 
     What the file leaves out has its default, except for the sizes and what the machine has decided.
     """

@@ -71,7 +71,7 @@ class CannotExport(Exception):
 def export(
     layout: Layout, status: Mapping[str, Any], version: str, directory: Path
 ) -> tuple[list[str], list[str]]:
-    """Write the files. Returns their names, and sentences about what could not be gathered.
+    """Write the export, and return its file names and notes on anything not collected.
 
     `status`: as `k8slite status -o json` prints it. Raises CannotExport, OSError.
     """
@@ -167,7 +167,7 @@ def _versions(layout: Layout, option: str) -> list[str]:
 
 
 def _summary(layout: Layout, version: str, missing: list[str]) -> dict[str, Any]:
-    """Versions, and the properties of the machine that most often explain a failure."""
+    """Summarize the versions and the host properties that most often explain a failure."""
     system = ""
     with contextlib.suppress(OSError):
         system = platform.freedesktop_os_release().get("PRETTY_NAME", "")
@@ -190,7 +190,7 @@ def _summary(layout: Layout, version: str, missing: list[str]) -> dict[str, Any]
 
 
 def _listing(layout: Layout) -> Iterator[str]:
-    """Sizes and names of the store's files, which show lost or truncated data."""
+    """List the store's files with their sizes, to reveal lost or truncated data."""
     for path in sorted(layout.data("").glob("raftkv*/*")):
         with contextlib.suppress(FileNotFoundError):
             yield f"{path.stat().st_size:12} {path.relative_to(layout.root)}\n"

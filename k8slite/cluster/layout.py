@@ -75,7 +75,7 @@ class Layout:
 
     @property
     def config(self) -> Path:
-        """Spec and place as JSON. It exists as long as the cluster does."""
+        """The JSON file with the cluster's spec and place. It lasts as long as the cluster."""
         return self.root / CONFIG
 
     @property
@@ -94,17 +94,17 @@ class Layout:
 
     @property
     def lock(self) -> Path:
-        """Locked by the supervisor while it runs: see `lock.py`."""
+        """The lock file that the supervisor holds while it runs. See `lock.py`."""
         return self.root / "run" / "supervisor.lock"
 
     @property
     def operation_lock(self) -> Path:
-        """Locked by the command that scales, restarts or repairs the cluster."""
+        """The lock file held by a command that scales, restarts or repairs the cluster."""
         return self.root / "run" / "operation.lock"
 
     @property
     def restoring(self) -> Path:
-        """Exists until a restore is complete: see `backup/restoring.py`."""
+        """The marker file of an unfinished restore. See `backup/restoring.py`."""
         return self.root / "run" / "restoring"
 
     def config_in_use(self, component: str) -> Path:
@@ -149,7 +149,7 @@ class Layout:
 
     @property
     def volumes(self) -> Path:
-        """Volumes of the storage class `standard`, with a directory for each."""
+        """The parent directory of all volumes in the `standard` storage class."""
         return self.root / "volumes"
 
     def node(self, node: str) -> Path:

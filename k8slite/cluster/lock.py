@@ -28,7 +28,7 @@ class Held(Exception):
 
 
 class Lock:
-    """Held as long as the descriptor is open, in this process or one that has inherited it."""
+    """A file lock, held while its descriptor is open in this process or an inheriting child."""
 
     def __init__(self, fd: int) -> None:
         self.fd = fd

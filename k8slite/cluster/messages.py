@@ -25,7 +25,7 @@ R = TypeVar("R", bound="Request[Any]")
 
 @attrs.frozen
 class Request(Generic[T]):
-    """A message whose answer is a `T`. Its key `op` tells the receiver which class it has.
+    """A request whose answer has type `T`. The `op` key identifies its class to the receiver.
 
     A subclass needs `attrs.frozen` only if it has fields.
     """
@@ -55,7 +55,7 @@ def to_json(message: object) -> Any:
 
 
 def _as_object(value: Any) -> Any:
-    """One level of a value. A class can choose its own form by `to_json` and `from_json`."""
+    """Convert one level of a value to JSON. Classes can define `to_json` and `from_json`."""
     if hasattr(value, "to_json"):
         return value.to_json()
     if isinstance(value, Mapping):

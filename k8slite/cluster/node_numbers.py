@@ -26,7 +26,7 @@ def numbers_of(count: int, vacant: Collection[int]) -> list[int]:
 
 
 def gaps_in(numbers: Collection[int]) -> tuple[int, ...]:
-    """The numbers that are vacant if nodes have these."""
+    """List the unused node numbers below the highest of `numbers`."""
     return tuple(sorted(set(range(1, max(numbers, default=0))) - set(numbers)))
 
 

@@ -24,7 +24,7 @@ SCALAR: Final = Type(_read_scalar, {"type": ["string", "boolean", "integer", "nu
 
 
 def pairs(key: Type, value: Type) -> Type:
-    """A mapping, which is read as a sorted tuple of pairs."""
+    """Create a field type that parses a mapping into a sorted tuple of pairs."""
 
     def read(given: Any) -> tuple[tuple[Any, Any], ...]:
         found = []
@@ -38,7 +38,7 @@ def pairs(key: Type, value: Type) -> Type:
 
 
 def joined(item: Type) -> Type:
-    """A list that is read as its flag has it, with commas. The file may have that form too."""
+    """Create a field type that reads a list, or comma-separated text, into flag syntax."""
     items = list_of(item)
 
     def read(value: Any) -> str:
@@ -62,7 +62,7 @@ WORDS: Final = joined(attrs.evolve(_WORD, read=lambda value: _WORD.read(value).s
 
 
 def assignments(value: Type) -> Type:
-    """A mapping that is read as its flag has it: A=1,B=2. A list of values repeats its key."""
+    """Create a field type that reads a mapping as `A=1,B=2`. A list of values repeats its key."""
     entries = pairs(_WORD, value)
 
     def read(given: Any) -> str:

@@ -53,7 +53,7 @@ def copy_page(root: Path, source: Path, pages: Path) -> Path:
 
 
 def unescape_pipes(row: re.Match[str]) -> str:
-    """GitHub needs a backslash before a pipe in a table's code, but Zensical would show it."""
+    """Unescape pipes in a table row's code. GitHub needs the backslash, but Zensical shows it."""
     return re.sub(r"`[^`]*`", lambda code: code[0].replace("\\|", "|"), row[0])
 
 

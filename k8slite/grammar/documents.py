@@ -92,7 +92,7 @@ def _bad(file: str, text: str, line: int, message: str) -> BadFile:
 
 
 def read_documents(path: Path) -> list[Document]:
-    """The documents of a file, without the empty ones. Raises BadFile, OSError."""
+    """Read a file's non-empty YAML documents. Raises BadFile or OSError."""
     with path.open("rb") as file:
         data = file.read(FILE_BYTES_MAX + 1)
     if len(data) > FILE_BYTES_MAX:
@@ -105,7 +105,7 @@ def read_documents(path: Path) -> list[Document]:
 
 
 def parse_documents(text: str, file: str) -> list[Document]:
-    """The documents of a text, without the empty ones. Raises BadFile."""
+    """Parse a string's non-empty YAML documents. Raises BadFile."""
     documents = []
     try:
         for root, construct in yaml_codec.compose_all(text):

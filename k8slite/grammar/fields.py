@@ -70,7 +70,7 @@ def unknown(what: str, word: object, valid: Collection[str]) -> str:
 
 
 def shown(value: object) -> str:
-    """A wrong value, in a few words for a message."""
+    """Describe an invalid value briefly, for an error message."""
     if value is None:
         return "nothing"
     if isinstance(value, list | tuple | Mapping):
@@ -131,7 +131,7 @@ def _read_positive_duration(value: Any) -> float:
 
 
 def duration_text(seconds: float) -> str:
-    """A duration as files have it, to the nanosecond: `200ms`, `1.5s`, `10m`."""
+    """Format a duration in file notation, to the nanosecond: `200ms`, `1.5s`, `10m`."""
     if seconds >= 60 and seconds % 60 == 0:
         return f"{seconds / 60:.0f}m"
     amount, unit = (f"{seconds * 1000:.6f}", "ms") if 0 < seconds < 1 else (f"{seconds:.9f}", "s")
@@ -201,7 +201,7 @@ def choice(*words: str) -> Type:
 
 
 def matching(pattern: str, description: str) -> Type:
-    """Text that matches the pattern. `description` completes "must be ..."."""
+    """Create a field type for text matching `pattern`. `description` completes "must be ..."."""
 
     def read(value: Any) -> str:
         if not isinstance(value, str) or not re.fullmatch(pattern, value):
@@ -220,14 +220,14 @@ NAME: Final = matching(
 
 
 def mapping(value: Any) -> Mapping[str, Any]:
-    """The value if it is a mapping. An empty value counts as an empty mapping."""
+    """Check that a value is a mapping and return it, treating None as an empty mapping."""
     if value is not None and not isinstance(value, Mapping):
         raise Invalid(f"must be a mapping, not {shown(value)}")
     return value or {}
 
 
 def list_of(item: Type, *, at_least: int = 0) -> Type:
-    """A list, which is read as a tuple."""
+    """Create a field type that parses a list into a tuple."""
 
     def read(value: Any) -> tuple[Any, ...]:
         if value is not None and not isinstance(value, list | tuple):

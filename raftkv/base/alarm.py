@@ -1,6 +1,6 @@
 """Timers that reduce wake-ups: a movable deadline, and periods aligned across processes.
 
-A process that has slept finds the processor's caches cold. So a wake-up costs several times as much
+A process that has slept finds the CPU's caches cold. So a wake-up costs several times as much
 as the work that it is for, and an idle cluster costs what its wake-ups cost.
 """
 

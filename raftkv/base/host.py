@@ -153,7 +153,7 @@ class Host(Protocol):
 
     @property
     def rng(self) -> random.Random:
-        """Cryptographically strong on a real machine, seeded on a simulated one."""
+        """The host's random number generator: secure on a real machine, seeded in simulation."""
         ...
 
     def disk(self, directory: str) -> Disk:

@@ -22,7 +22,7 @@ __all__ = ["Freezer", "Releaser", "release_memory"]
 
 PERIOD_SECONDS: Final = 25.0
 QUIET_SHARE: Final = 0.1
-"""A process is quiet if it has used less than this share of a processor since the last look."""
+"""A process is quiet if it has used less than this share of a CPU since the last look."""
 REST_FACTOR: Final = 1_000
 """A release stops the process, for longer the more objects it has. The next one waits this many
 times as long."""

@@ -12,7 +12,7 @@ __all__ = ["first_leaf", "only_error", "open_background"]
 
 @asynccontextmanager
 async def open_background() -> AsyncIterator[trio.Nursery]:
-    """A nursery whose tasks are cancelled on leaving.
+    """Open a nursery whose tasks are cancelled when the block exits.
 
     A single exception, of the body or of a task, comes out as itself, so that the caller's
     `except ApiError` works; several at once come out as a group.

@@ -2,7 +2,7 @@
 
 A starved process hears everything late, and so probably do the others on its machine. If it took
 that for their failure, then elections, new connections and repeated requests would use up what is
-left of the processor. So it gives them more time, as in Lifeguard (arXiv 1707.00788), and asks less
+left of the CPU. So it gives them more time, as in Lifeguard (arXiv 1707.00788), and asks less
 often. No safety depends on that: a failure is only detected later.
 
 Nothing is stretched outside of `stretching`, so a simulation never depends on the real machine.
@@ -21,14 +21,14 @@ __all__ = ["Meter", "Times", "contention", "is_starved", "stretched", "stretchin
 
 FACTOR_MAX: Final = 8.0
 STRETCHED_SECONDS_MAX: Final = 20.0
-"""Nothing is stretched beyond this. Such a timeout outlasts any wait for a processor."""
+"""Nothing is stretched beyond this. Such a timeout outlasts any wait for a CPU."""
 READ_SECONDS: Final = 0.25
 """The least time between two readings."""
 MEMORY_SECONDS: Final = 5.0
 """After this time, a wait has lost two thirds of its weight."""
 USUAL_WAIT_PER_RUN: Final = 2.0
 USUAL_WAIT_PER_SECOND: Final = 0.025
-"""The normal wait for a processor, per second. Together with `USUAL_WAIT_PER_RUN`, it is more than
+"""The normal wait for a CPU, per second. Together with `USUAL_WAIT_PER_RUN`, it is more than
 the processes of a cluster make each other wait."""
 USUAL_WAIT_AT_START: Final = 0.5
 """The seconds of waiting that are normal at the start, when all processes start at once."""

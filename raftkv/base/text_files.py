@@ -53,7 +53,7 @@ def decode_text(data: bytes, name: str) -> str:
 
 
 def _wide_encoding(data: bytes) -> str:
-    """The encoding if it is UTF-16 or UTF-32. Without a mark, the first character is ASCII."""
+    """Detect UTF-16 or UTF-32. Without a BOM, the first character is assumed to be ASCII."""
     for mark, encoding in BYTE_ORDER_MARKS:
         if data.startswith(mark):
             return encoding

@@ -248,5 +248,5 @@ async def check_nothing_lost(running: Running, acknowledged: dict[str, int]) -> 
 
 
 def run_queue() -> float:
-    """Average number of runnable processes over the last minute, which shows other work."""
+    """Return the one-minute load average, which reveals other work on the machine."""
     return round(os.getloadavg()[0], 2)

@@ -253,7 +253,7 @@ class KvClient(UserRequests):
     # --- members --------------------------------------------------------------------------------
 
     async def ask_member(self, address: Address, request: tuple[Any, ...]) -> Any:
-        """Make a request of the protocol at one address, whichever store answers there.
+        """Send a raw request to one address, without checking which store answers there.
 
         Raises KvError, OSError, ConnectionLost.
         """
@@ -390,7 +390,7 @@ async def open_client(
     user: str | None = None,
     password: str = "",
 ) -> AsyncIterator[KvClient]:
-    """Open a client of the cluster whose members listen at `endpoints`. One that answers is enough.
+    """Open a client for the cluster at `endpoints`. Only one endpoint needs to be reachable.
 
     It connects when the first request is made, so the cluster need not run yet. Members announce
     each new leader, and pending requests follow at once, so list all members. As a fallback, after

@@ -28,7 +28,7 @@ class UserRequests(Router):
     """
 
     async def auth_enable(self) -> None:
-        """Demand a user for every request. The user root must exist, and have the role root."""
+        """Enable authentication. The `root` user must exist and have the `root` role."""
         await self.write(("auth_enable",))
 
     async def auth_disable(self) -> None:

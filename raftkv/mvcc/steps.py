@@ -1,4 +1,4 @@
-"""Work on many keys as a generator, between whose steps the caller can do other work. Pure."""
+"""Splits work on many keys into generator steps, so that other work can run in between (pure)."""
 
 from __future__ import annotations
 

@@ -209,7 +209,7 @@ class RaftLog:
         return entries
 
     def persisted(self) -> None:
-        """The outstanding batch is durable.
+        """Record that the outstanding batch has become durable.
 
         Entries that were truncated meanwhile do not count, as truncate_from lowered `handed`.
         Otherwise a newer entry at the same index, not yet written, would be taken for durable (the

@@ -131,7 +131,7 @@ class Progress:
         return True
 
     def rejected(self, index: int, may_match: int) -> bool:
-        """The member's log does not match at `index`, but may match at `may_match`.
+        """Handle a rejected append: the log differs at `index`, but may match at `may_match`.
 
         Returns False for a stale rejection, which must not move `next` back: responses may be
         reordered and duplicated.

@@ -10,8 +10,8 @@ because the clients answered first also send their next requests first. Therefor
 
 A single client never waits, as only one request is expected.
 
-While the leader has to wait for a processor, both limits are longer. The clients are then late as
-well, and the time in which it gathers is not lost: they get the processor instead.
+While the leader has to wait for a CPU, both limits are longer. The clients are then late as
+well, and the time in which it gathers is not lost: they get the CPU instead.
 """
 
 from __future__ import annotations

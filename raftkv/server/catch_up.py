@@ -1,7 +1,7 @@
 """Throttles a member that is catching up, to protect other members on the same machine.
 
 It takes messages in pieces (`Inbox.take_messages`), lets other processes preempt it (`timeslice`)
-and pauses after each piece. So processors and disk are free for the leader and its clients two
+and pauses after each piece. So CPUs and disk are free for the leader and its clients two
 thirds of the time.
 """
 

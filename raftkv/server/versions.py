@@ -58,7 +58,10 @@ class Versions:
         return found
 
     def _is_unstarted_learner(self, member: int) -> bool:
-        """Such a member has no data to lose, and may be waiting for its address to be corrected."""
+        """Whether a member is a learner that has never started.
+
+        Such a member has no data to lose, and may be waiting for its address to be corrected.
+        """
         info = self._replica.machine.members.get(member)
         is_learner = member in self._replica.node.configuration.learners
         return is_learner and not (info and info.incarnation)

@@ -49,7 +49,10 @@ def own_name(name: str) -> str:
 
 
 def _record(layout: Layout) -> Path:
-    """Has kind's name of a cluster. Others are neither listed nor deleted."""
+    """Return the file that stores a cluster's kind name.
+
+    Clusters without this file are neither listed nor deleted.
+    """
     return layout.data("kind-name")
 
 
@@ -196,7 +199,7 @@ def export_kubeconfig(arguments: argparse.Namespace) -> None:
 
 
 def _kubeconfig(name: str, *, internal: bool) -> dict[str, Any]:
-    """The cluster's own, under kind's name, and with the `apiServerAddress` if there is one."""
+    """Build a cluster's kubeconfig with kind's context name and any `apiServerAddress`."""
     layout, context = find(own_name(name)), f"kind-{name}"
     if not layout.kubeconfig.is_file():
         raise CommandFailed(f'could not locate any control plane nodes for cluster named "{name}"')

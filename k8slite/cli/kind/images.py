@@ -28,7 +28,10 @@ def load_archives(arguments: argparse.Namespace) -> None:
 
 
 def load_images(arguments: argparse.Namespace) -> None:
-    """All are saved first, since loading may enter a user namespace, in which podman fails."""
+    """Load images from a container tool into the cluster.
+
+    All are saved first, since loading may enter a user namespace, in which podman fails.
+    """
     cluster = _cluster(arguments)
     with tempfile.TemporaryDirectory(prefix="kind-images-") as directory:
         images = list(dict.fromkeys(arguments.images))

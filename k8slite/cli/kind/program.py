@@ -98,7 +98,7 @@ class _Parser(argparse.ArgumentParser):
 
 
 def _common() -> _Parser:
-    """The flags that may stand anywhere."""
+    """Build the parser for the global flags, which may appear anywhere on the command line."""
     parser = _Parser(prog="kind", add_help=False, allow_abbrev=False)
     add = parser.add_argument
     add(

@@ -72,7 +72,7 @@ class Manifest:
 
 
 def _build(kind: type[T], stored: dict[str, Any]) -> T:
-    """An attrs class from the fields that it knows. Raises TypeError if one has another type."""
+    """Build an attrs class, ignoring unknown fields. Raises TypeError for a mistyped field."""
     given = {}
     for field in attrs.fields(kind):  # type: ignore[arg-type]  # T cannot be bound to attrs classes
         if field.name in stored:

@@ -52,7 +52,7 @@ class Site:
 
 
 def relocate(objects: dict[Key, Obj], old: Site, new: Site) -> dict[Key, Obj]:
-    """The objects for the new site. Those given are changed in place.
+    """Adapt objects to the new site and return them. The input objects are modified in place.
 
     Raises ValueError if the Services do not fit into the new range.
     """
@@ -94,7 +94,7 @@ class _Move:
         self._hosts = _host_addresses(old, new)
 
     def _address(self, address: str) -> str:
-        """The new address of the machine, a node or a load balancer; others stay."""
+        """Translate a host, node or load balancer address. Other addresses are unchanged."""
         return self._hosts.get(address, address)
 
     def service(self, path: str, service: Obj) -> None:
@@ -210,7 +210,7 @@ def _cluster_ips(spec: Obj) -> list[str]:
 
 
 def _host_addresses(old: Site, new: Site) -> dict[str, str]:
-    """The new addresses of the machine, the nodes and the load balancers, by their old ones."""
+    """Map the old host, node and load balancer addresses to their new addresses."""
     pools = (ipaddress.ip_network(site.place.balancer_pool) for site in (old, new))
     found = {str(before): str(now) for before, now in zip(*pools, strict=False)}
     for number in () if old.spec.has_fleet else old.spec.node_numbers:
@@ -222,7 +222,7 @@ def _host_addresses(old: Site, new: Site) -> dict[str, str]:
 
 
 def _assign(services: Iterable[list[str]], old: Site, new: Site) -> dict[str, str]:
-    """The new cluster IPs by the old ones, from the addresses of each Service.
+    """Map each Service's old cluster IPs to new ones.
 
     An address keeps its position in the range if it can, so `kubernetes` stays the first and the
     name server the tenth. The second address of a Service is dropped if its family is gone.

@@ -168,7 +168,7 @@ def _unpack(entries: Iterator[Any], root: Path, *, owners: bool) -> None:
 
 
 def _sync_file_system(directory: Path) -> None:
-    """Sync one file system. A sync of all would disturb the faults of other clusters' disks."""
+    """Sync one file system. A global sync would interfere with other clusters' disk faults."""
     fd = os.open(directory, os.O_RDONLY)
     try:
         if libc.syncfs(fd):

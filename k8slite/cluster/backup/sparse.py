@@ -36,7 +36,7 @@ def extents_of(fd: int, size: int) -> list[tuple[int, int]]:
 
 
 class Extents:
-    """Reads the entry for these extents. What has been cut off the file since is read as zeros."""
+    """Reads a file's extents as an archive entry. Data truncated meanwhile reads as zeros."""
 
     def __init__(self, fd: int, extents: Sequence[tuple[int, int]]) -> None:
         self.size = sum(EXTENT.size + length for _, length in extents)

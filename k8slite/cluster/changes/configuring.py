@@ -74,7 +74,7 @@ def capacity_of(spec: ClusterSpec, number: int) -> dict[str, str]:
 
 
 def kubelets_to_restart(old: ClusterSpec, new: ClusterSpec) -> list[int]:
-    """The numbers of the nodes whose kubelets have read something that has changed."""
+    """List the nodes whose kubelets must restart because their settings have changed."""
 
     def read(spec: ClusterSpec, number: int) -> tuple[object, ...]:
         own = spec.settings_of(number)

@@ -117,7 +117,7 @@ def plan_restart(view: View, targets: Collection[str], restarted: Collection[str
 
 
 def _wait_until_dispensable(view: View, process: Process) -> Step | None:
-    """Wait for the components that must stand in. A cluster that has too few pauses instead."""
+    """Wait until other replicas can take over. With too few replicas, accept an outage instead."""
     others = [p for p in view.of_role(process.role) if p is not process]
     if not process.runs or process.role not in ("raftkv", "apiserver"):
         return None

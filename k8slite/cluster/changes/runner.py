@@ -40,7 +40,7 @@ class Cluster(Protocol):
 
 
 class Runner:
-    """One operation. Its methods raise NotChanged.
+    """Runs one scale, restart or repair operation. Its methods raise NotChanged.
 
     `timeout`: how long it may go without progress. `show` gets each line of progress once.
     """

@@ -55,7 +55,7 @@ class Resize(Step):
 
 @attrs.frozen
 class SetNodes(Step):
-    """Like `Resize`, if it is not just the nodes with the highest numbers that come or go."""
+    """Like `Resize`, but for adding or removing nodes other than the highest-numbered."""
 
     numbers: tuple[int, ...]
 

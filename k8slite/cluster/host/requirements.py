@@ -62,7 +62,7 @@ def install_command(package: str) -> str:
 
 
 def why_no_start(layout: Layout, new: ClusterSpec | None) -> str:
-    """Why the cluster `new`, or (None) the existing one, cannot start; "" if it can.
+    """Explain why `new` (or the existing cluster, if None) cannot start; "" if it can.
 
     The runtime of a new cluster was checked when it was chosen. That of an existing one is checked
     again, since a reboot resets sysctls and packages get removed.
@@ -186,7 +186,7 @@ def _why_no_namespaces() -> str:
 
 
 def _why_no_cgroups() -> str:
-    """Why root cannot create cgroups; "" if it can. Version 1 has them below CGROUPS."""
+    """Explain why root cannot create cgroups, under cgroup v1 or v2; "" if it can."""
     if any(os.access(path, os.W_OK) for path in (CGROUPS / "cgroup.procs", CGROUPS / "memory")):
         return ""
     if not user_namespace.is_machines_root():

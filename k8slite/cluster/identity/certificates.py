@@ -40,7 +40,10 @@ class Certificates:
 
 
 def begin_certificates(layout: Layout, spec: ClusterSpec, place: Place) -> Certificates:
-    """Fork the child; this process must have one thread and no event loop yet."""
+    """Fork a child that creates the certificates.
+
+    This process must be single-threaded, with no event loop yet.
+    """
     reading, writing = os.pipe2(os.O_CLOEXEC)
     pid = os.fork()
     if pid:

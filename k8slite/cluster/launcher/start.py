@@ -143,7 +143,7 @@ class Started:
                 print(f"note: {warning}", file=sys.stderr)
 
     def wait_end(self) -> None:
-        """Wait until the cluster is stopped by others."""
+        """Wait until another process stops the cluster."""
         while self._next() is not None:
             continue
         self._end(keep_logs=True)

@@ -96,7 +96,7 @@ async def open_proxy(context: Context) -> AsyncIterator[Running]:
 
 
 def _enforcers(context: Context, informers: SharedInformers) -> list[Enforcer | Gate]:
-    """Enforcers of network policies, and the gate where new pods wait for them."""
+    """Create the network policy enforcers, and the gate at which new pods wait for them."""
     if not context.spec.bridged:
         return []
     from k8slite.network.policy.enforcer import Enforcer, PolicyWriter

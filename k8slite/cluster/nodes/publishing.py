@@ -115,7 +115,7 @@ def _service(port: Port, services: Sequence[Obj]) -> tuple[Obj | None, Obj]:
 
 
 def _serving(service: Obj, objects: Objects) -> set[str]:
-    """The nodes that serve a Service: all, or with the policy Local those with a ready pod."""
+    """Find a Service's nodes: all of them, or only nodes with a ready pod under policy Local."""
     if service["spec"].get("externalTrafficPolicy") != "Local":
         return {meta.name(node) for node in objects.nodes}
     return {
@@ -196,7 +196,7 @@ class _Relays:
         return await net.open_stream(Address(second, address.port))
 
     def _aim(self, port: Port, found: list[Endpoint]) -> None:
-        """Say where a port leads. Until the first time, its clients wait."""
+        """Set a port's destinations. Its clients wait until they are first set."""
         relay = self._relays[port]
         if port not in self._aimed:
             self._aimed.add(port)

@@ -123,7 +123,7 @@ def _config(data: Any, name: str, directory: str, document: Document | None) -> 
 
 
 def with_paths_from(directory: str, options: Mapping[str, Any]) -> dict[str, Any]:
-    """The options with absolute paths. Relative ones start at the directory."""
+    """Make the options' paths absolute, resolving relative paths against `directory`."""
 
     def absolute(path: str) -> str:
         return os.path.abspath(os.path.join(directory, os.path.expanduser(path)))

@@ -95,7 +95,7 @@ class ClaimEtcd(Request[None]):
 
 @attrs.frozen
 class Network:
-    """The namespace of each node, that which stands for the machine, and a `topology.Switch`."""
+    """The network namespaces of the nodes and of the stand-in host, and a `topology.Switch`."""
 
     netns: dict[str, str]
     machine: str

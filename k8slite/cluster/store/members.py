@@ -63,7 +63,7 @@ class Members:
         return self.ids[number - 1]
 
     def renewed(self, number: int) -> Members:
-        """A copy with a never used id for this member. The number may be the next free one."""
+        """Return a copy that gives this member a fresh ID. `number` may be the next free one."""
         new = self.id_of(number) + ID_STEP if number <= len(self.ids) else number
         ids = (*self.ids[: number - 1], new, *self.ids[number:])
         return attrs.evolve(self, ids=ids, started=[id_ for id_ in self.started if id_ in ids])

@@ -63,7 +63,7 @@ OUTSIDE_JOBS: Final = (MakeNetwork, WaitReady)
 
 
 class Faults(Protocol):
-    """The active faults, as the rest of the supervisor needs them."""
+    """The interface through which the supervisor accesses the active faults."""
 
     def listed(self) -> list[dict[str, Any]]: ...
     async def heal(self, hosts: Collection[str]) -> None: ...

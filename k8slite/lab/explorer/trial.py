@@ -168,7 +168,7 @@ class Trial:
         await self.wait_until(lambda: False, seconds)
 
     def checkpoint(self, step: int) -> j.Checkpoint:
-        """The record that has the operator judged now, as after this step."""
+        """Build the record that triggers a check of the operator's state after this step."""
         action, text, _ = self.spec.steps[step]
         return j.Checkpoint(self.now(), self.activity.begun, action, text, True, self.spec.ignore)
 

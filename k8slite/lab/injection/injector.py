@@ -142,7 +142,7 @@ class Injector(abc.ABC, Generic[C]):
         return list(self._active.values())
 
     def since(self, time: float) -> list[Active[C]]:
-        """The faults that are in effect, or were so at any moment from this time on."""
+        """List the faults that have been active at any point since `time`."""
         ended = itertools.takewhile(lambda a: a.injection.ended >= time, reversed(self._ended))
         return sorted((a for a in (*self.active(), *ended) if a.has_begun), key=lambda a: a.id)
 

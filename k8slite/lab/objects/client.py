@@ -157,7 +157,7 @@ async def _exchange(client: Client, request: r.Request, accept: str = r.JSON) ->
 
 
 async def _resource(client: Client, name: str, api_version: str = "") -> r.Resource:
-    """Built-in kinds need no discovery. Raises UnknownResource."""
+    """Look up a resource, using discovery unless it is built in. Raises UnknownResource."""
     if kind := by_gvk(api_version, name):
         return r.Resource(kind.group, kind.version, kind.kind, kind.plural, kind.namespaced)
     _, document = await _exchange(client, r.Request("GET", "/apis"), r.DISCOVERY)

@@ -70,7 +70,7 @@ class Resource:
         return Request("PATCH", f"{path}&force=true", body, "application/apply-patch+yaml")
 
     def delete(self, namespace: str, name: str) -> Request:
-        """A deletion that does not wait for the object's dependents."""
+        """Build a DELETE request that does not wait for the object's dependents."""
         return Request("DELETE", self.path(namespace, name), {"propagationPolicy": "Background"})
 
 

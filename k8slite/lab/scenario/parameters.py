@@ -45,7 +45,7 @@ PARAMETERS: Final = Type(
 
 
 def text_of(value: object) -> str:
-    """A value as it is written on the command line and within a text."""
+    """Format a value as it appears on the command line or inside a string."""
     return str(value) if isinstance(value, str) else json.dumps(value, default=str)
 
 

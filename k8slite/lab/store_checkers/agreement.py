@@ -28,11 +28,11 @@ class Agreement:
         self._lost: dict[Member, None] = {}
 
     def lost(self, member: Member) -> None:
-        """The member's disk was replaced: ignore it from now on."""
+        """Ignore a member from now on, because its disk was replaced."""
         self._lost[member] = None
 
     def saw_leader(self, member: Member, term: int) -> None:
-        """Election safety: at most one leader per term."""
+        """Record a leader, and check election safety: at most one leader per term."""
         if member in self._lost:
             return
         other = self.leaders.setdefault(term, member)
@@ -53,7 +53,7 @@ class Agreement:
         self._commits[member, life] = commit
 
     def saw_committed(self, member: Member, index: int, term: int, digest: int) -> None:
-        """State machine safety: all members have the same entry at a committed index."""
+        """Record a committed entry, and check that all members agree on it."""
         if member in self._lost:
             return
         other = self._entries.setdefault(index, (term, digest, member))

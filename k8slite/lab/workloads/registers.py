@@ -83,7 +83,7 @@ class RegisterLoad(Workload):
 
     @abstractmethod
     def connect(self, world: World, name: str) -> AbstractAsyncContextManager[list[Registers]]:
-        """Connections to new registers with this name, which are deleted at the end."""
+        """Connect to new registers with this name, and delete them on exit."""
 
     async def open(self, context: LoadContext) -> LoadClient:
         connections = self.connect(context.world, context.unique_name())

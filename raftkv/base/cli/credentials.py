@@ -51,7 +51,7 @@ def read_password(prompt: str) -> str:
 
 
 def utf8(text: str) -> str:
-    """The text, if it can be sent as a name or a password. Raises UsageError."""
+    """Check that a name or password is valid UTF-8, and return it. Raises UsageError."""
     try:
         text.encode()
     except UnicodeError:

@@ -3,7 +3,7 @@
 Owns: at most one sync at a time, and the eventfd that reports its end.
 
 `KernelSync` uses asynchronous I/O of Linux (io_submit(2), IOCB_CMD_FDSYNC, since 4.18). It needs no
-thread, which would have to wait for the GIL first. A sync takes half the processor time and, while
+thread, which would have to wait for the GIL first. A sync takes half the CPU time and, while
 the event loop is busy, ends 0.1 ms sooner. io_uring is often forbidden in containers. `ThreadSync`
 is for all other machines; trio's worker threads take three times as long.
 """

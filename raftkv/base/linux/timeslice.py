@@ -1,6 +1,6 @@
 """Lets other processes preempt this one, by requesting longer time slices from Linux.
 
-Processes get equal shares of the processors, but one that wakes up has to wait until the running
+Processes get equal shares of the CPUs, but one that wakes up has to wait until the running
 one has used up its slice, up to 4 ms. A put wakes members four times. From Linux 6.12 on, a process
 can request longer slices. Processes with shorter slices then preempt it at once. Its share stays
 the same, and unlike after nice(2), it can return to normal without privileges.

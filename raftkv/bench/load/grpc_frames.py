@@ -69,7 +69,7 @@ class Connection:
         self._received = 0  # bytes since the last window update
 
     def begin(self) -> bytes:
-        """Preface and settings. The windows are so large that the server never waits for them."""
+        """Build the preface and settings, with windows so large that the server never blocks."""
         setting = INITIAL_WINDOW_SIZE.to_bytes(2, "big") + WINDOW_BYTES_MAX.to_bytes(4, "big")
         widen = WINDOW_BYTES_MAX - DEFAULT_WINDOW_BYTES
         return (

@@ -237,7 +237,7 @@ def _lines(area: _Area, panel: Panel) -> Iterator[str]:
 
 
 def spread_out(heights: Sequence[float], gap: float, bottom: float) -> list[float]:
-    """Heights near these sorted ones that are `gap` apart, and not below `bottom`."""
+    """Adjust sorted heights so that they are at least `gap` apart and not below `bottom`."""
     placed: list[float] = []
     for y in heights:
         placed.append(max(y, placed[-1] + gap) if placed else y)

@@ -49,7 +49,7 @@ def is_of_kind(data: Any) -> bool:
 
 
 def translate(data: Any, name: str = "") -> tuple[dict[str, Any], list[str]]:
-    """The options of `up`, with the file's `name` if it has one, and notes. Raises Mistakes.
+    """Translate a kind config to `up` options (with any `name`) and notes. Raises Mistakes.
 
     Each node of kind is a node here. `name`: replaces the file's in the names of the nodes.
     """

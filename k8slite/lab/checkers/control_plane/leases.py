@@ -57,7 +57,7 @@ def _skews(fault: FaultStarted) -> bool:
 
 
 def _early_takeovers(journal: Journal) -> Iterator[Violation]:
-    """Leases that were taken before they expired. Those after a clock skew are not judged."""
+    """Find Leases that were taken over before they expired, ignoring any after a clock skew."""
     skewed = [span.start for span in journal.faults if _skews(span.fault)]
     for held in journal.of(LeaseHeld):
         if held.early > EARLY_SECONDS and not any(start <= held.t for start in skewed):

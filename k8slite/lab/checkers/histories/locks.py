@@ -68,7 +68,7 @@ class LockHistory(HistoryChecker):
     def check_run(
         self, check: Check, journal: Journal, load: LoadStarted, calls: Sequence[Call]
     ) -> Check:
-        """Weaken a pass if a fault met no held lock, since only then can a holder be forgotten."""
+        """Qualify a pass if no lock was held during a fault, as then no holder could be lost."""
         faults, holds = faults_of(journal, load), list(_holds(calls))
         refusals = sorted(op.sent for op in journal.ops.get(load.load, ()) if op.rejected)
         unmet = [span for span in faults if not self._was_held(span, holds, refusals)]

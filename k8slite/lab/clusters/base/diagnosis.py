@@ -24,7 +24,7 @@ ANSWER_SECONDS: Final = 3.0
 
 
 def diagnose(layout: Layout, rest: Rest, operators: Sequence[Operator]) -> dict[str, str]:
-    """Texts by title. Works also if the API server or the whole cluster is down."""
+    """Collect diagnostics by title, even if the API server or the whole cluster is down."""
     parts = {"events": _last(_events(rest), EVENTS)}
     for number, operator in enumerate(operators, 1):
         name = f"operator {number}" if len(operators) > 1 else "operator"

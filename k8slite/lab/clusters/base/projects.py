@@ -56,7 +56,7 @@ def without_placeholder_bundle(obj: Obj) -> Obj:
 
 
 def _at(value: object, *path: str) -> Obj:
-    """A nested mapping. Manifests are not validated yet, so anything else counts as empty."""
+    """Look up a nested mapping. Anything else counts as empty, as manifests are unvalidated."""
     for key in path:
         value = value.get(key) if isinstance(value, dict) else None
     return value if isinstance(value, dict) else {}

@@ -45,7 +45,7 @@ def _prime(rng: random.Random) -> int:
 
 
 def _is_prime(number: int, rng: random.Random) -> bool:
-    """Miller and Rabin's test; wrong once in 4 ** ROUNDS."""
+    """Test primality with Miller-Rabin. The error probability is at most 4 ** -ROUNDS."""
     if any(number % small == 0 for small in (3, 5, 7, 11, 13, 17, 19, 23, 29, 31, 37)):
         return False
     odd, twos = number - 1, 0

@@ -214,7 +214,7 @@ class Observers:
         return self._application.dead_loads()
 
     async def confirm_recovery(self) -> None:
-        """Just before the loads stop: give one that fails again the rest of its time to recover."""
+        """Give a load that is failing again its remaining time to recover, before loads stop."""
         if await self._application.confirm_loads():
             await self._pods.finish()  # their logs may tell why
 

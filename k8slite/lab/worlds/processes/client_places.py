@@ -70,7 +70,7 @@ class ProcessLauncher:
         return None
 
     def _pid_here(self, pid: int, start: int) -> int:
-        """Our id for a process of the cluster, or 0 if it has ended."""
+        """Translate a cluster process's PID into our PID namespace, or return 0 if it exited."""
         if not self._spec.user_namespace:
             return pid if alive(pid, start) else 0
         # The cluster of an ordinary user has a PID namespace of its own.

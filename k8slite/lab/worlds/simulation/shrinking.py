@@ -30,7 +30,7 @@ def faults_of(steps: Steps) -> list[s.Inject]:
 
 
 def shrink(scenario: Scenario, seed: int, first_failing: FirstFailing) -> Scenario:
-    """The smallest variant that was found to fail with this seed, which it contains."""
+    """Find the smallest variant of a scenario that still fails with `seed`, and pin that seed."""
     best = attrs.evolve(scenario, seed=seed, steps=s.expand(scenario.steps, seed))
     while True:
         found = first_failing(filter(None, map(partial(_valid, best), _smaller(best.steps))))

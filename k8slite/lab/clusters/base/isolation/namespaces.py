@@ -56,7 +56,7 @@ def why_no_namespaces() -> str:
 def open_namespaces(
     directory: Path, mounts: Mapping[str, Path], own_ports: Collection[int]
 ) -> Iterator[Namespaces]:
-    """Namespaces that have `mounts` at the paths of their keys. Raises CannotIsolate.
+    """Open namespaces with each of `mounts` mounted at its key. Raises CannotIsolate.
 
     From inside, what listens on the machine's loopback now can be reached, except at `own_ports`.
     Other machines can be reached if slirp4netns is installed. `directory` is for files.

@@ -108,5 +108,5 @@ class PodMechanism(abc.ABC, Generic[E]):
         """
 
     async def before_start(self, pod: PodInfo) -> bool:
-        """Prepare the start of a container of any pod. With False, it is asked again."""
+        """Prepare for any pod's container to start. Return False to be called again later."""
         return True
