@@ -75,11 +75,11 @@ class FifoCache(Generic[T]):
         self._found.clear()
 
     def key(self, value: Any) -> bytes:
-        """The key of a value, for `find` and `keep`."""
+        """Return the key of a value, for `find` and `keep`."""
         return orjson.dumps(value)
 
     def find(self, key: bytes) -> T | None:
-        """The cached result, or None."""
+        """Return the cached result, or None."""
         return self._found.get(key)
 
     def keep(self, key: bytes, result: T) -> None:

@@ -58,7 +58,7 @@ class CustomKind:
 
 
 def custom_kinds(definition: Obj) -> Iterator[CustomKind]:
-    """The served versions of a definition, in the order of discovery."""
+    """Yield the served versions of a definition, in the order of discovery."""
     spec = definition["spec"]
     names, group = spec["names"], spec["group"]
     stored_as = next(
@@ -129,8 +129,8 @@ class Names(NamedTuple):
 
 
 def accept_names(definition: Obj, taken: Names) -> tuple[Obj, tuple[str, str] | None]:
-    """The accepted names of a definition, and the reason and message of its condition if a name is
-    already in use.
+    """Return the accepted names of a definition, and the reason and message of its condition if a
+    name is already in use.
     """
     wanted = definition["spec"]["names"]
     accepted: Obj = copy((definition.get("status") or {}).get("acceptedNames") or {})

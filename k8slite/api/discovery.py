@@ -20,7 +20,7 @@ AGGREGATED_V2BETA1 = "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGro
 
 
 def api_versions(server_address: str) -> Obj:
-    """The response to GET /api."""
+    """Return the response to GET /api."""
     return {
         "kind": "APIVersions",
         "versions": ["v1"],
@@ -80,7 +80,7 @@ BUILT_IN, CUSTOM = 15, Priority(1000, 100)
 
 
 def priority_of(group: str, version: str) -> Priority:
-    """The priority of a group: from kube-apiserver's table, or the one for custom groups."""
+    """Return the priority of a group: from kube-apiserver's table, or the one for custom groups."""
     if group not in _GROUPS:
         return CUSTOM
     return Priority(_GROUPS[group], _VERSIONS.get((group, version), BUILT_IN))
@@ -116,13 +116,13 @@ def _height(group: str, version: str, found: list[Kind] | Remote) -> int:
 
 
 def api_group_list(kinds: Iterable[Kind], remotes: Iterable[Remote] = ()) -> Obj:
-    """The response to GET /apis."""
+    """Return the response to GET /apis."""
     groups = [_group(name, list(v)) for name, v in _by_group(kinds, remotes).items() if name]
     return {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}
 
 
 def api_group(kinds: Iterable[Kind], group: str, remotes: Iterable[Remote] = ()) -> Obj | None:
-    """The response to GET /apis/GROUP; None if there is no such group."""
+    """Return the response to GET /apis/GROUP, or None if there is no such group."""
     versions = _by_group(kinds, remotes).get(group)
     if not group or versions is None:
         return None
@@ -151,9 +151,9 @@ def api_resource_list(
     version: str,
     stored: Callable[[Kind], str] = stored_as,
 ) -> Obj | None:
-    """The response to GET /api/v1 or /apis/GROUP/VERSION; None if it is not served.
+    """Return the response to GET /api/v1 or /apis/GROUP/VERSION, or None if it is not served.
 
-    `stored`: the group and version in which a kind's objects are stored. Clients for storage
+    `stored` is the group and version in which a kind's objects are stored. Clients for storage
     migration compare its hash.
     """
     found = [k for k in kinds if k.group == group and k.version == version]
@@ -207,7 +207,7 @@ def _subresource(kind: Kind, sub: Subresource) -> Obj:
 def aggregated(
     kinds: Iterable[Kind], *, core: bool, version: str = "v2", remotes: Iterable[Remote] = ()
 ) -> Obj:
-    """All groups with all resources in one response: of /api (core) or /apis. v2 or v2beta1."""
+    """Build the aggregated discovery document (v2 or v2beta1) for /api or /apis."""
     items: list[Obj] = []
     for group, versions in _by_group(kinds, remotes).items():
         if core is not (group == ""):

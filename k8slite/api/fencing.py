@@ -28,7 +28,7 @@ class Claim(NamedTuple):
     holder: str
 
     def encode(self) -> str:
-        """The header's value, such as "kube-system/kube-scheduler 3 scheduler-1"."""
+        """Return the header's value, such as "kube-system/kube-scheduler 3 scheduler-1"."""
         return f"{self.namespace}/{self.name} {self.transitions} {quote(self.holder)}"
 
     @staticmethod
@@ -39,7 +39,7 @@ class Claim(NamedTuple):
         return Claim(namespace, name, int(transitions), unquote(holder))
 
     def holds(self, lease: Obj) -> bool:
-        """Whether the Lease matches the claim."""
+        """Return whether the Lease matches the claim."""
         spec = lease.get("spec") or {}
         term = spec.get("leaseTransitions") or 0
         return spec.get("holderIdentity") == self.holder and term == self.transitions

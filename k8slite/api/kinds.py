@@ -82,7 +82,7 @@ class Kind:
         return "list" in self.verbs and self.plural != "componentstatuses"
 
     def path(self, namespace: str | None = None, name: str = "", subresource: str = "") -> str:
-        """The URL path of the collection, of one object, or of its subresource."""
+        """Return the URL path of the collection, of one object, or of its subresource."""
         root = f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
         if self.namespaced and namespace:
             root += f"/namespaces/{namespace}"
@@ -93,7 +93,7 @@ class Kind:
 
 
 def read_data(name: str) -> bytes:
-    """The bytes of a file under k8slite/api/data."""
+    """Return the bytes of a file under k8slite/api/data."""
     # faster than importlib.resources, which would take 30 ms at the start of every process
     folder = __file__.removesuffix("kinds.py")
     loader: Any = __spec__.loader
@@ -148,12 +148,14 @@ for _kind in KINDS:
 
 
 def by_path(group: str, version: str, plural: str) -> Kind | None:
-    """The built-in kind served at /apis/GROUP/VERSION/.../PLURAL; group is "" for /api/v1."""
+    """Return the built-in kind served at /apis/GROUP/VERSION/.../PLURAL; group is ""
+    for /api/v1.
+    """
     return _BY_PATH.get((group, version, plural))
 
 
 def by_gvk(api_version: str, kind: str) -> Kind | None:
-    """The built-in kind with this apiVersion and kind."""
+    """Return the built-in kind with this apiVersion and kind."""
     return _BY_GVK.get((api_version, kind))
 
 

@@ -28,7 +28,7 @@ def name(o: Obj) -> str:
 
 
 def shown_name(o: Obj) -> str:
-    """The name for messages; the prefix, if the name is yet to be generated."""
+    """Return the name for messages; the prefix, if the name is yet to be generated."""
     return str(o["metadata"].get("name") or o["metadata"].get("generateName", ""))
 
 
@@ -57,12 +57,14 @@ def generation(o: Obj) -> int:
 
 
 def deleting(o: Obj) -> bool:
-    """Whether deletion was requested. Finalizers or a grace period may delay it."""
+    """Return whether deletion was requested. Finalizers or a grace period may delay it."""
     return bool(o["metadata"].get("deletionTimestamp"))
 
 
 def key(o: Obj) -> str:
-    """The key for informers and work queues: "namespace/name", or "name" if cluster-scoped."""
+    """Return the key for informers and work queues: "namespace/name", or "name" if
+    cluster-scoped.
+    """
     metadata = o["metadata"]
     space = metadata.get("namespace")
     return f"{space}/{metadata['name']}" if space else metadata["name"]
@@ -73,7 +75,7 @@ def make_key(namespace: str | None, name: str) -> str:
 
 
 def split_key(key: str) -> tuple[str, str]:
-    """The (namespace, name) of a key. The namespace is "" for cluster-scoped objects."""
+    """Return the (namespace, name) of a key. The namespace is "" for cluster-scoped objects."""
     space, _, own = key.rpartition("/")
     return space, own
 
@@ -83,7 +85,10 @@ def owner_references(o: Obj) -> list[Obj]:
 
 
 def controller_of(o: Obj) -> Obj | None:
-    """The owner reference of the controller that manages o, or None. An object has at most one."""
+    """Return the owner reference of the controller that manages o, or None.
+
+    An object has at most one.
+    """
     for reference in owner_references(o):
         if reference.get("controller"):
             return reference
@@ -98,7 +103,7 @@ def is_controlled_by(o: Obj, owner: Obj) -> bool:
 def owner_reference(
     kind: "Kind", owner: Obj, *, controller: bool = True, block: bool = True
 ) -> Obj:
-    """An ownerReference to `owner`, which has this kind."""
+    """Return an ownerReference to `owner`, which has this kind."""
     reference: Obj = {
         "apiVersion": kind.api_version,
         "kind": kind.kind,
@@ -113,7 +118,9 @@ def owner_reference(
 
 
 def copy(value: T) -> T:
-    """A deep copy of JSON-shaped data (dicts, lists, scalars): much faster than copy.deepcopy."""
+    """Return a deep copy of JSON-shaped data (dicts, lists, scalars): much faster than
+    copy.deepcopy.
+    """
     return _copy(value)  # type: ignore[no-any-return]  # the copy has the shape of the original
 
 
@@ -134,7 +141,7 @@ LAST_TIME = 253402300799.0
 
 
 def format_time(epoch: float) -> str:
-    """Seconds since 1970 as metav1.Time: "2026-01-02T03:04:05Z" (whole seconds, rounded down)."""
+    """Format a Unix time as metav1.Time, such as "2026-01-02T03:04:05Z", rounding down."""
     return _format_seconds(int(epoch // 1))
 
 
@@ -145,7 +152,7 @@ def _format_seconds(epoch: int) -> str:
 
 
 def format_micro_time(epoch: float) -> str:
-    """Seconds since 1970 as metav1.MicroTime: "2026-01-02T03:04:05.000000Z"."""
+    """Format a Unix time as metav1.MicroTime, such as "2026-01-02T03:04:05.000000Z"."""
     micros = round(epoch * 1_000_000)
     seconds, micros = divmod(micros, 1_000_000)
     return datetime.fromtimestamp(seconds, UTC).isoformat()[:19] + f".{micros:06d}Z"
@@ -170,7 +177,7 @@ def parse_time(text: str) -> float:
 
 
 def get_condition(o: Obj, type_: str) -> Obj | None:
-    """The entry of status.conditions with this type, or None."""
+    """Return the entry of status.conditions with this type, or None."""
     for condition in (o.get("status") or {}).get("conditions") or ():
         if condition.get("type") == type_:
             return condition  # type: ignore[no-any-return]  # the shape is the API's
@@ -178,7 +185,7 @@ def get_condition(o: Obj, type_: str) -> Obj | None:
 
 
 def time_of(condition: Obj, field: str = "lastTransitionTime") -> float:
-    """The time in seconds since 1970; the year 1 if it is missing, as in Go."""
+    """Return the time in seconds since 1970; the year 1 if it is missing, as in Go."""
     told = condition.get(field)
     return parse_time(told) if told else ZERO_TIME
 
@@ -212,11 +219,11 @@ def set_condition(status: Obj, condition: Obj, now: str) -> bool:
 
 
 def observed(o: Obj) -> Obj:
-    """The field observedGeneration of a condition, if the object has a generation."""
+    """Return the field observedGeneration of a condition, if the object has a generation."""
     return {"observedGeneration": generation(o)} if generation(o) else {}
 
 
 def disruption_target(pod: Obj, reason: str, message: str) -> Obj:
-    """The condition DisruptionTarget, which says why a pod is being evicted."""
+    """Return the condition DisruptionTarget, which says why a pod is being evicted."""
     told = {"status": "True", "reason": reason, "message": message}
     return {"type": "DisruptionTarget", **observed(pod), **told}

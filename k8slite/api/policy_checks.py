@@ -60,7 +60,7 @@ def with_custom(definitions: Collection[Obj]) -> Resolve:
 
 
 def _whole(schema: Obj) -> Obj:
-    """A definition's schema with the fields that all objects have."""
+    """Return a definition's schema with the fields that all objects have."""
     common = {
         "apiVersion": _SCALARS["s"],
         "kind": _SCALARS["s"],
@@ -70,7 +70,7 @@ def _whole(schema: Obj) -> Obj:
 
 
 def _schema(type_: Type, made: dict[str, Obj]) -> Obj:
-    """The type as a structural schema. Types can be recursive."""
+    """Return the type as a structural schema. Types can be recursive."""
     found = made.get(type_.name)
     if found is None:
         found = made[type_.name] = {"type": "object", "properties": {}}
@@ -88,7 +88,7 @@ def _field(field: Field, shape: str, made: dict[str, Obj]) -> Obj:
 
 
 def type_warnings(policy: Obj, resolve: Resolve = built_in_schema) -> list[Obj]:
-    """The expressionWarnings for a policy's status."""
+    """Return the expressionWarnings for a policy's status."""
     spec = policy.get("spec") or {}
     kinds = list(_kinds(spec, resolve))[:KINDS_MAX]
     environments = [(kind, _environment(schema)) for kind, schema in kinds]
@@ -108,7 +108,7 @@ def type_warnings(policy: Obj, resolve: Resolve = built_in_schema) -> list[Obj]:
 
 
 def _kinds(spec: Obj, resolve: Resolve) -> Iterator[tuple[Kind, Obj]]:
-    """Kinds that the rules name explicitly. Rules with wildcards are skipped."""
+    """Yield the kinds that the rules name explicitly. Rules with wildcards are skipped."""
     seen: set[Kind] = set()
     for rule in (spec.get("matchConstraints") or {}).get("resourceRules") or ():
         axes = [rule.get(key) or () for key in ("apiGroups", "apiVersions", "resources")]

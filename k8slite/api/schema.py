@@ -110,7 +110,9 @@ class Field:
         return self.name in self.owner.required
 
     def zero(self) -> Any:
-        """Go's zero value as JSON: null for lists, maps, bytes, times and pointers to text."""
+        """Return Go's zero value as JSON: null for lists, maps, bytes, times and
+        pointers to text.
+        """
         if self.shape or (self.code == "s" and self.keeps_zero and not self.required):
             return None
         return self.type.zero() if self.code == "@" else _ZEROS.get(self.code)
@@ -150,11 +152,11 @@ class Type:
         self.zeros = tuple(field for field in self.fields.values() if field.always_written)
 
     def zero(self) -> dict[str, Any]:
-        """A new value of this type as Go writes it, without any field set."""
+        """Return a new value of this type as Go writes it, without any field set."""
         return {field.name: field.zero() for field in self.zeros}
 
     def keeping_empty(self, fields: tuple[str, ...]) -> Type:
-        """A copy of this type that keeps empty lists and maps in these fields."""
+        """Return a copy of this type that keeps empty lists and maps in these fields."""
         twin = copy(self)
         twin.fields = dict(self.fields)
         for name in fields:
@@ -180,7 +182,7 @@ def _by_gvk() -> dict[tuple[str, str, str], str]:
 
 @cache
 def get_type(name: str) -> Type:
-    """The type with this short name. Raises KeyError."""
+    """Return the type with this short name. Raises KeyError."""
     return Type(name, _entries()[name])
 
 
@@ -200,5 +202,7 @@ _META_KINDS = {
 
 
 def type_of(kind: Kind) -> Type | None:
-    """The type of a built-in kind; None for custom ones, whose schema is in their definition."""
+    """Return the type of a built-in kind, or None for custom ones, whose schema is in their
+    definition.
+    """
     return type_of_gvk(kind.group, kind.version, kind.kind)

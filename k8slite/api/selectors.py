@@ -59,7 +59,7 @@ class Requirement(NamedTuple):
 
 
 class LabelSelector(NamedTuple):
-    """Requirements that must all match. `nothing`: the selector matches no object."""
+    """Requirements that must all match. `nothing` means that the selector matches no object."""
 
     requirements: tuple[Requirement, ...] = ()
     nothing: bool = False
@@ -88,7 +88,7 @@ TERMS_MAX = 200
 
 
 class SelectorError(ValueError):
-    """The selector is invalid; the message is that of kube-apiserver."""
+    """Raised when the selector is invalid, with the same message as kube-apiserver."""
 
 
 def _check_count(terms: int) -> None:
@@ -138,7 +138,7 @@ def from_object(selector: Obj | None) -> LabelSelector:
 
 
 def shown_selector(selector: Obj | None) -> str:
-    """A LabelSelector as Go prints it."""
+    """Format a LabelSelector as Go prints it."""
     if selector is None:
         return "nil"
     labels = "".join(f"{k}: {v}," for k, v in sorted((selector.get("matchLabels") or {}).items()))
@@ -278,8 +278,9 @@ class FieldSelector(NamedTuple):
         return not self.terms
 
     def required(self, path: str) -> str | None:
-        """The value that the selector requires for this field, or None. Allows a direct lookup by
-        name.
+        """Return the value that the selector requires for this field, or None.
+
+        Allows a direct lookup by name.
         """
         for term in self.terms:
             if term.path == path and term.equal:
@@ -366,7 +367,7 @@ def check_fields(kind: Kind, selector: FieldSelector) -> None:
 
 
 def _not_selectable(kind: Kind, path: str) -> str:
-    """The error message, which differs between kinds."""
+    """Return the error message, which differs between kinds."""
     match kind.resource:
         case "jobs.batch":
             return f"field label {quote(path)} not supported for Job"
@@ -406,7 +407,7 @@ _ALIASES = {
 
 
 def field_value(o: Obj, path: str) -> str:
-    """The value at a dotted path as text; "" if absent, "true"/"false" for booleans."""
+    """Return the value at a dotted path as text, or "" if absent, "true"/"false" for booleans."""
     value = value_at(o, path)
     if value is None or isinstance(value, dict | list):
         if path == "status.podIPs" and value:

@@ -47,8 +47,9 @@ _WITHOUT_VALUE = frozenset((REQUIRED, FORBIDDEN, TOO_LONG, INTERNAL))
 
 
 class FieldError(NamedTuple):
-    """One invalid field. `type`: one of the constants above. `field`: a path such as
-    "spec.ports[0].name".
+    """One invalid field.
+
+    `type`: one of the constants above. `field` is a path such as "spec.ports[0].name".
     """
 
     type: str
@@ -57,8 +58,8 @@ class FieldError(NamedTuple):
     detail: str = ""
 
     def body(self) -> str:
-        """The message without the field, such as `Invalid value: 70000: must be between 1 and
-        65535, inclusive`.
+        """Return the message without the field, such as `Invalid value: 70000: must be between 1
+        and 65535, inclusive`.
         """
         label = INVALID if self.type is TYPE_INVALID else self.type
         hidden = self.type in _WITHOUT_VALUE or self.bad_value is OMITTED
@@ -192,7 +193,7 @@ class ApiError(Exception):
         return f"ApiError({self.code}, {self.reason!r}, {self.message!r})"
 
     def to_status(self) -> Obj:
-        """The error as a `Status` object, as an API server sends it."""
+        """Return the error as a `Status` object, as an API server sends it."""
         status: Obj = {
             "kind": "Status",
             "apiVersion": "v1",
@@ -222,7 +223,7 @@ class ignoring(AbstractContextManager["ignoring"]):
 
 
 def from_status(status: Obj, code: int = 0) -> ApiError:
-    """Convert a Status object. `code`: the HTTP status, used if the object has none."""
+    """Convert a Status object. `code` gives the HTTP status, used if the object has none."""
     details = status.get("details")
     return ApiError(
         status.get("code") or code or 500,
@@ -234,7 +235,7 @@ def from_status(status: Obj, code: int = 0) -> ApiError:
 
 
 def success(details: Obj | None = None) -> Obj:
-    """The Status in the response to a deletion."""
+    """Return the Status in the response to a deletion."""
     status: Obj = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success"}
     if details is not None:
         status["details"] = details

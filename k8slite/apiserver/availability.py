@@ -41,7 +41,10 @@ WAIT_SHARE: Final = 0.2
 
 
 class OutOfRotation(ApiError):
-    """The request was not executed. The response asks the client to close its connection."""
+    """Raised when the request was not executed.
+
+    The response asks the client to close its connection.
+    """
 
     def __init__(self) -> None:
         error = store_unavailable("this API server is cut off from it, but others are not")
@@ -170,7 +173,7 @@ class Availability:
             scope.cancel()
 
     def concerns(self, *, writes: bool) -> bool:
-        """Whether a request must go through `guard`. Reads skip it while all is well."""
+        """Return whether a request must go through `guard`. Reads skip it while all is well."""
         return bool(self._period) and (writes or self.silent_seconds > 0 or not self.in_rotation)
 
     async def guard(self, serve: Callable[[], Awaitable[T]], *, writes: bool) -> T:

@@ -9,7 +9,7 @@ GATES = (MAX_UNAVAILABLE_STATEFUL_SET,)
 
 
 def enabled_by(flag: str) -> frozenset[str]:
-    """The gates that `--feature-gates A=true,B=false` enables. Raises ValueError."""
+    """Return the gates that `--feature-gates A=true,B=false` enables. Raises ValueError."""
     values: dict[str, str] = {}
     for setting in filter(None, flag.replace(" ", "").split(",")):
         gate, _, value = setting.partition("=")

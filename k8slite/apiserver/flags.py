@@ -73,7 +73,7 @@ def add_flags(parser: argparse.ArgumentParser) -> None:
 
 
 def read_flags(arguments: argparse.Namespace) -> ApiserverConfig:
-    """The configuration for the parsed flags. Raises OSError, ValueError."""
+    """Return the configuration for the parsed flags. Raises OSError or ValueError."""
     key = arguments.service_account_signing_key_file
     return ApiserverConfig(
         listen=(parse_address(arguments.listen),),

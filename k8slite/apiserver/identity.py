@@ -21,20 +21,20 @@ _SYSTEM_FIELDS = {
 
 
 def new_uid(rng: random.Random) -> str:
-    """A random UUID (version 4). `uuid.UUID` would take five times as long."""
+    """Return a random UUID (version 4). `uuid.UUID` would take five times as long."""
     text = f"{rng.getrandbits(128) & ~(0b11 << 62) | 0b10 << 62:032x}"
     return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-{text[16:20]}-{text[20:]}"
 
 
 def new_name(prefix: str, rng: random.Random) -> str:
-    """A random name for an object with generateName."""
+    """Return a random name for an object with generateName."""
     suffix = "".join(rng.choice(_ALPHABET) for _ in range(_SUFFIX))
     return prefix[: _NAME_MAX - _SUFFIX] + suffix
 
 
 @lru_cache(maxsize=256)
 def lasting_name(prefix: str, owner: str) -> str:
-    """A name like those of `new_name`, but always the same for the same owner."""
+    """Return a name like those of `new_name`, but always the same for the same owner."""
     number = zlib.crc32(owner.encode())
     suffix = ""
     for _ in range(_SUFFIX):

@@ -25,7 +25,7 @@ _FIXED = {(kind.group, kind.version, kind.plural): kind for kind in (*KINDS, *RE
 
 
 def is_custom(kind: Kind) -> bool:
-    """Whether the kind comes from a CustomResourceDefinition."""
+    """Return whether the kind comes from a CustomResourceDefinition."""
     return kind.resource not in KIND and kind not in RESOURCE_METRICS
 
 
@@ -48,7 +48,7 @@ class KindTable:
         return self._memo
 
     def find(self, group: str, version: str, plural: str) -> Kind | None:
-        """The kind served at this path, or None."""
+        """Return the kind served at this path, or None."""
         found = _FIXED.get((group, version, plural))
         if found is not None:
             return found
@@ -57,32 +57,32 @@ class KindTable:
         return None if custom is None else custom.kind
 
     def serves(self, group: str, version: str) -> bool:
-        """Whether any kind is served in this group and version."""
+        """Return whether any kind is served in this group and version."""
         self._refresh()
         return (group, version) in self._group_versions
 
     def custom(self, kind: Kind) -> CustomKind | None:
-        """The version of the definition for this kind; None for built-in kinds."""
+        """Return the version of the definition for this kind, or None for built-in kinds."""
         self._refresh()
         return self._custom.get((kind.group, kind.version, kind.plural))
 
     def printer_columns(self, kind: Kind) -> tuple[Obj, ...]:
-        """The columns of a custom kind's table."""
+        """Return the columns of a custom kind's table."""
         custom = self.custom(kind) if is_custom(kind) else None
         return custom.printer_columns if custom is not None else ()
 
     def deprecation(self, kind: Kind) -> str:
-        """The deprecation warning for a custom resource's version, or ""."""
+        """Return the deprecation warning for a custom resource's version, or ""."""
         custom = self.custom(kind) if is_custom(kind) else None
         return custom.deprecation_warning if custom is not None else ""
 
     def all(self) -> list[Kind]:
-        """All kinds, in the order of discovery."""
+        """Return all kinds, in the order of discovery."""
         self._refresh()
         return [*KINDS, *RESOURCE_METRICS, *(custom.kind for custom in self._custom.values())]
 
     def versions(self, kind: Kind) -> list[Kind]:
-        """All kinds that serve the same objects."""
+        """Return all kinds that serve the same objects."""
         key = "versions", storage_kind(kind).resource
         if key not in self.memo:
             self.memo[key] = [each for each in self.all() if storage_kind(each).resource == key[1]]
@@ -90,7 +90,7 @@ class KindTable:
         return found
 
     def schemas(self, group: str, version: str) -> dict[str, Obj]:
-        """The schemas by kind, for kinds in this group and version that are not built in."""
+        """Return the schemas by kind, for kinds in this group and version that are not built in."""
         if group == RESOURCE_METRICS[0].group and version == RESOURCE_METRICS[0].version:
             return dict(SCHEMAS)
         self._refresh()
@@ -119,7 +119,7 @@ class KindTable:
         }
 
     def _kinds_of(self, definition: Entry) -> tuple[CustomKind, ...]:
-        """The kinds of a definition, cached until its revision changes."""
+        """Return the kinds of a definition, cached until its revision changes."""
         made = self._made.get(definition.key)
         if made is None or made[0] != definition.revision:
             obj = definition.parsed()

@@ -108,7 +108,7 @@ class Listeners:
 
 
 def _address_of(stream: trio.abc.Stream) -> Address | None:
-    """The address of the peer."""
+    """Return the address of the peer."""
     if not isinstance(stream, trio.SocketStream):
         return None
     try:

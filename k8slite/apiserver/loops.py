@@ -35,8 +35,9 @@ async def run_rounds(
     every_seconds: float = float("inf"),
     retry_seconds: float = RETRY_SECONDS,
 ) -> None:
-    """Run forever: call `work` at the start, after each change of an object of these kinds, and at
-    least every `every_seconds`. If it returns False, it runs again after `retry_seconds`.
+    """Call `work` at the start and whenever objects of these kinds change, until cancelled.
+
+    It also runs at least every `every_seconds`, and after `retry_seconds` if it returns False.
     """
     news = trio.Event()
 

@@ -94,7 +94,7 @@ class Metrics:
         applied: bool = False,
         dry_run: bool = False,
     ) -> None:
-        """Count a response. `complete`: its seconds and bytes, unless it is a stream.
+        """Count a response. `complete` is its seconds and bytes, unless it is a stream.
 
         Unknown resources are counted without a name, so that clients cannot create any number of
         rows.
@@ -179,7 +179,7 @@ class Metrics:
 
 
 def _scope(info: RequestInfo) -> str:
-    """The scope label, which service level objectives for latency depend on."""
+    """Return the scope label, which service level objectives for latency depend on."""
     if info.name or info.verb == "create":
         return "resource"
     if info.namespace:

@@ -54,25 +54,25 @@ _SAME_OBJECTS = {"events.events.k8s.io": "events"}
 
 
 def storage_kind(kind: Kind) -> Kind:
-    """The kind (group and version) in which objects of `kind` are stored."""
+    """Return the kind (group and version) in which objects of `kind` are stored."""
     resource = _SAME_OBJECTS.get(kind.resource, kind.resource)
     return KIND.get(resource, kind)
 
 
 def resource_prefix(group: str, plural: str) -> bytes:
-    """The store prefix of a resource, with the final slash."""
+    """Return the store prefix of a resource, with the final slash."""
     path = f"{group}/{plural}/" if group else f"{plural}/"
     return ROOT + path.encode()
 
 
 def storage_key(kind: Kind, namespace: str, name: str) -> bytes:
-    """The store key of one object; kind is the storage kind."""
+    """Return the store key of one object; kind is the storage kind."""
     rest = f"{namespace}/{name}" if kind.namespaced else name
     return resource_prefix(kind.group, kind.plural) + rest.encode()
 
 
 def parse_key(key: bytes) -> tuple[str, str, str]:
-    """(group, plural, rest) of a store key; rest is `namespace/name` or `name`."""
+    """Return (group, plural, rest) of a store key; rest is `namespace/name` or `name`."""
     assert key.startswith(ROOT), key
     first, _, rest = key[len(ROOT) :].decode().partition("/")
     if first in _CORE:
@@ -82,7 +82,10 @@ def parse_key(key: bytes) -> tuple[str, str, str]:
 
 
 def encode(obj: Obj, *, api_version: str = "") -> bytes:
-    """The stored value of an object. `api_version` is stored with it if given. Needs a name."""
+    """Return the stored value of an object.
+
+    `api_version` is stored with it if given. Needs a name.
+    """
     metadata: dict[str, Any] = obj["metadata"]
     assert metadata.get("name"), "an object without a name cannot be stored"
     value = {"apiVersion": "", "metadata": metadata, **obj}  # these two come first
@@ -104,13 +107,13 @@ def encode(obj: Obj, *, api_version: str = "") -> bytes:
 
 
 def body_of(value: bytes, revision: int) -> bytes:
-    """The body of a stored value at this revision."""
+    """Return the body of a stored value at this revision."""
     start = 0 if value.startswith(_VALUE_HEAD) else value.index(b'"metadata":{') - 1
     return _BODY_HEAD % revision + value[start + len(_VALUE_HEAD) :]
 
 
 def version_of(value: bytes) -> str:
-    """The apiVersion stored with a value, or ""."""
+    """Return the apiVersion stored with a value, or ""."""
     if not value.startswith(_VERSION_HEAD):
         return ""
     start = len(_VERSION_HEAD)
@@ -118,7 +121,7 @@ def version_of(value: bytes) -> str:
 
 
 def body_at(body: bytes, revision: int) -> bytes:
-    """The same body with another resourceVersion."""
+    """Return the same body with another resourceVersion."""
     return _BODY_HEAD % revision + body[body.index(b'",') + 2 :]
 
 
@@ -130,7 +133,7 @@ def decode_body(body: bytes, kind: Kind) -> Obj:
 
 
 def object_bytes(body: bytes, kind: Kind) -> bytes:
-    """The JSON of one object, as in responses and watch events."""
+    """Return the JSON of one object, as in responses and watch events."""
     return _object_head(kind) + body
 
 
@@ -156,7 +159,7 @@ def list_metadata(revision: int, continue_: str = "", remaining: int = 0) -> Obj
 
 
 def list_bytes(kind: Kind, metadata: Obj, bodies: list[bytes]) -> bytes:
-    """The JSON of a list. Items of built-in kinds have no apiVersion and kind."""
+    """Return the JSON of a list. Items of built-in kinds have no apiVersion and kind."""
     head = orjson.dumps(
         {"kind": kind.list_kind, "apiVersion": kind.api_version, "metadata": metadata}
     )

@@ -220,7 +220,7 @@ class Pipeline:
             return False
 
     async def _identify(self, request: Request, info: RequestInfo) -> User:
-        """Return the user if they may make this request. Raises ApiError 401, 403."""
+        """Return the user if they may make this request. Raises ApiError 401 or 403."""
         core = self._core
         user = await core.authenticator.authenticate(request, request.received_at)
         if core.audit is not None:
@@ -251,7 +251,7 @@ async def _within(seconds: float, handler: Handler, call: Call) -> Answer:
 
 
 def _group_version(info: RequestInfo) -> tuple[str, str] | None:
-    """The group and version that a request for resources, discovery or OpenAPI is about."""
+    """Return the group and version that a request for resources, discovery or OpenAPI is about."""
     if info.resource:
         return info.group, info.version
     if info.path.startswith(("/apis/", _DOCUMENTS)):
@@ -262,7 +262,10 @@ def _group_version(info: RequestInfo) -> tuple[str, str] | None:
 
 
 def _seconds_given(request: Request) -> float:
-    """The `timeout` query parameter in seconds; 0 if there is none. Raises ApiError 400."""
+    """Return the `timeout` query parameter in seconds, or 0 if there is none.
+
+    Raises ApiError 400.
+    """
     text = request.query.get("timeout", ("",))[0]
     try:
         return parse_duration(text) if text else 0

@@ -55,7 +55,9 @@ _BUILT_IN_GROUPS = frozenset(kind.group for kind in (*KINDS, *RESOURCE_METRICS))
 
 
 def unknown_path(group: str) -> ApiError:
-    """The 404 for a version or resource that is not served: a Status only in built-in groups."""
+    """Return the 404 for a version or resource that is not served: a Status only in built-in
+    groups.
+    """
     return resource_not_found() if group in _BUILT_IN_GROUPS else no_page()
 
 
@@ -78,7 +80,7 @@ def route(kind: Kind, info: RequestInfo) -> Handler:
 
 
 def no_page() -> ApiError:
-    """The 404 that is plain text, not a Status."""
+    """Return the 404 that is plain text, not a Status."""
     return ApiError(404, PAGE_NOT_FOUND, "404 page not found")
 
 

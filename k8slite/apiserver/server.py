@@ -101,7 +101,7 @@ class Apiserver:
         self.core.availability.set_rotation(in_rotation)
 
     def status(self) -> dict[str, Any]:
-        """A flat map of counters and states."""
+        """Return a flat map of counters and states."""
         core = self.core
         availability = core.availability
         return {

@@ -35,7 +35,9 @@ class Api(Protocol):
     """
 
     def claiming(self, claim: Claim) -> Api:
-        """The same API, whose writes fail with 409 LeadershipLost once the claim has ended."""
+        """Return the same API, whose writes fail with 409 LeadershipLost once the claim
+        has ended.
+        """
         ...
 
     async def get(
@@ -61,7 +63,7 @@ class Api(Protocol):
         resource_version: str | None = None,
         query: Mapping[str, str] | None = None,
     ) -> ObjList:
-        """One page of at most `limit` objects (0: all of them).
+        """Return one page of at most `limit` objects (0: all of them).
 
         `labels`, `fields`: selectors as in kubectl. `query`: further query parameters.
         """

@@ -38,7 +38,7 @@ class ObjectCache:
         return [*self._objects.values()]
 
     def by_index(self, index: str, value: str) -> Sequence[Obj]:
-        """The objects with that value; KeyError for an index that does not exist."""
+        """Return the objects with that value; KeyError for an index that does not exist."""
         keys = self._indexes[index].get(value, ())
         return [self._objects[k] for k in keys]
 

@@ -114,7 +114,7 @@ class Client:
         await self._endpoints.aclose()
 
     def claiming(self, claim: Claim) -> Client:
-        """A client that shares the connections of this one, and need not be closed."""
+        """Return a client that shares the connections of this one, and need not be closed."""
         other = copy.copy(self)
         other._claim = claim.encode()
         return other
@@ -264,7 +264,7 @@ class Client:
     ) -> Response:
         """Send any request. A response with an error status is returned, not raised.
 
-        `target`: the path with its query. Raises Unreachable or, for methods other than GET,
+        `target` is the path with its query. Raises Unreachable or, for methods other than GET,
         UnknownOutcome.
         """
         headers = self._headers(body, content_type, accept)
@@ -289,10 +289,10 @@ class Client:
     async def stream(
         self, method: str, target: str, *, silence_seconds_max: float | None = None
     ) -> AsyncIterator[Stream]:
-        """A response whose body is read as it arrives, for logs and watches.
+        """Open a response whose body is read as it arrives, for logs and watches.
 
-        `silence_seconds_max`: how long it may be silent (None: forever). Raises ApiError for an
-        error status, Unreachable if no server answers.
+        `silence_seconds_max` is the idle timeout, or None for no timeout. Raises ApiError for an
+        error status, or Unreachable if no server responds.
         """
         connection = await self._streams.acquire()
         stream = None
@@ -311,7 +311,7 @@ class Client:
                 await self._streams.release(connection)
 
     async def dial(self) -> tuple[Connection, Sequence[tuple[str, str]]]:
-        """A new connection for the caller to close, and its headers. Raises Unreachable."""
+        """Return a new connection for the caller to close, and its headers. Raises Unreachable."""
         return await self._endpoints.connect(), self._headers(None, JSON, "*/*")
 
     async def _open_stream(
@@ -393,7 +393,7 @@ class Client:
                 await pool.release(connection)
 
     def _is_suspect(self, connection: Connection, started: float) -> bool:
-        """Whether a request without a response indicates a problem of the endpoint.
+        """Return whether a request without a response indicates a problem of the endpoint.
 
         A request to a hanging server usually ends with the caller's own timeout. If the caller was
         cancelled shortly after the start, the endpoint is not to blame.

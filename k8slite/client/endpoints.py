@@ -169,7 +169,7 @@ class Endpoints:
     async def _find_other(
         self, silent: _Server, seconds: float, headers: Sequence[tuple[str, str]]
     ) -> _Server | None:
-        """The first other server that answers a ping within `seconds`."""
+        """Return the first other server that answers a ping within `seconds`."""
         for other in list(self._servers.values()):
             with trio.move_on_after(seconds):
                 if other is not silent and await self._ping(other, headers):
@@ -177,7 +177,7 @@ class Endpoints:
         return None
 
     async def _ping(self, server: _Server, headers: Sequence[tuple[str, str]]) -> bool:
-        """Whether the server answers, with whatever status. Waits without a limit."""
+        """Return whether the server answers, with whatever status. Waits without a limit."""
         connection, server.pinged = server.pinged, None
         try:
             if connection is not None and not connection.is_fresh():

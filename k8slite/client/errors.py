@@ -11,7 +11,7 @@ __all__ = ["REQUEST_ERRORS", "ClientError", "UnknownOutcome", "Unreachable"]
 
 
 class ClientError(Exception):
-    """The request got no response."""
+    """Raised when the request got no response."""
 
 
 class Unreachable(ClientError):
@@ -19,7 +19,8 @@ class Unreachable(ClientError):
 
 
 class UnknownOutcome(ClientError):
-    """A write was sent, but its response was lost: it may or may not have been executed.
+    """Raised when a write was sent, but its response was lost: it may or may not have been
+    executed.
 
     The caller must read the object again and decide. The client never repeats such a write, since a
     second execution could undo what somebody else has changed in between.

@@ -42,7 +42,7 @@ V = TypeVar("V")
 
 
 def object_reference(obj: Obj, field_path: str = "") -> Obj:
-    """The ObjectReference of an object, for involvedObject."""
+    """Return the ObjectReference of an object, for involvedObject."""
     reference: Obj = {"kind": obj["kind"], "apiVersion": obj["apiVersion"], "name": name(obj)}
     for key, value in (
         ("namespace", namespace(obj)),
@@ -142,7 +142,7 @@ class EventCorrelator:
 
 
 def _key(event: Obj) -> tuple[str, ...]:
-    """The key by which events are counted as equal; combined ones share it."""
+    """Return the key by which events are counted as equal; combined ones share it."""
     message: str = event["message"]
     told = COMBINED if message.startswith(COMBINED) else message
     return (*_where(event), event["type"], event["reason"], told)
@@ -178,7 +178,10 @@ def _store(entries: OrderedDict[tuple[str, ...], V], key: tuple[str, ...], value
 
 
 class EventRecorder:
-    """Writes the Events of one component. `node`: the node on which it runs, if it runs on one."""
+    """Writes the Events of one component.
+
+    `node` is the node on which it runs, if it runs on one.
+    """
 
     def __init__(self, api: Api, host: Host, component: str, node: str = "") -> None:
         self._api = api

@@ -67,7 +67,7 @@ class Execution:
         return output
 
     def exit_code(self) -> int:
-        """The exit code of the finished command.
+        """Return the exit code of the finished command.
 
         Raises Unreachable if the command could not start or its result was lost.
         """

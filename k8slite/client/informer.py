@@ -96,26 +96,29 @@ class Informer:
 
     @property
     def version(self) -> str:
-        """The resourceVersion up to which the copy is complete; "" before the first list."""
+        """The resourceVersion up to which the copy is complete, or "" before the first list."""
         return self._version
 
     def seen(self, resource_version: str) -> bool:
-        """Whether the copy includes the write that returned this resourceVersion."""
+        """Return whether the copy includes the write that returned this resourceVersion."""
         return bool(self._version) and int(resource_version) <= int(self._version)
 
     def __len__(self) -> int:
         return len(self._cache)
 
     def get(self, key: str) -> Obj | None:
-        """The object with the key "namespace/name" (or "name"), or None. Do not modify it."""
+        """Return the object with the key "namespace/name" (or "name"), or None.
+
+        Do not modify it.
+        """
         return self._cache.get(key)
 
     def list(self) -> Sequence[Obj]:
-        """All objects. Do not modify them."""
+        """Return all objects. Do not modify them."""
         return self._cache.list()
 
     def by_index(self, index: str, value: str) -> Sequence[Obj]:
-        """The objects for which the index function returned this value."""
+        """Return the objects for which the index function returned this value."""
         return self._cache.by_index(index, value)
 
     def add_index(self, index: str, function: Index) -> None:
@@ -224,7 +227,7 @@ class SharedInformers:
     def of(
         self, kind: Kind, indexes: Mapping[str, Index] | None = None, *, trim: Trim | None = None
     ) -> Informer:
-        """The informer of a kind, started if necessary, with these indexes added.
+        """Return the informer of a kind, started if necessary, with these indexes added.
 
         `trim` reduces what is kept of each object. It has no effect if anybody needs whole objects
         of this kind.
@@ -271,13 +274,15 @@ async def open_informer(
 
 
 def without_managed_fields(obj: Obj) -> Obj:
-    """The object without `managedFields`, which no component reads and which may be half of it."""
+    """Return the object without `managedFields`, which no component reads and which may be half of
+    it.
+    """
     obj["metadata"].pop("managedFields", None)
     return obj
 
 
 def metadata_only(obj: Obj) -> Obj:
-    """The object reduced to the fields that the garbage collector uses."""
+    """Return the object reduced to the fields that the garbage collector uses."""
     return {
         "apiVersion": obj["apiVersion"],
         "kind": obj["kind"],

@@ -26,14 +26,17 @@ def connect(
 ) -> AbstractAsyncContextManager[Client]:
     """Open a client by a kubeconfig: this one, the first in $KUBECONFIG, or ~/.kube/config.
 
-    Raises ValueError, OSError.
+    Raises ValueError or OSError.
     """
     path = kubeconfig or os.environ.get("KUBECONFIG", "").partition(os.pathsep)[0]
     return open_client(read_kubeconfig(path or Path.home() / ".kube/config"), OsHost("client"))
 
 
 def read_kubeconfig(path: str | os.PathLike[str], user_agent: str = "k8slite") -> ClientConfig:
-    """The server and the credentials of the current context. Raises ValueError, OSError."""
+    """Return the server and the credentials of the current context.
+
+    Raises ValueError or OSError.
+    """
     file = Path(path)
     try:
         body: Any = load(read_config(file))
@@ -77,7 +80,9 @@ def _tls(cluster: Any, user: Any, directory: Path) -> ssl.SSLContext:
 
 
 def _pem(body: Any, field: str, directory: Path) -> bytes:
-    """A certificate or key, inline or from a file beside the kubeconfig; empty if there is none."""
+    """Return a certificate or key, inline or from a file beside the kubeconfig; empty if there is
+    none.
+    """
     if data := body.get(f"{field}-data"):
         return base64.b64decode(data)
     return Path(directory, body[field]).read_bytes() if body.get(field) else b""

@@ -78,7 +78,7 @@ class LeaderElectionConfig:
             )
 
     def lasting(self, times: int) -> LeaderElectionConfig:
-        """Return a copy with its durations multiplied, up to a lease of `LONG_LEASE_SECONDS`."""
+        """Return a copy with longer lease and renew times, capped by `LONG_LEASE_SECONDS`."""
         times = min(times, max(1, int(LONG_LEASE_SECONDS / self.lease_seconds)))
         return evolve(
             self,
@@ -91,13 +91,14 @@ class LeaderElectionConfig:
 class LeaderState:
     """A candidate's state: the Lease as last seen, and when it last changed (monotonic time).
 
-    `transitions`: the number of the term. It increases with each term, even if the holder's name is
-    the same, and is the fencing token (`Claim`). `leads_until`: when the term ends unless renewed.
+    `transitions` is the number of the term. It increases with each term, even if the holder's name
+    is the same, and is the fencing token (`Claim`). `leads_until` is when the term ends unless
+    renewed.
 
-    `patience`: a factor for the initial lease duration of the next term. Starting as a leader takes
-    much CPU time. On an overloaded machine renewals could fail repeatedly, and no candidate would
-    ever finish its start. So the duration is increased after a short term. Other candidates read it
-    from the Lease.
+    `patience` is a factor for the initial lease duration of the next term. Starting as a leader
+    takes much CPU time. On an overloaded machine renewals could fail repeatedly, and no candidate
+    would ever finish its start. So the duration is increased after a short term. Other candidates
+    read it from the Lease.
     """
 
     leading: bool = False
@@ -148,7 +149,7 @@ def decide(
 
 
 def why_vacant(state: LeaderState, identity: str, lease: Obj | None, now: float) -> str:
-    """Why a candidate may take the Lease, for the log (pure)."""
+    """Return why a candidate may take the Lease, for the log (pure)."""
     if lease is None:
         return "the Lease does not exist"
     if not state.holder:
@@ -161,7 +162,7 @@ def why_vacant(state: LeaderState, identity: str, lease: Obj | None, now: float)
 def next_lease(
     config: LeaderElectionConfig, decision: Decision, lease: Obj | None, now: str
 ) -> Obj:
-    """The Lease to write; `now` is a MicroTime (pure)."""
+    """Return the Lease to write; `now` is a MicroTime (pure)."""
     fresh: Obj = {
         "apiVersion": "coordination.k8s.io/v1",
         "kind": "Lease",
@@ -292,7 +293,7 @@ class _Elector:
                     await trio.sleep_until(started + self._config.retry_seconds)
 
     async def _try(self) -> bool:
-        """Read the Lease, decide and write once; return whether we hold it now."""
+        """Read the Lease, decide and write once, and return whether we hold it now."""
         with trio.move_on_after(self._config.renew_seconds / 2):
             try:
                 return await self._round()

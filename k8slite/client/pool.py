@@ -23,8 +23,8 @@ JUST_USED_SECONDS = 0.5
 class Pool:
     """A limited number of connections to equivalent endpoints.
 
-    `donor`: a pool whose connection it takes over, if that has just been used. A watch then goes on
-    where its list ended, which saves a component a third of the TLS handshakes of its start.
+    `donor` is a pool whose connection it takes over, if that has just been used. A watch then goes
+    on where its list ended, which saves a component a third of the TLS handshakes of its start.
     """
 
     def __init__(
@@ -38,9 +38,9 @@ class Pool:
         self._handshakes = trio.Semaphore(STARVED_HANDSHAKES)
 
     async def acquire(self, *, fresh: bool = False) -> Connection:
-        """Get a connection for one request; return it with `release`.
+        """Take a connection for one request. The caller must hand it back with `release`.
 
-        `fresh`: open a new one, for a retry after a reused connection has failed. Raises
+        `fresh` forces a new connection, for retrying after a reused one has failed. Raises
         Unreachable.
         """
         await self._slots.acquire()

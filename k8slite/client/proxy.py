@@ -23,15 +23,15 @@ HEAD_BYTES_MAX: Final = 16 * 1024
 
 
 class ProxyRefused(OSError):
-    """The proxy refused the connection; the text is for users."""
+    """Raised when the proxy refused the connection. The message is shown to users."""
 
 
 @attrs.frozen
 class Proxy:
     """An HTTP proxy through which to connect.
 
-    `authorization`: the Proxy-Authorization header, if the URL contains credentials. `tls`:
-    the connection to the proxy itself is encrypted.
+    `authorization` is the Proxy-Authorization header, if the URL contains credentials. `tls` means
+    that the connection to the proxy itself is encrypted.
     """
 
     address: Address
@@ -40,8 +40,9 @@ class Proxy:
 
 
 def proxy_for(target: Address, environ: Mapping[str, str], scheme: str = "https") -> Proxy | None:
-    """The proxy for a server of this scheme; None: connect directly. Pure. Raises ValueError if
-    the variable is not a valid URL.
+    """Return the proxy for a server of this scheme; None: connect directly.
+
+    Pure. Raises ValueError if the variable is not a valid URL.
     """
     variable = f"{scheme.upper()}_PROXY"
     text = environ.get(variable) or environ.get(variable.lower()) or ""
@@ -61,8 +62,8 @@ def proxy_for(target: Address, environ: Mapping[str, str], scheme: str = "https"
 
 
 def _is_exempt(target: Address, exempt: str) -> bool:
-    """Whether NO_PROXY contains the host: as a domain (with its subdomains; `.name`: only those),
-    address, range or `*`, each with an optional port.
+    """Return whether NO_PROXY contains the host: as a domain (with its subdomains; `.name`: only
+    those), address, range or `*`, each with an optional port.
     """
     host = target.host.lower().strip("[]").rstrip(".")
     try:

@@ -40,7 +40,7 @@ class _Observed:
 def watch_queue(
     metrics: Metrics, queues: dict[str, WorkQueue[Any]], name: str, queue: WorkQueue[Any]
 ) -> None:
-    """Add metrics for a queue with this name. `queues`: all observed queues of the process."""
+    """Add metrics for a queue with this name. `queues` holds all observed queues of the process."""
     queues[name] = queue
     label = ("name",)
     observed = _Observed(

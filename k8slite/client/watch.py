@@ -31,7 +31,7 @@ class LineBuffer:
         self._rest_bytes = 0
 
     def feed(self, data: bytes) -> list[bytes]:
-        """The lines that are now complete, without newlines and empty lines.
+        """Return the lines that are now complete, without newlines and empty lines.
 
         Raises ValueError for a line longer than LINE_BYTES_MAX.
         """
@@ -67,7 +67,7 @@ class Stream:
         self.failed = False
 
     async def receive_some(self) -> bytes:
-        """The next bytes, b"" at the end. Raises Unreachable when the connection breaks."""
+        """Return the next bytes, b"" at the end. Raises Unreachable when the connection breaks."""
         with trio.move_on_after(stretched(self._silence)):
             try:
                 return await self._connection.receive()

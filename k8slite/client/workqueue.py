@@ -59,7 +59,7 @@ class DirtyQueue(Generic[K]):
         return True
 
     def get(self) -> K:
-        """The next key. Raises IndexError when there is none."""
+        """Return the next key. Raises IndexError when there is none."""
         key = self._order.popleft()
         assert key not in self._processing
         self._dirty.remove(key)
@@ -91,7 +91,7 @@ class DelayedKeys(Generic[K]):
         heapq.heappush(self._heap, (due, self._sequence, key))
 
     def next_due(self) -> float:
-        """When the next key is due; infinity if there is none."""
+        """Return when the next key is due, or infinity if there is none."""
         while self._heap and self._due.get(self._heap[0][2]) != self._heap[0][0]:
             heapq.heappop(self._heap)  # superseded by an earlier time, or already handed out
         return self._heap[0][0] if self._heap else float("inf")
@@ -118,7 +118,7 @@ class RateLimiter(Generic[K]):
         self._failures: dict[K, int] = {}
 
     def when(self, key: K) -> float:
-        """Count a failure; return the seconds to wait before the next attempt."""
+        """Count a failure, and return the seconds to wait before the next attempt."""
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
         return min(self._seconds_min * 2.0 ** min(failures, 40), self._seconds_max)
@@ -145,7 +145,7 @@ class Observer(Protocol):
 class WorkQueue(Generic[K]):
     """The queue of a controller: event handlers add keys, workers take them.
 
-    `spacing_seconds`: the least time between two passes for one key, so that a burst of events
+    `spacing_seconds` is the least time between two passes for one key, so that a burst of events
     causes few passes. The first event is never delayed.
     """
 
@@ -216,7 +216,7 @@ class WorkQueue(Generic[K]):
         self.add_after(key, self._limiter.when(key))
 
     def failures(self, key: K) -> int:
-        """How often handling the key has failed since the last `forget`."""
+        """Return how often handling the key has failed since the last `forget`."""
         return self._limiter.failures(key)
 
     def forget(self, key: K) -> None:

@@ -43,7 +43,7 @@ def data_ranges(fd: int, offset: int = 0) -> Iterator[range]:
 
 
 def extents_of(fd: int) -> list[Extent]:
-    """The blocks of an open file, in order. Nothing is written back for this."""
+    """Return the blocks of an open file, in order. Nothing is written back for this."""
     found: list[Extent] = []
     while True:
         start = found[-1].logical + found[-1].length if found else 0
@@ -58,7 +58,7 @@ def extents_of(fd: int) -> list[Extent]:
 
 
 def allocated_ranges(path: str) -> list[range]:
-    """Where on its disk a file's data is, or is going to be written.
+    """Return where on its disk a file's data is, or is going to be written.
 
     ext4 chooses blocks only when it writes data back, so this makes it choose them now. What finds
     no room on a full disk is left out.
@@ -74,7 +74,7 @@ def allocated_ranges(path: str) -> list[range]:
 
 
 def has_freed_blocks(earlier: Sequence[Extent], later: Sequence[Extent]) -> bool:
-    """Whether a file gave up blocks between two states, as it does when it is truncated."""
+    """Return whether a file gave up blocks between two states, as it does when it is truncated."""
     # Extents are split and merged, but a block that stays keeps the distance of its two offsets.
     kept: dict[int, list[range]] = defaultdict(list)
     for logical, physical, length in later:

@@ -33,7 +33,10 @@ class Inode(NamedTuple):
 
 
 def inodes_in(directory: Path) -> dict[str, Inode]:
-    """All entries below a directory by their relative paths, parents first. Follows no link."""
+    """Return all entries below a directory by their relative paths, parents first.
+
+    Follows no link.
+    """
     found = {}
     for top, directories, files in os.walk(directory):
         for path in (os.path.join(top, name) for name in (*directories, *files)):
@@ -78,7 +81,7 @@ def save(directory: Path, copy: Path) -> Saved:
 
 
 def _files(inodes: dict[str, Inode]) -> dict[Inode, str]:
-    """One name for each regular file."""
+    """Return one name for each regular file."""
     return {inode: path for path, inode in inodes.items() if inode.kind == stat.S_IFREG}
 
 
@@ -147,8 +150,8 @@ def keep_sectors(
 
     Each overwritten sector is kept with the probability `share`. Of what was appended, a beginning
     is kept, whose mean length is that share. A file that was given a greater length has the old or
-    the new one. A file that had been shortened stays as it is. `data`: the parts of `written` that
-    are no holes.
+    the new one. A file that had been shortened stays as it is. `data` gives the parts of `written`
+    that are no holes.
     """
     size, full = (each.seek(0, os.SEEK_END) for each in (file, written))
     if full < size:
@@ -172,7 +175,10 @@ def keep_sectors(
 
 
 def _grew_by_zeros(written: BinaryIO, size: int, full: int) -> bool:
-    """Whether the new part ends with zeros. Within a block, a greater length leaves no hole."""
+    """Return whether the new part ends with zeros.
+
+    Within a block, a greater length leaves no hole.
+    """
     written.seek(max(size, full - SECTOR_BYTES))
     return not any(written.read())
 
@@ -186,7 +192,7 @@ def _end_of_torn_append(size: int, full: int, share: float, rng: random.Random) 
 
 
 def _chunks(data: Iterable[range], end: int) -> Iterator[tuple[int, int]]:
-    """The offsets and lengths with which to read the data before `end`."""
+    """Yield the offsets and lengths with which to read the data before `end`."""
     for part in data:
         stop = min(part.stop, end)
         for start in range(part.start, stop, CHUNK_BYTES):
@@ -196,7 +202,7 @@ def _chunks(data: Iterable[range], end: int) -> Iterator[tuple[int, int]]:
 def _differences(
     file: BinaryIO, written: BinaryIO, chunks: Iterable[tuple[int, int]]
 ) -> Iterator[tuple[int, bytes]]:
-    """The sectors of these chunks of `written` that the file lacks."""
+    """Yield the sectors of these chunks of `written` that the file lacks."""
     for start, length in chunks:
         for each in (file, written):
             each.seek(start)

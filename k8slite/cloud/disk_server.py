@@ -159,7 +159,7 @@ class Server:
                     return
 
     def _settings(self) -> tuple[bool, float]:
-        """Whether flushes hang, and their delay. Exits if the power is off."""
+        """Return whether flushes hang, and their delay. Exits if the power is off."""
         power, is_healed, hangs, delay = SETTINGS.unpack(os.pread(self._control, SETTINGS.size, 0))
         self._power = power
         if power == OFF:

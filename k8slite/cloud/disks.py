@@ -82,7 +82,7 @@ LOOP_MAJOR, LOOP_CONFIGURE, LOOP_CTL_GET_FREE, LO_FLAGS_AUTOCLEAR = 7, 0x4C0A, 0
 
 
 def missing() -> str:
-    """What this machine lacks for disks, besides root; "" if nothing."""
+    """Return what this machine lacks for disks, besides root, or "" if nothing."""
     for device, module in (("/dev/loop-control", "loop"), ("/dev/fuse", "fuse")):
         if not os.path.exists(device):
             return f"{device} (try `modprobe {module}`)"
@@ -90,7 +90,10 @@ def missing() -> str:
 
 
 def home_of(volumes: Path) -> Path:
-    """Where a cluster with this directory of volumes keeps its disks. Backups leave it out."""
+    """Return where a cluster with this directory of volumes keeps its disks.
+
+    Backups leave it out.
+    """
     return volumes / ".disks"
 
 
@@ -114,7 +117,7 @@ class Disk:
         return self._file("image").exists()
 
     def is_mounted(self) -> bool:
-        """Whether the directory is on this disk, and the disk works."""
+        """Return whether the directory is on this disk, and the disk works."""
         if not (self.exists() and _is_loop_mount(self.directory)):
             return False
         is_off = self._file("control").read_bytes()[IS_OFF]
@@ -149,7 +152,7 @@ class Disk:
         self._control(IS_HEALED, b"\1")
 
     def counters(self) -> tuple[int, int]:
-        """How many syncs were delayed, and how many were held."""
+        """Return how many syncs were delayed, and how many were held."""
         with contextlib.suppress(FileNotFoundError, struct.error):
             return COUNTERS.unpack_from(self.control_file.read_bytes(), SETTINGS.size)
         return 0, 0
@@ -304,7 +307,7 @@ def make_home(home: Path) -> None:
 
 
 def disks_in(home: Path) -> list[Disk]:
-    """The disks of a cluster, also incomplete ones."""
+    """Return the disks of a cluster, also incomplete ones."""
     links = (each / "directory" for each in sorted(home.glob("*")))
     places = (link.parent / link.readlink() for link in links if link.is_symlink())
     return [Disk(home, Path(os.path.normpath(place))) for place in places]
@@ -402,7 +405,7 @@ def _serve(image: int, control: int, undo: int) -> int:
 
 
 def _open_loop(file: int) -> int:
-    """A new loop device for an open file. It ends when it is neither open nor mounted."""
+    """Create a loop device for an open file. It is freed once neither open nor mounted."""
     config = struct.pack("=II52xI240x", file, disk_remains.SECTOR_BYTES, LO_FLAGS_AUTOCLEAR)
     with open("/dev/loop-control", "rb") as control:
         while True:

@@ -21,7 +21,7 @@ __all__ = ["LocalMachines", "MachineProvider", "NodeAddresses", "RouteProvider",
 class VirtualMachine:
     """A machine as the cloud provider describes it.
 
-    `addresses`: pairs such as ("InternalIP", "10.89.7.11"). `marks`: the `labels` and `taints`
+    `addresses`: pairs such as ("InternalIP", "10.89.7.11"). `marks` holds the `labels` and `taints`
     that its owner wants on its node.
     """
 
@@ -42,13 +42,13 @@ class MachineProvider(Protocol):
     """The instances and zones of a cloud."""
 
     def list(self) -> Mapping[str, VirtualMachine] | None:
-        """All machines by node name; None if they are currently unknown, so that no node is deleted
-        by mistake.
+        """Return all machines by node name, or None if they are currently unknown, so that no node
+        is deleted by mistake.
         """
         ...
 
     def is_ours(self, provider_id: str) -> bool:
-        """Whether a node with this spec.providerID belongs to this cloud."""
+        """Return whether a node with this spec.providerID belongs to this cloud."""
         ...
 
 

@@ -49,7 +49,7 @@ PAUSE_SECONDS_PER_NODE: Final = 0.001
 
 
 def marks_on(node: Obj) -> Obj:
-    """The `marks` of its machine that a node has been given."""
+    """Return the `marks` of its machine that a node has been given."""
     try:
         marks = json.loads(node["metadata"]["annotations"][MARKS])
         taints = [{"key": "", "effect": "", **taint} for taint in marks["taints"]]
@@ -59,8 +59,9 @@ def marks_on(node: Obj) -> Obj:
 
 
 def metadata_patch(node: Obj, machine: VirtualMachine) -> Obj | None:
-    """A merge patch with the machine's properties that are missing in the node. Existing labels are
-    kept, unless the machine's marks have changed. Pure.
+    """Return a merge patch with the machine's properties that are missing in the node.
+
+    Existing labels are kept, unless the machine's marks have changed. Pure.
     """
     labels = node["metadata"].get("labels") or {}
     wanted = {
@@ -85,8 +86,10 @@ def metadata_patch(node: Obj, machine: VirtualMachine) -> Obj | None:
 
 
 def status_patch(node: Obj, machine: VirtualMachine, *, routed: bool, now: float) -> Obj | None:
-    """A strategic merge patch with missing addresses of the machine, and the NetworkUnavailable
-    condition. Pure.
+    """Return a strategic merge patch with missing addresses of the machine, and the
+    NetworkUnavailable condition.
+
+    Pure.
     """
     status = node.get("status") or {}
     told = {
@@ -113,7 +116,7 @@ def status_patch(node: Obj, machine: VirtualMachine, *, routed: bool, now: float
 
 
 def routes_of(nodes: Mapping[str, Obj]) -> dict[str, NodeAddresses]:
-    """Routes for nodes that have a pod CIDR and an address. Pure."""
+    """Return the routes for nodes that have a pod CIDR and an address. Pure."""
     found = {}
     for name, node in nodes.items():
         addresses = (node.get("status") or {}).get("addresses") or ()
@@ -126,7 +129,7 @@ def routes_of(nodes: Mapping[str, Obj]) -> dict[str, NodeAddresses]:
 
 
 def _ours(node: Obj) -> tuple[object, ...]:
-    """The fields of a node that the cloud controllers use."""
+    """Return the fields of a node that the cloud controllers use."""
     addresses = (node.get("status") or {}).get("addresses")
     return node["spec"], node["metadata"].get("labels"), addresses
 
@@ -202,7 +205,7 @@ class NodeController:
             log.info("retry node=%s error=%s", name, error)
 
     async def _route(self, nodes: Mapping[str, Obj]) -> Mapping[str, NodeAddresses]:
-        """Create the routes; return the nodes that have one."""
+        """Create the routes, and return the nodes that have one."""
         if self._routes is None:
             return {}
         wanted = routes_of(nodes)

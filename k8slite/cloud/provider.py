@@ -19,14 +19,16 @@ ADDRESS_ANNOTATION: Final = "k8slite.io/load-balancer-ip"
 
 
 def is_balanced(service: Obj) -> bool:
-    """Whether we provide the load balancer; Services with another loadBalancerClass are ignored."""
+    """Return whether we provide the load balancer; Services with another loadBalancerClass are
+    ignored.
+    """
     spec = service["spec"]
     deleting = bool(service["metadata"].get("deletionTimestamp"))
     return spec.get("type") == "LoadBalancer" and not spec.get("loadBalancerClass") and not deleting
 
 
 def addresses_of(service: Obj) -> list[str]:
-    """The load balancer addresses in its status."""
+    """Return the load balancer addresses in its status."""
     balancer = (service.get("status") or {}).get("loadBalancer") or {}
     return [each["ip"] for each in balancer.get("ingress") or () if each.get("ip")]
 
@@ -35,7 +37,10 @@ class BalancerProvider(Protocol):
     """The load balancers of a cloud."""
 
     def place(self, services: Iterable[Obj]) -> Mapping[str, str]:
-        """The address of each service by its key. Services that cannot have one are omitted."""
+        """Return the address of each service by its key.
+
+        Services that cannot have one are omitted.
+        """
         ...
 
 

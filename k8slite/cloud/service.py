@@ -60,8 +60,10 @@ class CloudConfig:
 
 
 def planned(service: Obj, address: str | None) -> tuple[Obj | None, Obj | None]:
-    """The updates for a service with this address (None: no load balancer): the object with the new
-    finalizers, and the object with the new status; each None if nothing changes. Pure.
+    """Return the updates for a service with this address (None: no load balancer): the object with
+    the new finalizers, and the object with the new status; each None if nothing changes.
+
+    Pure.
     """
     metadata = service["metadata"]
     finalizers = list(metadata.get("finalizers") or ())
@@ -173,7 +175,7 @@ async def open_cloud(config: CloudConfig, host: Host, cloud: Cloud) -> AsyncIter
 async def run_cloud(
     api: Api, config: CloudConfig, host: Host, cloud: Cloud, state: LeaderState
 ) -> None:
-    """Take part in leader election repeatedly. Run forever."""
+    """Take part in leader election repeatedly. Runs until cancelled."""
 
     async def lead(fenced: Api) -> None:
         async with trio.open_nursery() as nursery:

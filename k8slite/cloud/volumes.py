@@ -61,7 +61,9 @@ class LocalVolumes:
         return trio.Path(self.directory, name)
 
     def _hidden(self, name: str) -> trio.Path:
-        """A hidden path with a random suffix, so that a former leader never uses the same one."""
+        """Return a hidden path with a random suffix, so that a former leader never uses the same
+        one.
+        """
         return trio.Path(self.directory, f".{name}.{os.urandom(4).hex()}")
 
     async def _remove_hidden(self, name: str) -> None:

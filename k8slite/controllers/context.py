@@ -97,7 +97,7 @@ class Context:
         return self.informers.of(kind, indexes)
 
     def recorder(self, component: str) -> EventRecorder:
-        """A recorder for Events of this component, such as "deployment-controller"."""
+        """Return a recorder for Events of this component, such as "deployment-controller"."""
         recorder = EventRecorder(self.api, self.host, component)
         self.nursery.start_soon(recorder.run, name=f"events {component}")
         return recorder
@@ -108,7 +108,7 @@ Controller = Callable[[Context], Awaitable[None]]
 
 
 def enqueue_to(queue: WorkQueue[str]) -> Callable[[Obj | None, Obj | None], None]:
-    """An informer's handler that puts the key of each changed object into the queue."""
+    """Return an informer's handler that puts the key of each changed object into the queue."""
 
     def handler(old: Obj | None, new: Obj | None) -> None:
         obj = new or old

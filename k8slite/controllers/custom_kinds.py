@@ -39,7 +39,9 @@ class CustomKinds:
         return tuple(self._kinds.values())
 
     def find(self, api_version: str, kind: str) -> Kind | None:
-        """A built-in or custom kind by an object's apiVersion and kind, whatever the version."""
+        """Return a built-in or custom kind by an object's apiVersion and kind, whatever the
+        version.
+        """
         built_in = by_gvk(api_version, kind)
         if built_in is not None:
             return built_in
@@ -66,8 +68,10 @@ class CustomKinds:
 
 
 def follow(context: Context, kind: Kind, **indexes: Index) -> tuple[Informer, trio.CancelScope]:
-    """An informer of the kind's metadata. It runs until its scope is cancelled because the kind was
-    removed. It may never sync, since a conversion webhook may be unavailable.
+    """Return an informer of the kind's metadata.
+
+    It runs until its scope is cancelled because the kind was removed. It may never sync, since a
+    conversion webhook may be unavailable.
     """
     informer = Informer(context.api, kind, context.host, indexes=indexes, trim=metadata_only)
     scope = trio.CancelScope()

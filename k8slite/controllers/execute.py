@@ -53,14 +53,16 @@ async def carry_out_together(
 
 
 async def find(api: Api, kind: Kind, namespace: str | None, name: str) -> Obj | None:
-    """The newest state of an object; None if there is none. Raises REQUEST_ERRORS."""
+    """Return the newest state of an object, or None if there is none. Raises REQUEST_ERRORS."""
     with ignoring(NOT_FOUND):
         return await api.get(kind, name, namespace or None) if name else None
     return None
 
 
 def is_about_ending_namespace(error: ApiError) -> bool:
-    """Whether creation failed because the namespace is being deleted, which is no problem."""
+    """Return whether creation failed because the namespace is being deleted, which is
+    no problem.
+    """
     causes = (error.details or {}).get("causes") or ()
     return any(cause.get("reason") == "NamespaceTerminating" for cause in causes)
 

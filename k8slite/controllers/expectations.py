@@ -18,7 +18,7 @@ DELETED_BY_US = "1970-01-01T00:00:00Z"
 
 
 def is_known_deleted(obj: Obj) -> bool:
-    """Whether we deleted the object, but the cache does not show that yet."""
+    """Return whether we deleted the object, but the cache does not show that yet."""
     return bool(obj["metadata"].get("deletionTimestamp") == DELETED_BY_US)
 
 
@@ -41,7 +41,8 @@ class Expectations:
         self._deleted.pop(key, None)
 
     def overlay(self, key: str, observed: Iterable[Obj], seen: Callable[[str], bool]) -> list[Obj]:
-        """The cached objects, plus those we created, with those we deleted marked as terminating.
+        """Return the cached objects, plus those we created, with those we deleted marked as
+        terminating.
 
         `seen(resource_version)`: whether the cache is at least that new. Whatever the cache shows
         is forgotten here, so `observed` must come from the cache.

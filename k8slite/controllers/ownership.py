@@ -74,7 +74,7 @@ def release(kind: Kind, owner: Obj, obj: Obj, finalizer: str | None = None) -> P
 
 
 def controller_key(obj: Obj, kind: Kind) -> str | None:
-    """The key of the object's controller, if it has this kind."""
+    """Return the key of the object's controller, if it has this kind."""
     reference = controller_of(obj)
     if reference is None or reference["kind"] != kind.kind:
         return None
@@ -84,6 +84,6 @@ def controller_key(obj: Obj, kind: Kind) -> str | None:
 
 
 def controller_uid_index(obj: Obj) -> list[str]:
-    """Index: objects by their controller's uid; orphans by their namespace, as "orphan/NS"."""
+    """Index objects by their controller's uid; orphans by their namespace, as "orphan/NS"."""
     reference = controller_of(obj)
     return [reference["uid"]] if reference else [f"orphan/{namespace(obj)}"]

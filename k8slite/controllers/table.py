@@ -66,8 +66,8 @@ __all__ = ["CONTROLLERS", "Entry", "selected"]
 class Entry(NamedTuple):
     """A controller and its default settings.
 
-    `workers`: the number of concurrent workers, with kube-controller-manager's defaults.
-    `default`: whether "*" includes the controller.
+    `workers` is the number of concurrent workers, with kube-controller-manager's defaults.
+    `default` says whether "*" includes the controller.
     """
 
     run: Controller

@@ -20,7 +20,7 @@ class VolumeProvider(Protocol):
     """
 
     def source(self, name: str) -> Obj:
-        """The fields of a PersistentVolume's spec by which a node mounts the volume."""
+        """Return the fields of a PersistentVolume's spec by which a node mounts the volume."""
         ...
 
     async def create(self, name: str, copy_of: str = "") -> None:

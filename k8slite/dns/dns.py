@@ -28,7 +28,7 @@ CLUSTER_DOMAIN: Final = "cluster.local"
 
 
 def cluster_dns_address(service_cidr: str) -> str:
-    """The usual address: the tenth of the service CIDR."""
+    """Return the usual address: the tenth of the service CIDR."""
     return str(ipaddress.ip_network(service_cidr)[10])
 
 
@@ -36,8 +36,8 @@ def cluster_dns_address(service_cidr: str) -> str:
 class DnsConfig:
     """The configuration of a node's DNS server.
 
-    `listen`: an address of the node; port 0: any free port. `ttl`: the time to live of records
-    in seconds. `high_port`: see `objects.Place`. `open_socket`: creates the sockets for queries to
+    `listen` is an address of the node; port 0: any free port. `ttl` is the time to live of records
+    in seconds. `high_port`: see `objects.Place`. `open_socket` creates the sockets for queries to
     external name servers, which `resolv_conf` lists.
     """
 

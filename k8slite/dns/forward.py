@@ -84,11 +84,12 @@ class Forwarder:
         return self._servers
 
     async def ask(self, query: bytes, *, tcp: bool) -> bytes | None:
-        """Return the response with the query's ID; None if no server responds in time. An error
-        response is returned only if no server has a better one.
+        """Return the response with the query's ID, or None if no server responds in time.
+
+        An error response is returned only if no server has a better one.
 
         A truncated response is fetched again over TCP, since many servers leave all records out of
-        it. `tcp`: the client asked over TCP, so a truncated response is of no use to it.
+        it. `tcp` means that the client asked over TCP, so a truncated response is of no use to it.
         """
         failure: bytes | None = None
         for _ in range(ROUNDS):
@@ -163,7 +164,10 @@ def _question_end(packet: bytes) -> int:
 
 
 def _answers(answer: bytes, query: bytes) -> bool:
-    """Whether the response is for that question. Some servers change the case of its letters."""
+    """Return whether the response is for that question.
+
+    Some servers change the case of its letters.
+    """
     end = _question_end(query)
     return (
         len(answer) >= HEADER_BYTES

@@ -48,8 +48,10 @@ LOOK_SECONDS: Final = 300.0
 
 @attrs.frozen
 class Place:
-    """Where a node's server listens, and the address of the Service. `high_port`: an additional
-    port of the Service for rootless clusters, which cannot use port 53; 0: none.
+    """Where a node's server listens, and the address of the Service.
+
+    `high_port` is an additional port of the Service for rootless clusters, which cannot use port
+    53; 0: none.
     """
 
     node: str
@@ -59,7 +61,7 @@ class Place:
     high_port: int = 0
 
     def ports(self) -> list[tuple[str, int, str]]:
-        """Name, port of the Service and protocol."""
+        """Return the name, port of the Service and protocol."""
         wanted = [(PORT, "dns")] + ([(self.high_port, "dns-high")] if self.high_port else [])
         return [
             (f"{name}{suffix}", number, protocol)
@@ -69,7 +71,7 @@ class Place:
 
 
 def service(place: Place) -> Obj:
-    """The Service to create."""
+    """Return the Service to create."""
     return {
         "apiVersion": "v1",
         "kind": "Service",
@@ -86,7 +88,7 @@ def service(place: Place) -> Obj:
 
 
 def endpoint_slice(place: Place, owner: Obj) -> Obj:
-    """The EndpointSlice of one node."""
+    """Return the EndpointSlice of one node."""
     return {
         "apiVersion": "discovery.k8s.io/v1",
         "kind": "EndpointSlice",
@@ -248,7 +250,7 @@ def _owns_policy(entry: Obj) -> bool:
 
 
 def _leads_to_add_on(slice_: Obj) -> bool:
-    """Whether this is an EndpointSlice of kube-dns with a ready pod of a DNS add-on."""
+    """Return whether this is an EndpointSlice of kube-dns with a ready pod of a DNS add-on."""
     service = (slice_["metadata"].get("labels") or {}).get("kubernetes.io/service-name")
     return (slice_["metadata"]["namespace"], service) == (NAMESPACE, NAME) and any(
         (each.get("conditions") or {}).get("ready")

@@ -81,7 +81,7 @@ def _response_to(query: dns.message.Message) -> dns.message.Message:
 
 
 def refuses(message: dns.message.Message, code: dns.rcode.Rcode) -> bytes:
-    """A response with only an error code."""
+    """Return a response with only an error code."""
     response = _response_to(message)
     response.set_rcode(code)
     return response.to_wire()
@@ -100,8 +100,10 @@ def respond(
     rng: random.Random,
     outside: bytes | None = None,
 ) -> bytes:
-    """A response from the zone. Addresses are shuffled, as many clients use the first one.
-    `outside`: the external response for the target of a CNAME.
+    """Return a response from the zone.
+
+    Addresses are shuffled, as many clients use the first one. `outside` is the external response
+    for the target of a CNAME.
     """
     response = _response_to(question.message)
     response.flags |= dns.flags.AA
@@ -117,7 +119,9 @@ def respond(
 
 
 def fit(question: Question, outside: bytes) -> bytes:
-    """An external response, unchanged if the client can receive it, and otherwise truncated."""
+    """Return an external response, unchanged if the client can receive it, and
+    otherwise truncated.
+    """
     if len(outside) <= question.bytes_max:
         return outside
     try:
@@ -153,12 +157,12 @@ def append(response: dns.message.Message, outside: bytes) -> None:
 
 
 def ask(name: str, type_: str) -> bytes:
-    """A new query."""
+    """Build a new DNS query."""
     return dns.message.make_query(name + ".", type_, use_edns=0, payload=UDP_BYTES_MAX).to_wire()
 
 
 def shows_failure(answer: bytes) -> bool:
-    """Whether the response has an error code such as SERVFAIL or REFUSED."""
+    """Return whether the response has an error code such as SERVFAIL or REFUSED."""
     return answer[3] & 0x0F not in (dns.rcode.NOERROR, dns.rcode.NXDOMAIN)
 
 

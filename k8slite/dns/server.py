@@ -71,7 +71,7 @@ class DnsServer:
         self.forwarded = 0
 
     async def serve_datagrams(self, sock: trio.socket.SocketType) -> None:
-        """Answer UDP queries. Run forever."""
+        """Answer UDP queries. Runs until cancelled."""
         async with trio.open_nursery() as nursery:
             while True:
                 try:
@@ -103,7 +103,7 @@ class DnsServer:
         await _send(sock, await self._outside(question, answer, data, tcp=False), peer)
 
     async def serve_connections(self, sock: trio.socket.SocketType) -> None:
-        """Accept and serve TCP connections. Run forever."""
+        """Accept and serve TCP connections. Runs until cancelled."""
         async with trio.open_nursery() as nursery:
             while True:
                 try:
@@ -159,7 +159,7 @@ class DnsServer:
     async def _outside(
         self, question: packets.Question, answer: Answer | None, data: bytes, *, tcp: bool
     ) -> bytes:
-        """The external response to the query, or for the end of a CNAME chain."""
+        """Return the external response to the query, or for the end of a CNAME chain."""
         self.forwarded += 1
         async with self._room:
             if answer is None:
@@ -178,7 +178,7 @@ async def _send(sock: trio.socket.SocketType, data: bytes, peer: Peer) -> None:
 
 
 async def _frame(stream: trio.SocketStream, buffer: bytearray) -> bytes | None:
-    """The next packet from a TCP connection; None at its end."""
+    """Return the next packet from a TCP connection, or None at its end."""
     while True:
         if len(buffer) >= 2:
             length = int.from_bytes(buffer[:2], "big")

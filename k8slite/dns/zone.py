@@ -161,7 +161,7 @@ class Zone:
         return NO_DATA if relative == "dns" else NO_SUCH_NAME
 
     def authority(self, serial: int, ttl: int) -> Record:
-        """The SOA record, which sets the time to live of negative responses."""
+        """Return the SOA record, which sets the time to live of negative responses."""
         domain = self.domain
         data = f"ns.dns.{domain}. hostmaster.{domain}. {serial} 7200 1800 86400 {ttl}"
         return Record(domain, "SOA", data)
@@ -331,7 +331,7 @@ def _undashed(label: str) -> str | None:
 
 
 def _reversed(name: str) -> str | None:
-    """The address for a name below in-addr.arpa or ip6.arpa."""
+    """Return the address for a name below in-addr.arpa or ip6.arpa."""
     if name.endswith(REVERSE_4):
         text = ".".join(reversed(name.removesuffix(REVERSE_4).split(".")))
     else:

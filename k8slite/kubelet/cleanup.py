@@ -25,7 +25,8 @@ SHIM = b"runtime/shim/shim.py"
 
 
 def leftovers(root_dir: str | Path) -> list[str]:
-    """Processes, mounts and cgroups that still exist for this directory, one sentence for each.
+    """Return the processes, mounts and cgroups that still exist for this directory, one sentence
+    for each.
 
     Files do not count: `cleanup` keeps logs and images unless told to delete them.
     """
@@ -70,8 +71,8 @@ def cleanup(root_dir: str | Path, *, delete: bool = False) -> None:
 
 
 def processes_of(root: Path) -> list[int]:
-    """Shims, sandboxes, launchers, and the node's containerd with its shims (found by their
-    arguments), and containers (found by an environment variable or cgroup).
+    """Return the shims, sandboxes, launchers, and the node's containerd with its shims (found by
+    their arguments), and containers (found by an environment variable or cgroup).
     """
     runtime = str(root / "runtime").encode()
     containerd = arguments_of(root)
@@ -91,7 +92,7 @@ def processes_of(root: Path) -> list[int]:
 
 
 def _by_their_root(containers: Path) -> list[int]:
-    """Processes whose root is a container's. Rootless containers may have no cgroup."""
+    """Return the processes whose root is a container's. Rootless containers may have no cgroup."""
     names = os.listdir(containers) if containers.is_dir() else []
     marks = [f"/{name}/upper".encode() for name in names]
     found = []

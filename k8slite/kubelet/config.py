@@ -56,7 +56,7 @@ class KubeletTimings:
     for thousands of nodes."""
 
     def pause(self, period: float, now: float) -> float:
-        """The seconds until periodic work is next due. `now`: the time of day."""
+        """Return the seconds until periodic work is next due. `now` is the time of day."""
         return until_beat(now, period) if self.on_beat else period
 
 
@@ -64,11 +64,11 @@ class KubeletTimings:
 class KubeletConfig:
     """The configuration of a kubelet.
 
-    `root_dir`: the directory for all files of the kubelet. `tls`: the HTTPS server's context,
+    `root_dir` is the directory for all files of the kubelet. `tls` is the HTTPS server's context,
     which requests client certificates. `capacity`: None for the host's. `pod_cidr`: one range, or
     one for each IP family, separated by a comma; written to the Node when it is registered. If
-    empty, the controller manager allocates it. `second_node_ip`: the node's address in the other IP
-    family.
+    empty, the controller manager allocates it. `second_node_ip` is the node's address in the other
+    IP family.
     """
 
     client: ClientConfig

@@ -33,11 +33,11 @@ class Devices(Protocol):
         ...
 
     def health(self, pod: Obj, container: Obj) -> list[Obj]:
-        """The health of the container's devices, for its `allocatedResourcesStatus`."""
+        """Return the health of the container's devices, for its `allocatedResourcesStatus`."""
         ...
 
     def counts(self) -> Mapping[str, tuple[int, int]]:
-        """Total and healthy number of devices, by resource."""
+        """Return the total and healthy number of devices, by resource."""
         ...
 
     def keep_only(self, pods: Container[str]) -> None:
@@ -72,8 +72,9 @@ class Storage(Protocol):
     """Mounts CSI volumes."""
 
     async def mount(self, pod: Obj, source: Source, group: int | None) -> Path:
-        """Mount the volume; return its path. `group`: the pod's fsGroup. Raises ConfigFailure,
-        ApiError, ClientError, OSError.
+        """Mount the volume, and return its path.
+
+        `group` is the pod's fsGroup. Raises ConfigFailure, ApiError, ClientError or OSError.
         """
         ...
 
@@ -101,11 +102,11 @@ class Claims(Protocol):
         ...
 
     async def grant(self, pod: Obj, container: Obj) -> Grant:
-        """What a container needs for its claims. Raises ConfigFailure."""
+        """Return what a container needs for its claims. Raises ConfigFailure."""
         ...
 
     def health(self, pod: Obj, container: Obj) -> list[Obj]:
-        """The health of the container's devices, for its `allocatedResourcesStatus`."""
+        """Return the health of the container's devices, for its `allocatedResourcesStatus`."""
         ...
 
     async def unprepare(self, pod_uid: str) -> None:
@@ -157,7 +158,7 @@ class Context:
     metrics: KubeletMetrics = attrs.field(factory=KubeletMetrics)
 
     def devices_of(self, pod: Obj) -> dict[str, list[Obj]]:
-        """The health of the devices, by container name."""
+        """Return the health of the devices, by container name."""
         return {
             each["name"]: [*self.devices.health(pod, each), *self.claims.health(pod, each)]
             for each in containers(pod)

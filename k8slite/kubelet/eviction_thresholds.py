@@ -56,8 +56,8 @@ PERCENT: Final = 100
 class Threshold:
     """An eviction threshold for one signal.
 
-    `least`: the minimum available amount, as a quantity or a percentage of the capacity such as
-    "10%". `grace_seconds`: how long it must be below that (soft thresholds). `reclaim`: the
+    `least` is the minimum available amount, as a quantity or a percentage of the capacity such as
+    "10%". `grace_seconds` says how long it must be below that (soft thresholds). `reclaim` is the
     additional amount to free then.
     """
 
@@ -70,7 +70,7 @@ class Threshold:
         return _amount(self.least, capacity)
 
     def wanted(self, capacity: int) -> int:
-        """The amount that must be available again after the threshold was reached."""
+        """Return the amount that must be available again after the threshold was reached."""
         return self.bytes_of(capacity) + _amount(self.reclaim, capacity)
 
 
@@ -93,7 +93,7 @@ class Observation(NamedTuple):
 
 
 def observe(machine: MachineState) -> dict[str, Observation]:
-    """Observations by signal; signals that could not be measured are omitted."""
+    """Return the observations by signal; signals that could not be measured are omitted."""
     found = {}
     if machine.memory_bytes:
         found[MEMORY] = Observation(machine.memory_available_bytes, machine.memory_bytes)
@@ -113,8 +113,9 @@ def met(
     *,
     before: Iterable[Threshold] = (),
 ) -> list[Threshold]:
-    """The thresholds that are reached, memory first. `before`: those reached at the previous check;
-    they also require `reclaim` to be available.
+    """Return the thresholds that are reached, memory first.
+
+    `before` holds those reached at the previous check; they also require `reclaim` to be available.
     """
     still = set(before)
     found = []
@@ -133,8 +134,9 @@ def met(
 
 
 def reserved(thresholds: Iterable[Threshold], capacity: Mapping[str, str]) -> dict[str, str]:
-    """The part of the node's capacity that hard thresholds reserve, by resource. It is not
-    allocatable.
+    """Return the part of the node's capacity that hard thresholds reserve, by resource.
+
+    It is not allocatable.
     """
     kept = {}
     for threshold in thresholds:
@@ -170,7 +172,7 @@ class Pressure:
         return list(self._since)
 
     def conditions(self, now: float) -> frozenset[str]:
-        """The current conditions, such as MemoryPressure."""
+        """Return the current conditions, such as MemoryPressure."""
         return frozenset(
             kind for kind, at in self._seen.items() if now - at < self.transition_seconds
         )

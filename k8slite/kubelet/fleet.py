@@ -103,7 +103,7 @@ Labels = Callable[[int], Mapping[str, str]]
 def node_configs(
     template: KubeletConfig, numbers: Sequence[int], labels: Labels
 ) -> Iterator[KubeletConfig]:
-    """A configuration for each `node-N`, with unique addresses."""
+    """Yield a configuration for each `node-N`, with unique addresses."""
     ranges = PODS_OF_NODES.network_address
     for number in numbers:
         yield attrs.evolve(

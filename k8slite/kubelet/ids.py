@@ -49,7 +49,7 @@ def parse_ids(users: str, groups: str) -> Ids:
 
 @lru_cache(maxsize=1)
 def own_ids() -> Ids:
-    """The IDs of the calling process's user namespace."""
+    """Return the IDs of the calling process's user namespace."""
     return parse_ids(Path("/proc/self/uid_map").read_text(), Path("/proc/self/gid_map").read_text())
 
 

@@ -229,7 +229,7 @@ class Kubelet:
                 worker.wake()
 
     async def relist(self) -> None:
-        """Find lost events and orphaned containers periodically. Run forever."""
+        """Find lost events and orphaned containers periodically. Runs until cancelled."""
         while True:
             began = trio.current_time()
             await self._end_orphans()
@@ -262,7 +262,7 @@ class Kubelet:
 
 
 def _orphan(sandbox: SandboxStatus) -> Obj:
-    """A pod object for a sandbox whose pod is unknown."""
+    """Return a pod object for a sandbox whose pod is unknown."""
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -281,7 +281,7 @@ def _orphan(sandbox: SandboxStatus) -> Obj:
 
 
 def _node_reference(name: str) -> Obj:
-    """The involved object of node events. As in Kubernetes, its uid is the node's name."""
+    """Return the involved object of node events. As in Kubernetes, its uid is the node's name."""
     return {"apiVersion": "v1", "kind": "Node", "name": name, "uid": name}
 
 
@@ -293,8 +293,9 @@ async def open_kubelet(
     network: PodNetwork,
     measure: Measure = read_machine_state,
 ) -> AsyncGenerator[Kubelet]:
-    """Run a kubelet; on entry, its Node is registered and its pods are known. `measure`: reads
-    memory and disk usage.
+    """Run a kubelet; on entry, its Node is registered and its pods are known.
+
+    `measure` reads memory and disk usage.
 
     Waits for the API server without a timeout. Pods keep running on exit.
     """

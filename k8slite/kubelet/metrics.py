@@ -80,7 +80,7 @@ class KubeletMetrics:
             self._operation_seconds.observe(trio.current_time() - began, name)
 
     def container_started(self, pod: Obj, name: str, error: str = "") -> None:
-        """Count an attempt to start a container. `error`: the reason of its failure."""
+        """Count an attempt to start a container. `error` is the reason of its failure."""
         kind = _container_type(pod, name)
         self._started.add(kind)
         if error:

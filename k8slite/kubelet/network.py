@@ -23,7 +23,7 @@ class LoopbackNetwork:
     """Allocates addresses from a range such as `127.244.1.0/24` in ascending order.
 
     An address is reused only after all others, so that clients with an old address do not reach a
-    new pod. `host_ports`: whether another component forwards host ports.
+    new pod. `host_ports` says whether another component forwards host ports.
     """
 
     def __init__(

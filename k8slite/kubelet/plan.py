@@ -150,8 +150,9 @@ class _Draft:
         self.wake_at = at if self.wake_at is None else min(self.wake_at, at)
 
     def here(self, status: ContainerStatus | None) -> bool:
-        """Whether the container belongs to the current sandbox and was not made before a restart of
-        the pod."""
+        """Return whether the container belongs to the current sandbox and was not made before a
+        restart of the pod.
+        """
         sandbox = self.observed.sandbox
         if status is None or sandbox is None or status.sandbox_id != sandbox.id:
             return False
@@ -176,7 +177,7 @@ def plan(
     since: float = 0.0,
     restart: Collection[str] = (),
 ) -> Plan:
-    """The next actions for a pod that should run.
+    """Return the next actions for a pod that should run.
 
     `backoff` is not changed. `since`: containers that were created earlier must all be restarted.
     `restart`: IDs from `Plan.replaced`; these containers start again whatever their exit code.
@@ -232,7 +233,9 @@ def _plan_sandbox(draft: _Draft) -> None:
 
 
 def waiting_for_pod(pod: Obj, observed: Observed, why: Waiting) -> dict[str, Waiting]:
-    """The containers that an error of the whole pod keeps from running, each with that reason."""
+    """Return the containers that an error of the whole pod keeps from running, each with that
+    reason.
+    """
     found = {}
     for container in all_containers(pod):
         status = observed.latest(container["name"])
@@ -367,7 +370,7 @@ def _plan_running(draft: _Draft, container: Obj, status: ContainerStatus) -> Non
 
 
 def is_outdated(container: Obj, status: ContainerStatus) -> bool:
-    """Whether the container was made from another image than the spec names."""
+    """Return whether the container was made from another image than the spec names."""
     return bool(status.spec_hash) and status.spec_hash != spec_hash(container)
 
 

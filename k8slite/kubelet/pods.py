@@ -34,11 +34,11 @@ class Observed:
     containers: tuple[ContainerStatus, ...] = ()
 
     def latest(self, name: str) -> ContainerStatus | None:
-        """The newest container of that name."""
+        """Return the newest container of that name."""
         return next((c for c in reversed(self.containers) if c.name == name), None)
 
     def before(self, status: ContainerStatus) -> ContainerStatus | None:
-        """The container of the same name that ran before this one."""
+        """Return the container of the same name that ran before this one."""
         older = [c for c in self.containers if c.name == status.name and c.id != status.id]
         return older[-1] if older else None
 
@@ -63,7 +63,7 @@ def init_containers(pod: Obj) -> list[Obj]:
 
 
 def ephemeral_containers(pod: Obj) -> list[Obj]:
-    """Containers added to a running pod for debugging."""
+    """Return the containers added to a running pod for debugging."""
     return pod["spec"].get("ephemeralContainers") or []
 
 
@@ -78,26 +78,29 @@ def find_container(pod: Obj, name: str) -> Obj | None:
 
 
 def saved_status(pod: Obj, name: str) -> Obj:
-    """What the pod's status says of a container; empty if nothing. It outlives the runtime."""
+    """Return what the pod's status says of a container; empty if nothing.
+
+    It outlives the runtime.
+    """
     status = pod.get("status") or {}
     lists = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
     return next((s for each in lists for s in status.get(each) or () if s["name"] == name), {})
 
 
 def saved_runs(pod: Obj, name: str) -> int:
-    """How often a container has been started, according to the pod's status."""
+    """Return how often a container has been started, according to the pod's status."""
     saved = saved_status(pod, name)
     has_run = saved.get("containerID") or (saved.get("state") or {}).get("terminated")
     return int(saved.get("restartCount", 0)) + bool(has_run)
 
 
 def is_sidecar(container: Obj) -> bool:
-    """Whether it is a sidecar container: an init container with `restartPolicy: Always`."""
+    """Return whether it is a sidecar container: an init container with `restartPolicy: Always`."""
     return container.get("restartPolicy") == "Always"
 
 
 def grace_seconds(pod: Obj) -> int:
-    """The pod's grace period: `deletionGracePeriodSeconds` if set, else that of its spec."""
+    """Return the pod's grace period: `deletionGracePeriodSeconds` if set, else that of its spec."""
     asked = pod["metadata"].get("deletionGracePeriodSeconds")
     if asked is None:
         asked = pod["spec"].get("terminationGracePeriodSeconds")
@@ -110,13 +113,13 @@ def phase(pod: Obj) -> str:
 
 
 def spec_hash(container: Obj) -> str:
-    """A hash of what requires a new container when it changes (mostly the image)."""
+    """Return a hash of what requires a new container when it changes (mostly the image)."""
     fixed = {k: v for k, v in container.items() if k in ("name", "image")}
     return hashlib.sha256(orjson.dumps(fixed, option=orjson.OPT_SORT_KEYS)).hexdigest()[:16]
 
 
 def host_ports(pod: Obj) -> tuple[HostPort, ...]:
-    """The host ports of a pod with its own network."""
+    """Return the host ports of a pod with its own network."""
     if pod["spec"].get("hostNetwork"):
         return ()
     return tuple(
@@ -133,8 +136,9 @@ def host_ports(pod: Obj) -> tuple[HostPort, ...]:
 
 
 def unsupported(pod: Obj, features: Features, *, binds_ports: bool) -> list[str]:
-    """Requested features that have no effect, as texts for events. `binds_ports`: see
-    `PodNetwork.host_ports`.
+    """Return the requested features that have no effect, as texts for events.
+
+    `binds_ports`: see `PodNetwork.host_ports`.
     """
     found = []
     if pod["spec"].get("shareProcessNamespace") and not features.shared_processes:
@@ -149,8 +153,8 @@ def unsupported(pod: Obj, features: Features, *, binds_ports: bool) -> list[str]
 
 
 def _of_the_machine(spec: Obj) -> list[tuple[str, str]]:
-    """Requested features that have no effect in runtimes that use the host's files and kernel
-    settings, with the reason.
+    """Return the requested features that have no effect in runtimes that use the host's files and
+    kernel settings, with the reason.
     """
     names = "names are resolved as the machine does"
     found = [(field, names) for field in ("hostAliases", "dnsConfig") if spec.get(field)]
@@ -164,12 +168,12 @@ def _of_the_machine(spec: Obj) -> list[tuple[str, str]]:
 
 
 def is_mirror(pod: Obj) -> bool:
-    """Whether it is the mirror pod of a static pod."""
+    """Return whether it is the mirror pod of a static pod."""
     return MIRROR in (pod["metadata"].get("annotations") or {})
 
 
 def is_static(pod: Obj) -> bool:
-    """Whether the pod is from a manifest on its node."""
+    """Return whether the pod is from a manifest on its node."""
     notes = pod["metadata"].get("annotations") or {}
     return notes.get(SOURCE, "api") != "api" and not is_mirror(pod)
 
@@ -181,7 +185,7 @@ def full_name(pod: Obj) -> str:
 
 
 def named_port(container: Obj, port: Any, protocol: str = "TCP") -> int | None:
-    """The number of a port given by number or name; None if no such port is declared."""
+    """Return the number of a port given by number or name, or None if no such port is declared."""
     if isinstance(port, int):
         return port
     if str(port).isdigit():
@@ -194,13 +198,15 @@ def named_port(container: Obj, port: Any, protocol: str = "TCP") -> int | None:
 
 
 def deletion(pod: Obj) -> tuple[str | None, int | None]:
-    """The pod's deletionTimestamp and deletionGracePeriodSeconds."""
+    """Return the pod's deletionTimestamp and deletionGracePeriodSeconds."""
     meta = pod["metadata"]
     return meta.get("deletionTimestamp"), meta.get("deletionGracePeriodSeconds")
 
 
 def pod_addresses(pod: Obj, sandbox_ip: str, node_ips: Sequence[str], pod_cidr: str) -> list[str]:
-    """A pod's address in each IP family, for its status, the downward API and its /etc/hosts."""
+    """Return a pod's address in each IP family, for its status, the downward API and its
+    /etc/hosts.
+    """
     if pod["spec"].get("hostNetwork"):
         return [*node_ips]
     return addresses_of(sandbox_ip, pod_cidr) if sandbox_ip else []

@@ -20,9 +20,9 @@ MESSAGE_MAX: Final = 4096
 class StartProblem(Exception):
     """Raised when a container cannot be started.
 
-    `reason` and `message` are those of the container's status. `image`: the image that caused
-    the error, if any. `exited`: the container exists and has exited, so that its restart policy
-    and back-off decide about the next attempt.
+    `reason` and `message` are those of the container's status. `image` is the image that caused the
+    error, if any. `exited` means that the container exists and has exited, so that its restart
+    policy and back-off decide about the next attempt.
     """
 
     def __init__(self, reason: str, message: str, *, image: str = "", exited: bool = False) -> None:
@@ -34,7 +34,10 @@ class StartProblem(Exception):
 
 
 def describe(error: Exception) -> str:
-    """The text of any error, for users. Unexpected errors are also logged with a traceback."""
+    """Return the text of any error, for users.
+
+    Unexpected errors are also logged with a traceback.
+    """
     if isinstance(error, ExceptionGroup):
         return _printable("; ".join(dict.fromkeys(describe(each) for each in error.exceptions)))
     text, kind = str(error), type(error).__name__
@@ -63,7 +66,7 @@ def step(reason: str, warn: Callable[[str], None], *, image: str = "") -> Iterat
 
 
 def _printable(text: str) -> str:
-    """The text, short enough for a status, and without the surrogates of undecodable file names,
-    which JSON cannot hold.
+    """Return the text, short enough for a status, and without the surrogates of undecodable file
+    names, which JSON cannot hold.
     """
     return text[:MESSAGE_MAX].encode(errors="backslashreplace").decode()

@@ -30,8 +30,9 @@ class JointRestarts:
             self._since, self._reasons = stored["since"], set(stored["reasons"])
 
     def since(self, pod: Obj, observed: Observed, now: float) -> float:
-        """Containers created before this time must be replaced. 0.0: there was no such restart.
-        Raises OSError.
+        """Return the time of the last whole-pod restart, or 0.0 if there was none.
+
+        Containers created before that time must be replaced. Raises OSError.
         """
         if not may_restart_all(pod["spec"]):
             return 0.0

@@ -53,8 +53,9 @@ OWN_FIELDS = (
 class Facts:
     """The inputs for the status besides the pod and its containers.
 
-    `waiting`: by container name. `ready`, `started`: container IDs. `messages`: termination
-    messages by container ID. `ending`: the pod is being stopped and all its containers have exited.
+    `waiting` is keyed by container name. `ready`, `started`: container IDs. `messages`: termination
+    messages by container ID. `ending` means that the pod is being stopped and all its containers
+    have exited.
     """
 
     now: float
@@ -82,7 +83,7 @@ class Facts:
 
 
 def make_status(pod: Obj, observed: Observed, facts: Facts) -> Obj:
-    """The kubelet's part of the status: the fields of OWN_FIELDS."""
+    """Return the kubelet's part of the status: the fields of OWN_FIELDS."""
     old = pod.get("status") or {}
     status: Obj = {"observedGeneration": pod["metadata"].get("generation", 0)}
     if not status["observedGeneration"]:
@@ -196,7 +197,10 @@ def _container_status(
 
 
 def _resources_of_all(spec: Obj) -> Obj:
-    """The pod's total resources. There are limits if all containers have one, or the pod itself."""
+    """Return the pod's total resources.
+
+    There are limits if all containers have one, or the pod itself.
+    """
     requests, limits = pod_total(spec, "requests"), pod_total(spec, "limits")
     own = (spec.get("resources") or {}).get("limits") or {}
     all_limits = [(c.get("resources") or {}).get("limits") or {} for c in spec["containers"]]
@@ -233,7 +237,7 @@ def _terminated(status: ContainerStatus, facts: Facts) -> Obj:
 
 
 def _unknown_end(saved: Obj, *, init: bool) -> Obj | None:
-    """The status of a container that has run and no longer exists."""
+    """Return the status of a container that has run and no longer exists."""
     state = saved.get("state") or {}
     if state.get("terminated"):
         return {**copy(saved), "ready": init and saved.get("ready", False), "started": False}
@@ -284,7 +288,7 @@ def pod_phase(pod: Obj, inits: list[Obj], mains: list[Obj], *, ending: bool = Fa
 
 
 def _comes_back(pod: Obj, container: Obj, status: Obj) -> bool:
-    """Whether an exited container will be restarted."""
+    """Return whether an exited container will be restarted."""
     ended = status["state"].get("terminated")
     return ended is None or should_restart(pod["spec"], container, ended["exitCode"])
 
@@ -392,7 +396,7 @@ def _pod_ready(
 
 
 def status_patch(pod: Obj, status: Obj) -> Obj | None:
-    """The strategic merge patch for the pod's new status; None if nothing changes.
+    """Return the strategic merge patch for the pod's new status, or None if nothing changes.
 
     Lists that are merged by key include directives for removed entries. The uid prevents a patch of
     a newer pod with the same name.

@@ -31,13 +31,13 @@ REFUSED = (400, 422)  # retrying would fail again
 class _Entry:
     """The state of one pod's status updates.
 
-    `known`: the newest known version of the pod. `wanted`: the status to send; None: nothing to
-    do. `last`: the last wanted status. `mirror`: the mirror pod of a static pod.
+    `known` is the newest known version of the pod. `wanted` gives the status to send; None: nothing
+    to do. `last` is the last wanted status. `mirror` is the mirror pod of a static pod.
     """
 
     @property
     def target(self) -> Obj | None:
-        """The object to patch; None for a static pod without a mirror pod."""
+        """The object to patch, or None for a static pod without a mirror pod."""
         return self.mirror if is_static(self.known) else self.known
 
     known: Obj
@@ -67,7 +67,7 @@ class StatusManager:
             entry.known = pod
 
     def differs(self, uid: str, status: Obj) -> bool:
-        """Whether someone has changed the kubelet's part of the status since it was written.
+        """Return whether someone has changed the kubelet's part of the status since it was written.
 
         The node controller does so if it considers the node unreachable: it sets pods to not ready.
         The kubelet must correct that when it is back.

@@ -216,7 +216,7 @@ class PodWorker:
             await self._wake.wait()
 
     def _fail(self, message: str) -> float:
-        """Show why a round has failed; return when to try again."""
+        """Show why a round has failed, and return when to try again."""
         log.warning("pod step failed pod=%s: %s", self._name(), message)
         if self._is_over():
             self._context.event(
@@ -260,7 +260,7 @@ class PodWorker:
         return observed
 
     async def _sync(self) -> float | None:
-        """Carry out what the plan asks for; return when to look again."""
+        """Carry out what the plan asks for, and return when to look again."""
         assert self._probes is not None, "run has made it"
         if self._past_deadline():
             self._ending = _Ending("DeadlineExceeded", DEADLINE)
@@ -384,7 +384,7 @@ class PodWorker:
         self._context.event(self.pod, "Warning", reason, text, container["name"])
 
     def _basis(self) -> Obj:
-        """The pod with our last status, which may not be in the API yet."""
+        """Return the pod with our last status, which may not be in the API yet."""
         status = dict(self.pod.get("status") or {})
         if status.get("phase") not in TERMINAL:
             for field in OWN_FIELDS:

@@ -17,7 +17,7 @@ class PodWorkers:
     """Only `Kubelet` adds and removes workers."""
 
     def pods(self) -> list[Obj]:
-        """The pods of this node, as in the API."""
+        """Return the pods of this node, as in the API."""
         return [worker.pod for worker in self.by_uid.values()]
 
     def evict(self, pod: Obj, verdict: Verdict) -> None:

@@ -30,13 +30,16 @@ def check_cluster(cluster: str) -> None:
 
 
 def namespace_name(cluster: str, part: str) -> str:
-    """The network namespace of a part ("switch", "node-1"). Dots separate the cluster's name."""
+    """Return the network namespace of a part ("switch", "node-1").
+
+    Dots separate the cluster's name.
+    """
     check_cluster(cluster)
     return f"{NAMESPACE_PREFIX}.{cluster}.{part}"
 
 
 def host_interface(cluster: str) -> str:
-    """The interface on the host: at most 15 characters, readable for short names."""
+    """Return the interface on the host: at most 15 characters, readable for short names."""
     check_cluster(cluster)
     name = f"k8s-{cluster}"
     if len(name) <= INTERFACE_CHARACTERS:
@@ -46,20 +49,21 @@ def host_interface(cluster: str) -> str:
 
 
 def pod_interface(pod_id: str) -> str:
-    """The interface at the node's end of a pod's link."""
+    """Return the interface at the node's end of a pod's link."""
     return "veth" + hashlib.sha256(pod_id.encode()).hexdigest()[:11]
 
 
 def hardware_address(address: str) -> str:
-    """A MAC address derived from the IPv4 address, like in CNI plugins."""
+    """Return a MAC address derived from the IPv4 address, like in CNI plugins."""
     return (b"\x0a\x58" + ipaddress.IPv4Address(address).packed).hex(":")
 
 
 def choose_subnet(
     cluster: str, taken: Collection[ipaddress.IPv4Network], within: str = "10.89.0.0/16"
 ) -> ipaddress.IPv4Network:
-    """A /24 for the switch that does not overlap with `taken`. The same one is chosen if it is
-    free.
+    """Return a /24 for the switch that does not overlap with `taken`.
+
+    The same one is chosen if it is free.
 
     Raises ValueError if none is left.
     """
@@ -73,7 +77,7 @@ def choose_subnet(
 
 
 def second_subnet(subnet: str) -> str:
-    """The switch's IPv6 range for its IPv4 range: fd00:10:89:7::/64 for 10.89.7.0/24."""
+    """Return the switch's IPv6 range for its IPv4 range: fd00:10:89:7::/64 for 10.89.7.0/24."""
     numbers = [int(part) for part in subnet.split(".")[:3]]
     return "fd00:" + ":".join(map(str, numbers)) + "::/64"
 
@@ -96,7 +100,7 @@ class AddressPool:
         return self._addresses.get(pod_id)
 
     def take(self, pod_id: str) -> str:
-        """The pod's address, always the same one. Raises ValueError if none is left."""
+        """Return the pod's address, always the same one. Raises ValueError if none is left."""
         address = self._addresses.get(pod_id)
         if address is not None:
             return address

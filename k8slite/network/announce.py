@@ -39,7 +39,7 @@ BROADCAST: Final = b"\xff" * 6
 
 
 def holder(address: str, nodes: Iterable[str]) -> str:
-    """The node that gets an address; "" if there is none."""
+    """Return the node that gets an address, or "" if there is none."""
     return max(
         nodes, key=lambda node: hashlib.sha256(f"{address} {node}".encode()).digest(), default=""
     )
@@ -48,8 +48,9 @@ def holder(address: str, nodes: Iterable[str]) -> str:
 def plan(
     services: Iterable[Obj], slices: Iterable[Obj], nodes: Iterable[Obj], pool: str
 ) -> dict[str, str]:
-    """The node for each address. `pool`: a prefix such as "10.89.7."; addresses of other clouds are
-    ignored.
+    """Return the node for each address.
+
+    `pool` is a prefix such as "10.89.7."; addresses of other clouds are ignored.
     """
     ready = sorted(
         node["metadata"]["name"]

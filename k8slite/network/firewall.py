@@ -55,7 +55,10 @@ def check_host_is_reached(switch: Switch, netns: str, port: int) -> None:
 
 
 def probe_firewall() -> tuple[str, str] | None:
-    """Why the nodes of a new cluster would not reach the host, and the fix. Raises OSError."""
+    """Return why the nodes of a new cluster would not reach the host, and the fix.
+
+    Raises OSError.
+    """
     from k8slite.network import topology
     from k8slite.network.netlink import Rtnl
 
@@ -96,7 +99,9 @@ def _why_not_reached(switch: Switch) -> tuple[str, str]:
 
 
 def command_to_admit(interface: str) -> str:
-    """The command that accepts all packets from an interface, for the firewall that is in use."""
+    """Return the command that accepts all packets from an interface, for the firewall that is in
+    use.
+    """
     if "Status: active" in _output("ufw", "status"):
         return f"sudo ufw allow in on {interface}"
     if _output("firewall-cmd", "--state").strip() == "running":
@@ -111,7 +116,9 @@ def command_to_admit(interface: str) -> str:
 
 
 def _input_chains() -> list[str]:
-    """Family, table and name of the nftables chains that filter incoming IPv4, except iptables'."""
+    """Return the family, table and name of the nftables chains that filter incoming IPv4, except
+    iptables'.
+    """
     try:
         listed = json.loads(_output("nft", "--json", "list", "chains"))["nftables"]
     except (ValueError, KeyError):
@@ -126,7 +133,7 @@ def _input_chains() -> list[str]:
 
 
 def _output(program: str, *arguments: str) -> str:
-    """What a program prints, untranslated; "" if it is not installed or fails."""
+    """Return what a program prints, untranslated, or "" if it is not installed or fails."""
     try:
         return subprocess.run(
             [shutil.which(program) or program, *arguments],

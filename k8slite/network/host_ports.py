@@ -32,9 +32,9 @@ FAMILIES: Final = ("iptables", "ip6tables")
 
 
 def rules_for(pods: Mapping[str, Obj], *, six: bool) -> str:
-    """Input for `iptables-restore --noflush`, for one IP family. Pure.
+    """Return the input for `iptables-restore --noflush`, for one IP family. Pure.
 
-    `pods`: by id, with `addresses` and `ports`, in the format of CNI.
+    `pods` is keyed by id, with `addresses` and `ports`, in the format of CNI.
     """
     lines = ["*nat", f":{TO_PODS} - [0:0]", f":{TO_THEMSELVES} - [0:0]"]
     for pod in pods.values():

@@ -36,7 +36,10 @@ class Route(NamedTuple):
 
 
 def host_routes() -> list[Route]:
-    """All routes but default ones, including those to the machine's addresses. Raises OSError."""
+    """Return all routes but default ones, including those to the machine's addresses.
+
+    Raises OSError.
+    """
     names = dict(socket.if_nameindex())
     found = []
     for network, fields in _routes():
@@ -46,7 +49,7 @@ def host_routes() -> list[Route]:
 
 
 def gateways() -> dict[str, str]:
-    """The gateways by destination, except for default routes. Raises OSError."""
+    """Return the gateways by destination, except for default routes. Raises OSError."""
     routed = ((network, fields) for network, fields in _routes() if RTA_GATEWAY in fields)
     return {str(network): socket.inet_ntoa(fields[RTA_GATEWAY]) for network, fields in routed}
 

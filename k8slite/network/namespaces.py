@@ -48,7 +48,7 @@ OWN: Final = "/proc/thread-self/ns/net"
 
 
 def path_of(name: str) -> str:
-    """The path of a named namespace."""
+    """Return the path of a named namespace."""
     return str(NAMESPACES / name)
 
 
@@ -141,7 +141,7 @@ def delete(name: str) -> None:
 
 
 def names() -> list[str]:
-    """All named namespaces of this machine, sorted."""
+    """Return all named namespaces of this machine, sorted."""
     try:
         return sorted(entry.name for entry in os.scandir(NAMESPACES))
     except FileNotFoundError:
@@ -157,7 +157,7 @@ def set_sysctls(namespace: str | None, values: dict[str, str]) -> None:
 
 
 def command_inside(namespace: str, command: Sequence[str]) -> list[str]:
-    """A command line that runs `command` in the namespace.
+    """Return a command line that runs `command` in the namespace.
 
     It replaces itself by the command, which therefore has the same process id and gets all signals.
     """

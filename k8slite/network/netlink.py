@@ -64,7 +64,7 @@ class Rtnl:
     # --- links ----------------------------------------------------------------------------------
 
     def links(self) -> list[str]:
-        """The names of all interfaces."""
+        """Return the names of all interfaces."""
         with _trying("list the interfaces"):
             return [str(link.get("ifname")) for link in self._kernel.link("dump")]
 
@@ -81,7 +81,7 @@ class Rtnl:
             return link
 
     def outward_mtus(self) -> list[int]:
-        """The MTUs of the interfaces with an IPv4 default route, in any routing table."""
+        """Return the MTUs of the interfaces with an IPv4 default route, in any routing table."""
         with _trying("list the routes"):
             routes = self._kernel.route("dump", family=socket.AF_INET)
             used = {route.get("oif") for route in routes if not route["dst_len"]}
@@ -139,7 +139,7 @@ class Rtnl:
     # --- addresses and routes -------------------------------------------------------------------
 
     def addresses(self) -> list[ipaddress.IPv4Interface]:
-        """All IPv4 addresses of this namespace, with their networks."""
+        """Return all IPv4 addresses of this namespace, with their networks."""
         with _trying("list the addresses"):
             return [
                 ipaddress.IPv4Interface(f"{found.get('address')}/{found['prefixlen']}")

@@ -25,7 +25,7 @@ T = TypeVar("T")
 class NetnsThread:
     """A thread that runs functions inside a network namespace.
 
-    `namespace`: the path of a network namespace, or HERE: the calling thread's present one.
+    `namespace` is the path of a network namespace, or HERE: the calling thread's present one.
     Raises OSError if it cannot be entered.
 
     Calls block until the other thread has finished, so they must be short.

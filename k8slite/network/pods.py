@@ -42,7 +42,8 @@ def attach_pod(
     node_netns: str | None, pod_netns: str, pod_id: str, ip: str, gateway: str, *more: str
 ) -> None:
     """Create a link between a node's bridge and a pod's namespace, with addresses and routes.
-    `more`: an IPv6 address and gateway.
+
+    `more` is an IPv6 address and gateway.
 
     `node_netns` None: the current namespace. An existing connection is kept, unless the pod has a
     new namespace because its sandbox was recreated. Raises OSError.

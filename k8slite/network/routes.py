@@ -29,8 +29,9 @@ class Place(Protocol):
 
 
 class NodeRoutes:
-    """The routes of a cluster on this machine. `abroad`: a thread that can enter the nodes'
-    networks and return, if the caller cannot.
+    """The routes of a cluster on this machine.
+
+    `abroad` is a thread that can enter the nodes' networks and return, if the caller cannot.
     """
 
     def __init__(self, cluster: str, abroad: NetnsThread | None = None) -> None:

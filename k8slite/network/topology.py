@@ -85,8 +85,10 @@ SIX_SYSCTLS: Final = {
 
 @attrs.frozen
 class Switch:
-    """The switch that connects all nodes. `host_address`: the host's address on it. `gateway`:
-    where nodes send packets that leave the cluster, if not to the host.
+    """The switch that connects all nodes.
+
+    `host_address` is the host's address on it. `gateway` is where nodes send packets that leave the
+    cluster, if not to the host.
     """
 
     cluster: str
@@ -97,7 +99,7 @@ class Switch:
     gateway: str = ""
 
     def node_address(self, index: int) -> str:
-        """The address of node 1, 2, ..."""
+        """Return the address of node 1, 2, ..."""
         return str(ipaddress.IPv4Network(self.subnet)[FIRST_NODE_ADDRESS + index])
 
     @property
@@ -173,9 +175,11 @@ def create_node(
     service_cidrs: Sequence[str] = (),
 ) -> NodeNetwork:
     """Create a node with its link to the switch, its bridge for pods, and routes to and from
-    `others`, the existing nodes. If `pod_cidr` contains an IPv6 range after a comma, everything
-    exists in both families. `cluster_cidr`: the ranges of all pods, in the same form. `name`:
-    the node's, if it is not node-INDEX.
+    `others`, the existing nodes.
+
+    If `pod_cidr` contains an IPv6 range after a comma, everything exists in both families.
+    `cluster_cidr` gives the ranges of all pods, in the same form. `name` is the node's, if it is
+    not node-INDEX.
 
     Packets of pods to `service_cidrs` that no rule of the proxy has redirected are rejected.
     Otherwise a connection started just before the rules of its Service exist would remain in
@@ -287,7 +291,7 @@ COMMIT
 
 
 def _refusals(service_cidrs: Sequence[str], version: int) -> str:
-    """Rules that reject packets to Services which the proxy has not redirected."""
+    """Return the rules that reject packets to Services which the proxy has not redirected."""
     return "".join(
         f"*filter\n-A FORWARD -d {cidr} -j REJECT\nCOMMIT\n"
         for cidr in service_cidrs
@@ -322,7 +326,9 @@ def set_switch_rules(cluster: str, rules: str) -> None:
 
 
 def saved_switch_rules(cluster: str) -> str:
-    """The rules of the switch for IPv4 and IPv6 with their counters, as iptables saves them."""
+    """Return the rules of the switch for IPv4 and IPv6 with their counters, as iptables
+    saves them.
+    """
     commands = [[f"{name}-save", "-c", "-t", "filter"] for name in ("iptables", "ip6tables")]
     with namespaces.inside(namespaces.path_of(namespace_name(cluster, SWITCH))):
         ran = [subprocess.run(c, capture_output=True, text=True, check=False) for c in commands]
@@ -375,7 +381,9 @@ def _unplug(switch: str) -> None:
 
 
 def list_leftovers(cluster: str) -> list[str]:
-    """Descriptions of the cluster's resources on this machine; empty after `delete_cluster`."""
+    """Return the descriptions of the cluster's resources on this machine; empty after
+    `delete_cluster`.
+    """
     prefix = namespace_name(cluster, "")
     found = [f"network namespace {name}" for name in namespaces.names() if name.startswith(prefix)]
     interface = host_interface(cluster)

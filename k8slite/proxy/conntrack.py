@@ -66,13 +66,13 @@ def fronts_of(table: Table, family: str) -> Fronts:
 
 
 def changed_ports(old: Fronts, new: Fronts) -> set[int]:
-    """Destinations whose flows may have become stale; others need not be checked."""
+    """Return the destinations whose flows may have become stale; others need not be checked."""
     found = {where[1] for where, ends in new.addresses.items() if old.addresses.get(where) != ends}
     return found | {p for p, ends in new.node_ports.items() if old.node_ports.get(p) != ends}
 
 
 def is_stale(fronts: Fronts, flow: Flow) -> bool:
-    """Whether the flow leads to an endpoint that no longer serves it."""
+    """Return whether the flow leads to an endpoint that no longer serves it."""
     known = fronts.addresses.get(flow.asked)
     if known is not None:
         return flow.answers not in known

@@ -35,8 +35,9 @@ FAMILIES: Final = {4: socket.AF_INET, 16: socket.AF_INET6}
 
 
 class Flow(NamedTuple):
-    """A flow to `asked`, answered by `answers`. `answered`: whether there was any reply. `key`:
-    identifies the flow in the kernel.
+    """A flow to `asked`, answered by `answers`.
+
+    `answered` says whether there was any reply. `key` identifies the flow in the kernel.
     """
 
     asked: tuple[str, int]

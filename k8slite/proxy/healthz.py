@@ -31,7 +31,7 @@ TEXT: Final = "text/plain; charset=utf-8"
 
 
 def is_staying(node: Obj | None) -> bool:
-    """Whether load balancers should send new connections to the node. Pure."""
+    """Return whether load balancers should send new connections to the node. Pure."""
     metadata, spec = (node or {}).get("metadata") or {}, (node or {}).get("spec") or {}
     taints = [taint["key"] for taint in spec.get("taints") or ()]
     return not metadata.get("deletionTimestamp") and LEAVING_TAINT not in taints
@@ -40,7 +40,7 @@ def is_staying(node: Obj | None) -> bool:
 class OwnHealth:
     """Serves the proxy's own health checks, and is notified after each successful sync.
 
-    `health_address`, `status_address`: where to listen after the first table. `node`: returns the
+    `health_address`, `status_address`: where to listen after the first table. `node` returns the
     proxy's own Node, if known.
     """
 

@@ -36,9 +36,9 @@ ZONE_LABEL: Final = "topology.kubernetes.io/zone"
 class ProxyConfig:
     """The configuration of the Service proxy.
 
-    `min_sync_seconds`: the minimum interval between writes (kube-proxy's minSyncPeriod).
-    `retry_seconds`: the delay after a failure, or while a part could not be done. `look_seconds`:
-    how often the writer checks whether its rules were removed, and gets the table again.
+    `min_sync_seconds` is the minimum interval between writes (kube-proxy's minSyncPeriod).
+    `retry_seconds` is the delay after a failure, or while a part could not be done. `look_seconds`
+    says how often the writer checks whether its rules were removed, and gets the table again.
     """
 
     client: ClientConfig
@@ -139,7 +139,7 @@ class Proxy:
 
 
 def open_own_node(api: Api, name: str, host: Host) -> AbstractAsyncContextManager[Informer]:
-    """An informer for a single Node."""
+    """Open an informer for a single Node."""
     return open_informer(api, NODES, host, fields=f"metadata.name={name}")
 
 

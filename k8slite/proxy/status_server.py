@@ -13,7 +13,7 @@ __all__ = ["Answer", "AnsweringServer", "respond"]
 
 
 def respond(status: int, body: bytes, kind: str = "application/json", *headers: str) -> Answer:
-    """A response with the headers of kube-proxy's."""
+    """Build a response with the same headers as kube-proxy's."""
     return Answer(status, body, kind, ("X-Content-Type-Options: nosniff", *headers))
 
 

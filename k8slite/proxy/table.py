@@ -51,13 +51,15 @@ EVERYBODY: Final = ("0.0.0.0/0", "::/0")
 
 
 def family_of(address: str) -> str:
-    """The IP family of an address or range."""
+    """Return the IP family of an address or range."""
     return IPV6 if ":" in address else IPV4
 
 
 def by_family(ranges: str) -> dict[str, str]:
-    """The pods' range for each IP family, from a list like that of kube-proxy
-    ("10.244.0.0/16,fd00::/56"). "" means IPv4 without a range.
+    """Return the pods' range for each IP family, from a list like that of kube-proxy
+    ("10.244.0.0/16,fd00::/56").
+
+    "" means IPv4 without a range.
     """
     return {family_of(each): each.strip() for each in ranges.split(",")}
 
@@ -349,7 +351,7 @@ def _balancer_ips(service: Obj, family: str) -> Iterator[str]:
 
 
 def _source_ranges(service: Obj, family: str) -> tuple[str, ...]:
-    """The allowed sources; empty: all. The annotation is the predecessor of the field."""
+    """Return the allowed sources; empty: all. The annotation is the predecessor of the field."""
     ranges = service["spec"].get("loadBalancerSourceRanges")
     if not ranges:
         text = (service["metadata"].get("annotations") or {}).get(SOURCE_RANGES_ANNOTATION) or ""
@@ -401,7 +403,9 @@ def _endpoints(
 
 
 def _near(found: Sequence[tuple[Endpoint, Obj]], node_name: str, zone: str) -> list[Endpoint]:
-    """Endpoints with hints for this node or its zone; all of them if some have no hints."""
+    """Return the endpoints with hints for this node or its zone; all of them if some
+    have no hints.
+    """
     for field, here in (("forNodes", node_name), ("forZones", zone)):
         names = [{each["name"] for each in hints.get(field) or ()} for _, hints in found]
         if here and all(names) and any(here in each for each in names):

@@ -10,7 +10,7 @@ __all__ = ["PostSyncHook", "WriteFailed", "Writer"]
 
 
 class WriteFailed(Exception):
-    """The rules could not be written. The previous ones remain. Retry later."""
+    """Raised when the rules could not be written. The previous ones remain. Retry later."""
 
 
 class Writer(Protocol):

@@ -174,7 +174,10 @@ class Binder:
             await self._report_failure(pod, error)
 
     async def _look_up(self, pod: PodInfo) -> Obj | None:
-        """The pod's current state, or None if it is gone. Retries until the server answers."""
+        """Return the pod's current state, or None if it is gone.
+
+        Retries until the server answers.
+        """
         wait = 0.1
         while True:
             try:

@@ -41,7 +41,7 @@ EXTENDER_FIELDS: Final = (
 
 
 class InvalidConfiguration(ValueError):
-    """The configuration is invalid; the text names the field."""
+    """Raised when the configuration is invalid. The message names the field."""
 
 
 @frozen
@@ -331,7 +331,9 @@ def build_profile(
 
 
 def merged(defaults: Mapping[str, int], said: PluginSet) -> dict[str, int]:
-    """The defaults without disabled plugins and with configured weights, then additional ones."""
+    """Return the defaults without disabled plugins and with configured weights, then additional
+    ones.
+    """
     found: dict[str, int] = {}
     if "*" not in said.disabled:
         for own, weight in defaults.items():
@@ -343,7 +345,7 @@ def merged(defaults: Mapping[str, int], said: PluginSet) -> dict[str, int]:
 
 
 def default_profile(handle: Handle | None = None) -> Profile:
-    """The default profile, for decisions without I/O."""
+    """Return the default profile, for decisions without I/O."""
     from k8slite.scheduler.plugins.table import PLUGINS
 
     return build_profile(ProfileConfig(), 0, PLUGINS.get, handle or Handle(), "profiles[0]")

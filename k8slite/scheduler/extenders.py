@@ -39,7 +39,7 @@ OK = 200
 
 
 class ExtenderFailed(Exception):
-    """There was no response, or it reports an error."""
+    """Raised when there was no response, or it reports an error."""
 
 
 class Extender:
@@ -59,7 +59,7 @@ class Extender:
         await self._pool.aclose()
 
     def cares(self, pod: PodInfo) -> bool:
-        """Whether the extender handles this pod: it may be limited to certain resources."""
+        """Return whether the extender handles this pod: it may be limited to certain resources."""
         managed = self.config.managed
         return not managed or any(resource in pod.requests for resource in managed)
 
@@ -121,7 +121,7 @@ class Extenders:
                 log.warning("extender=%s skipped error=%s", config.url, error)
 
     async def prioritize(self, pod: PodInfo, feasible: Feasible) -> dict[str, int]:
-        """Scores to add for each node. Extenders that fail add nothing."""
+        """Return the scores to add for each node. Extenders that fail add nothing."""
         totals: dict[str, int] = {}
         for extender in self._all:
             config = extender.config
@@ -142,7 +142,9 @@ class Extenders:
     async def preempt(
         self, pod: PodInfo, found: Sequence[Candidate], snapshot: Snapshot
     ) -> list[Candidate]:
-        """Candidates that all extenders accept; none if an extender fails that is not ignorable."""
+        """Return the candidates that all extenders accept; none if an extender fails that is not
+        ignorable.
+        """
         left = [*found]
         for extender in self._all:
             config = extender.config
@@ -245,8 +247,8 @@ def _lower(answer: Any) -> dict[str, Any]:
 class ExtenderConfig:
     """The configuration of a scheduler extender.
 
-    `managed`: the extender is only called for pods that request these resources (empty: for
-    all). `ignored`: those of them that the scheduler does not check itself.
+    If `managed` is not empty, the extender is called only for pods that request those resources.
+    `ignored` lists the managed resources that the scheduler does not check itself.
     """
 
     url: str

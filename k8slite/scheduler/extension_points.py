@@ -64,7 +64,10 @@ class QueueSort(Plugin, Protocol):
     """A plugin that orders the scheduling queue."""
 
     def sort_key(self, pod: PodInfo) -> tuple[Any, ...]:
-        """The pod's key. Smaller keys are scheduled first; among equal ones, the oldest pod."""
+        """Return the pod's key.
+
+        Smaller keys are scheduled first; among equal ones, the oldest pod.
+        """
         ...
 
 
@@ -122,7 +125,7 @@ class Score(Plugin, Protocol):
     """
 
     def score(self, state: Any, pod: PodInfo, node: NodeInfo) -> int:
-        """The node's score for the pod; higher is better. `state` is `pre_score`'s."""
+        """Return the node's score for the pod; higher is better. `state` is `pre_score`'s."""
         ...
 
 
@@ -151,11 +154,11 @@ class PreBind(Plugin, Protocol):
     """A plugin that prepares the binding of a pod, and may do I/O for that."""
 
     def needs_pre_bind(self, pod: PodInfo) -> bool:
-        """Whether `pre_bind` has anything to do for this pod. It may take long."""
+        """Return whether `pre_bind` has anything to do for this pod. It may take long."""
         ...
 
     async def pre_bind(self, pod: PodInfo, node_name: str) -> None:
-        """Prepare the binding, as by provisioning volumes. Raises BindFailed, REQUEST_ERRORS."""
+        """Prepare the binding, as by provisioning volumes. Raises BindFailed or REQUEST_ERRORS."""
         ...
 
 
@@ -164,7 +167,10 @@ class Bind(Plugin, Protocol):
     """A plugin that binds a pod to its node."""
 
     async def bind(self, pod: PodInfo, node_name: str) -> bool:
-        """Bind the pod. False: another plugin must do it. Raises BindFailed, REQUEST_ERRORS."""
+        """Bind the pod, or return False to defer to the next plugin.
+
+        Raises BindFailed or REQUEST_ERRORS.
+        """
         ...
 
 
@@ -194,6 +200,6 @@ EXTENSION_POINTS: Final[dict[str, type]] = {
 
 
 def wakes_of(plugin: Plugin) -> tuple[QueueingHint, ...] | None:
-    """The changes after which a rejected pod is tried again; None: any change."""
+    """Return the changes after which a rejected pod is tried again; None: any change."""
     found = getattr(plugin, "wakes", None)
     return found if found is None else tuple(found)

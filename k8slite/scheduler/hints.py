@@ -78,21 +78,23 @@ class QueueingHint(NamedTuple):
     hint: Hint | None = None
 
     def matches(self, pod: PodInfo, change: Change) -> bool:
-        """Whether this change may help the pod, so that it is worth another try."""
+        """Return whether this change may help the pod, so that it is worth another try."""
         if self.resource != change.resource or not self.action & change.action:
             return False
         return self.hint is None or self.hint(pod, change)
 
 
 def becomes(change: Change, holds: Callable[[Obj], bool]) -> bool:
-    """Whether the condition holds for the new object, but not for the old one."""
+    """Return whether the condition holds for the new object, but not for the old one."""
     if change.new is None or not holds(change.new):
         return False
     return change.old is None or not holds(change.old)
 
 
 def node_change(old: Obj | None, new: Obj | None) -> Change | None:
-    """The change of a node; None if it is irrelevant for all plugins, such as a heartbeat."""
+    """Return the change of a node, or None if it is irrelevant for all plugins, such as a
+    heartbeat.
+    """
     if old is None or new is None:
         return Change(NODE, Action.ADD if old is None else Action.DELETE, old, new)
     action = Action.NONE
@@ -108,7 +110,7 @@ def node_change(old: Obj | None, new: Obj | None) -> Change | None:
 
 
 def assigned_change(old: Obj | None, new: Obj | None) -> Change | None:
-    """The change of a pod that has a node; None if it is irrelevant for all plugins."""
+    """Return the change of a pod that has a node, or None if it is irrelevant for all plugins."""
     if old is None or new is None:
         return Change(ASSIGNED_POD, Action.ADD if old is None else Action.DELETE, old, new)
     action = _pod_action(old, new)
@@ -116,7 +118,7 @@ def assigned_change(old: Obj | None, new: Obj | None) -> Change | None:
 
 
 def pod_change(old: Obj, new: Obj) -> Change | None:
-    """The change of a pod that waits for a node."""
+    """Return the change of a pod that waits for a node."""
     action = _pod_action(old, new)
     return Change(UNSCHEDULED_POD, action, old, new) if action else None
 

@@ -30,7 +30,10 @@ GROUP = "k8slite.scheduler.plugins"
 
 
 def find_plugin(name: str) -> Factory | None:
-    """The factory of a plugin. Raises InvalidConfiguration if its module cannot be imported."""
+    """Return the factory of a plugin.
+
+    Raises InvalidConfiguration if its module cannot be imported.
+    """
     known = PLUGINS.get(name)
     if known is not None:
         return known

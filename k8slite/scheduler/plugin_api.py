@@ -75,7 +75,7 @@ class Services:
         self._profiles = profiles
 
     def profile(self, scheduler_name: str) -> Profile:
-        """The profile with this scheduler name. Raises KeyError."""
+        """Return the profile with this scheduler name. Raises KeyError."""
         return self._profiles[scheduler_name]
 
     async def bind(self, pod: PodInfo, node: str) -> None:

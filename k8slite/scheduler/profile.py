@@ -59,8 +59,10 @@ def _always(pod: PodInfo, snapshot: Snapshot) -> bool:
 
 @frozen(eq=False, kw_only=True)
 class Profile:
-    """Plugins by extension point, in the order in which they are called. `percentage`: how many of
-    the nodes must pass the filters before the search ends; 0: chosen like kube-scheduler.
+    """Plugins by extension point, in the order in which they are called.
+
+    `percentage` says how many of the nodes must pass the filters before the search ends; 0: chosen
+    like kube-scheduler.
     """
 
     scheduler_name: str = "default-scheduler"

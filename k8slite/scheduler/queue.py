@@ -32,8 +32,10 @@ PLACES = ("active", "backoff", "unschedulable", "gated", "in hand")
 
 @define(eq=False)
 class Waiting:
-    """A pod in the queue. `seen`: the number of changes when it was popped. `refusals`: how often
-    no node fit. `errors`: consecutive failures for other reasons.
+    """A pod in the queue.
+
+    `seen` is the number of changes when it was popped. `refusals` says how often no node fit.
+    `errors`: consecutive failures for other reasons.
     """
 
     info: PodInfo
@@ -79,7 +81,7 @@ class SchedulingQueue:
         return len(self._waiting)
 
     def count(self, place: str) -> int:
-        """The number of pods in one of PLACES."""
+        """Return the number of pods in one of PLACES."""
         return sum(waiting.place == place for waiting in self._waiting.values())
 
     def get(self, pod_uid: str) -> PodInfo | None:
@@ -87,7 +89,7 @@ class SchedulingQueue:
         return None if waiting is None else waiting.info
 
     def waited(self, pod_uid: str) -> tuple[int, float]:
-        """How often a pod was tried, and when it was added."""
+        """Return how often a pod was tried, and when it was added."""
         waiting = self._waiting.get(pod_uid)
         return (0, 0.0) if waiting is None else (waiting.attempts, waiting.added_at)
 
@@ -138,7 +140,7 @@ class SchedulingQueue:
         return waiting.info
 
     def next_due(self) -> float:
-        """When the next back-off ends; infinity if there is none."""
+        """Return when the next back-off ends, or infinity if there is none."""
         return min(self._due_of(self._backing_off), self._due_of(self._failed))
 
     def _due_of(self, heap: list[tuple[float, int, str]]) -> float:
@@ -212,8 +214,9 @@ class SchedulingQueue:
     def _may_care(
         self, rejected_by: tuple[str, ...], change: Change, group: Mapping[str, Waiting]
     ) -> bool:
-        """Whether one of the plugins is interested in such changes. A group has few profiles, and
-        plugins with the same name have the same interests.
+        """Return whether one of the plugins is interested in such changes.
+
+        A group has few profiles, and plugins with the same name have the same interests.
         """
         names = dict.fromkeys(waiting.info.scheduler_name for waiting in group.values())
         for scheduler_name in names:
@@ -285,7 +288,7 @@ class SchedulingQueue:
         return min(doubled, self._backoff_max)
 
     def _is_gated(self, waiting: Waiting) -> bool:
-        """Whether a PreEnqueue plugin rejects the pod, which is then parked as gated."""
+        """Return whether a PreEnqueue plugin rejects the pod, which is then parked as gated."""
         for plugin in self._profiles[waiting.info.scheduler_name].pre_enqueue:
             if plugin.pre_enqueue(waiting.info) is not None:
                 self._leave(waiting)

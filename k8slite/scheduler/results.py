@@ -31,7 +31,7 @@ SKIP: Final = Skip.SKIP
 
 
 class InvalidArgs(ValueError):
-    """The plugin's arguments (pluginConfig) are wrong; the message names the field."""
+    """Raised when the plugin's arguments (pluginConfig) are wrong; the message names the field."""
 
 
 class BindFailed(Exception):

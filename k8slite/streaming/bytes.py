@@ -24,7 +24,7 @@ BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError, ssl.SSLError, OSEr
 
 
 def why(error: BaseException) -> str:
-    """A short description of the original error of a failed connection."""
+    """Return a short description of the original error of a failed connection."""
     if isinstance(error, BaseExceptionGroup):
         return why(error.exceptions[0])
     if isinstance(error.__cause__, (OSError, BaseExceptionGroup)):
@@ -35,7 +35,7 @@ def why(error: BaseException) -> str:
 
 
 class HangUp(Exception):
-    """The peer has disconnected."""
+    """Raised when the peer has disconnected."""
 
 
 class ByteStream:

@@ -88,7 +88,7 @@ class Command:
             self.stdin.close()
 
     async def read_stdin(self) -> bytes:
-        """The next input; b"" at its end."""
+        """Return the next input, or b"" at its end."""
         return await self.stdin.get()
 
     def refuse_stdin(self) -> None:
@@ -274,7 +274,7 @@ class SpdyCarrier:
 
 
 def negotiate(headers: Mapping[bytes, bytes]) -> Upgrade:
-    """The response to an upgrade request for exec or attach. Raises UpgradeRefused."""
+    """Return the response to an upgrade request for exec or attach. Raises UpgradeRefused."""
     if is_websocket(headers):
         return choose_websocket(headers, WEBSOCKET_PROTOCOLS)
     if is_spdy(headers):

@@ -36,7 +36,7 @@ class Queue:
         self._send.close()
 
     async def get(self) -> bytes:
-        """The next chunk; b"" after the last."""
+        """Return the next chunk, or b"" after the last."""
         try:
             return await self._receive.receive()
         except (trio.EndOfChannel, trio.ClosedResourceError):

@@ -40,7 +40,7 @@ Connect = Callable[[int], Awaitable[trio.abc.Stream]]
 
 
 def negotiate(headers: Mapping[bytes, bytes]) -> Upgrade:
-    """The response to an upgrade request. Raises UpgradeRefused."""
+    """Return the response to an upgrade request. Raises UpgradeRefused."""
     if is_websocket(headers):
         return choose_websocket(headers, WEBSOCKET_PROTOCOLS)
     if is_spdy(headers):
@@ -51,7 +51,7 @@ def negotiate(headers: Mapping[bytes, bytes]) -> Upgrade:
 
 
 def needs_ports(headers: Mapping[bytes, bytes], protocol: str) -> bool:
-    """Whether the request itself must contain the ports; with SPDY each stream does."""
+    """Return whether the request itself must contain the ports; with SPDY each stream does."""
     return is_websocket(headers) and protocol != TUNNEL
 
 
@@ -65,7 +65,7 @@ async def serve_port_forward(
 ) -> None:
     """Serve a client after the handshake, until it disconnects or is idle for `idle_seconds`.
 
-    `ports`: those of the request, which only the WebSocket channels need.
+    `ports` holds those of the request, which only the WebSocket channels need.
     """
     async with trio.open_nursery() as nursery:
         watched = stream

@@ -136,7 +136,7 @@ class Parser:
         self._data_left = -1  # remaining bytes of the current data frame; -1: a header is next
 
     def feed(self, data: bytes) -> list[Frame]:
-        """Add data; return the frames that are now complete. Raises SpdyError."""
+        """Add data, and return the frames that are now complete. Raises SpdyError."""
         self._buffer += data
         frames: list[Frame] = []
         while True:

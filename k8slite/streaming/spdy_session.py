@@ -105,7 +105,7 @@ class SpdySession:
             self._incoming.close()
 
     async def accept(self) -> SpdyStream | None:
-        """The next stream that the client opens; None after the last."""
+        """Return the next stream that the client opens, or None after the last."""
         try:
             return await self._accepted.receive()
         except trio.EndOfChannel:

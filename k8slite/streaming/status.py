@@ -14,7 +14,7 @@ def success_status() -> Status:
 
 
 def exit_status(code: int) -> Status:
-    """The status for a command with this exit code."""
+    """Return the status for a command with this exit code."""
     if code == 0:
         return success_status()
     return {
@@ -27,7 +27,7 @@ def exit_status(code: int) -> Status:
 
 
 def error_status(message: str) -> Status:
-    """The status for a command that could not be started."""
+    """Return the status for a command that could not be started."""
     return {
         "metadata": {},
         "status": "Failure",

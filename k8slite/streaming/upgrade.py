@@ -50,7 +50,7 @@ def _tokens(headers: Mapping[bytes, bytes], name: bytes) -> list[str]:
 
 
 def is_upgrade(headers: Mapping[bytes, bytes]) -> bool:
-    """Whether this is an upgrade request. Header names are lower case."""
+    """Return whether this is an upgrade request. Header names are lower case."""
     wanted = [token.lower() for token in _tokens(headers, b"connection")]
     return "upgrade" in wanted and b"upgrade" in headers
 

@@ -41,7 +41,9 @@ class WebSocket:
         self._ended = False
 
     async def receive(self) -> Piece | None:
-        """The next part; None if the peer has closed the connection or sent invalid data."""
+        """Return the next part, or None if the peer has closed the connection or sent
+        invalid data.
+        """
         while not self._pieces:
             if self._ended:
                 return None

@@ -18,7 +18,7 @@ from k8slite.api.meta import Obj
 def merge_configuration(
     kind: Kind, live: Obj, configuration: Obj, schema: Obj | None = None
 ) -> tuple[Obj, list[str]]:
-    """The merged object, and the paths (`.spec.x`) of atomic fields in the configuration."""
+    """Return the merged object, and the paths (`.spec.x`) of atomic fields in the configuration."""
     shape = shape_of(kind, schema)
     merged: Obj = merge(shape, live, configuration)
     return merged, list(_atomic(shape, configuration, ""))

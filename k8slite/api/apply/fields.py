@@ -21,7 +21,7 @@ _MISSING = object()
 
 
 def paths_of(shape: Shape, value: Any) -> Paths:
-    """The fields that a manager owns after writing this value."""
+    """Return the fields that a manager owns after writing this value."""
     found: Paths = set()
     _collect(shape, value, (), found)
     return found
@@ -50,7 +50,7 @@ class Difference(NamedTuple):
 
 
 def compare(shape: Shape, old: Any, new: Any) -> Difference:
-    """The changes as paths. Added and removed containers include all of their contents."""
+    """Return the changes as paths. Added and removed containers include all of their contents."""
     difference = Difference(set(), set(), set())
     _compare(shape, old, new, (), difference)
     return difference
@@ -148,7 +148,7 @@ def _items(shape: Shape, value: list[Any], fields: Obj) -> Obj:
 
 
 def to_fields_v1(paths: AbstractSet[Path]) -> Obj:
-    """The trie in managedFields. "." marks inner nodes that belong to the set."""
+    """Return the trie in managedFields. "." marks inner nodes that belong to the set."""
     root: Obj = {}
     for path in sorted(paths):  # so each node is sorted, and exists before those below it
         node = root
@@ -178,7 +178,7 @@ def from_fields_v1(fields: Obj) -> Paths:
 
 
 def contains(fields: Obj, path: Path) -> bool:
-    """Whether a stored trie contains the path."""
+    """Return whether a stored trie contains the path."""
     node = fields
     for element in path:
         inner = node.get(element)
@@ -189,7 +189,7 @@ def contains(fields: Obj, path: Path) -> bool:
 
 
 def show(path: Path) -> str:
-    """The path as in conflict messages: `.spec.containers[name="c"].image`."""
+    """Return the path as in conflict messages: `.spec.containers[name="c"].image`."""
     text = ""
     for element in path:
         kind, rest = element[:2], element[2:]

@@ -24,7 +24,7 @@ _ANNOTATIONS_MAX = 256 * 1024
 
 
 def last_applied_fields(shape: Shape, kind: Kind, live: Obj) -> Paths:
-    """Fields that client-side apply has set and that have not changed since."""
+    """Return the fields that client-side apply has set and that have not changed since."""
     text = (live["metadata"].get("annotations") or {}).get(ANNOTATION) or ""
     try:
         applied = orjson.loads(text)

@@ -65,7 +65,7 @@ class Owner(NamedTuple):
 
 
 def is_entry(value: Obj) -> bool:
-    """Whether this is a valid entry of managedFields, which clients can also write."""
+    """Return whether this is a valid entry of managedFields, which clients can also write."""
     return (
         value.get("operation") in (APPLY, UPDATE)
         and value.get("fieldsType") == "FieldsV1"
@@ -163,7 +163,7 @@ def track_update(
     """Update managedFields in `new` after a create (`old` None), update or patch.
 
     Call it after decoding, defaults and patching, and before admission. `now`: formatted.
-    `elsewhere`: the same change in other versions of the kind that have owners.
+    `elsewhere` is the same change in other versions of the kind that have owners.
     """
     shape = shape_of(kind, schema)
     if old is None and subresource != "status":
@@ -216,7 +216,7 @@ _fields_of_objects: FifoCache[bytes] = FifoCache(256)
 
 
 def _fields_of_new(shape: Shape, kind: Kind, new: Obj, subresource: str) -> Obj:
-    """The fields in a new object, without those of the server. Cached by content."""
+    """Return the fields in a new object, without those of the server. Cached by content."""
     rest = {k: v for k, v in new.items() if k not in ("apiVersion", "kind")}
     if "status" in kind.subresources and not subresource:
         rest.pop("status", None)
@@ -291,7 +291,7 @@ _KEPT_BY_STATUS: dict[str, tuple[Path, ...]] = {
 
 
 def ignored(kind: Kind, subresource: str, paths: Paths) -> Paths:
-    """Fields that a write through this subresource does not own."""
+    """Return the fields that a write through this subresource does not own."""
     found: Paths = {p for p in paths if p in _STRIPPED or not p}
     if "status" in kind.subresources:
         if subresource == "status":
@@ -314,7 +314,7 @@ def lose(owners: Owners, gone: Paths, elsewhere: Elsewhere) -> Owners:
 
 
 def owners_before(shape: Shape, kind: Kind, live: Obj | None) -> Owners:
-    """The owners before an apply. Fields without an owner get a default one."""
+    """Return the owners before an apply. Fields without an owner get a default one."""
     if live is None:
         return {}
     owners = read_owners(live)

@@ -60,11 +60,13 @@ def server_side_apply(
     subresource: str = "",
     schema: Obj | None = None,
 ) -> Obj:
-    """The object after this apply, including managedFields. `live` None creates it.
+    """Apply a configuration and return the resulting object, including its managedFields.
 
-    `configuration`: as sent by the client, and not normalised: that would drop empty maps and
-    zeros, which get an owner too, and add fields that the client does not want to own. The caller
-    normalises the result. Raises ApiError (400 managedFields set, 409 conflicts).
+    If `live` is None, the object is created. `configuration` must be as the client sent it:
+    normalising it would drop empty maps and zeros, which get an owner too, and add fields that the
+    client does not want to own. The caller normalises the result.
+
+    Raises ApiError 400 if the configuration sets managedFields, or 409 on conflicts.
     """
     try:
         next(
@@ -155,7 +157,7 @@ def apply_in_versions(
 def change_elsewhere(
     kind: Kind, subresource: str, old: Obj, new: Obj, versions: Collection[str]
 ) -> Steps[Elsewhere]:
-    """The fields that a change affects in other versions."""
+    """Return the fields that a change affects in other versions."""
     _, gone = yield from _change(kind, subresource, old, new, versions)
     return gone
 
@@ -218,7 +220,7 @@ def _give_back(whole: Seen, pruned: Obj, version: str, owned: dict[str, Paths]) 
 
 
 def _without(shape: Shape, obj: Obj, paths: AbstractSet[Path]) -> Obj:
-    """A copy without these fields."""
+    """Return a copy without these fields."""
     if not paths:
         return obj
     left = copy(obj)

@@ -42,7 +42,7 @@ def keys_of_schema(schema: Obj) -> Keys:
 
 
 def key_values(keys: Keys, item: Obj) -> Obj:
-    """The keys that identify an item. Those without a value and a default are left out."""
+    """Return the keys that identify an item. Those without a value and a default are left out."""
     return {k: v for k, default in keys.items() if (v := item.get(k, default)) is not None}
 
 
@@ -56,15 +56,15 @@ class Shape:
         self.keys = keys
 
     def child(self, name: str) -> Shape:
-        """The shape of a field of a struct or map."""
+        """Return the shape of a field of a struct or map."""
         return DEDUCED
 
     def item(self) -> Shape:
-        """The shape of a list item."""
+        """Return the shape of a list item."""
         return DEDUCED
 
     def declares(self, name: str) -> bool:
-        """Whether the type has this field. False for keys of maps."""
+        """Return whether the type has this field. False for keys of maps."""
         return False
 
     def is_leaf(self, value: Any) -> bool:
@@ -191,13 +191,13 @@ class _CustomRoot(_Structural):
 
 
 def shape_of(kind: Kind, schema: Obj | None = None) -> Shape:
-    """The shape of a kind's objects; `schema` is a custom resource's openAPIV3Schema."""
+    """Return the shape of a kind's objects; `schema` is a custom resource's openAPIV3Schema."""
     type_ = type_of(kind)
     return _of_type(type_) if type_ is not None else _CustomRoot(schema or {})
 
 
 def element_key(shape: Shape, item: Any) -> str:
-    """The path element of a list item in FieldsV1: `k:{"name":"c"}` or `v:"x"`."""
+    """Return the path element of a list item in FieldsV1: `k:{"name":"c"}` or `v:"x"`."""
     if shape.kind == SET or not isinstance(item, dict):
         return "v:" + orjson.dumps(item).decode()
     return "k:" + orjson.dumps(key_values(shape.keys, item)).decode()

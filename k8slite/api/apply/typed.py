@@ -21,7 +21,10 @@ _NOT_DECLARED = "field not declared in schema"
 
 
 def typed_problems(kind: Kind, obj: Obj, schema: Obj | None = None) -> str:
-    """The errors as text, or "". `schema`: a custom resource's openAPIV3Schema."""
+    """Type-check a configuration, and return its errors as text, or "" if it is valid.
+
+    `schema` is a custom resource's openAPIV3Schema.
+    """
     found: Problems = []
     type_ = type_of(kind)
     if type_ is not None:
@@ -124,7 +127,7 @@ def _field(field: Field, shape: str, value: Any, path: str, found: Problems) -> 
 def _items(
     values: list[Any], list_type: str, keys: Keys, path: str, found: Problems
 ) -> list[tuple[str, Any]]:
-    """The items that can be identified, with their paths."""
+    """Return the items that can be identified, with their paths."""
     items: list[tuple[str, Any]] = []
     seen: set[str] = set()
     for i, value in enumerate(values):

@@ -70,7 +70,7 @@ _Cost = tuple[Range, Range | None]
 
 
 def call_cost(call: Call) -> _Cost:
-    """The cost of one overload."""
+    """Return the cost of one overload."""
     own = _OWN.get(call.function)
     found = None if own is None else own(call)
     if found is None:
@@ -87,7 +87,7 @@ def _walked(size: Range, times: int = 1) -> Range:
 
 
 def _each(call: Call) -> _Cost | None:
-    """The cost of reading a whole list or text."""
+    """Return the cost of reading a whole list or text."""
     if call.target is None:
         return None
     if call.target.type != "list":

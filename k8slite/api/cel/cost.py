@@ -42,7 +42,7 @@ _KEY: Obj = {}
 
 
 def rule_cost(checked: Checked, schema: Obj) -> int:
-    """The maximum cost of one evaluation of a rule at this schema."""
+    """Return the maximum cost of one evaluation of a rule at this schema."""
     return _Estimate(checked, schema).cost(checked.tree.expr).most
 
 
@@ -84,7 +84,7 @@ class _Estimate:
         self._variables: dict[str, list[_Variable]] = {}
 
     def cost(self, expr: Any) -> Range:
-        """The cost of a node and everything below it."""
+        """Return the cost of a node and everything below it."""
         for field, handler in _NODES.items():
             if expr.HasField(field):
                 return handler(self, expr)
@@ -168,7 +168,7 @@ class _Estimate:
         return cost.plus(times.times(each))
 
     def _looped(self, loop: Any) -> list[tuple[str, _Variable]]:
-        """The loop's variables. A single one is a list's item or a map's key."""
+        """Return the loop's variables. A single one is a list's item or a map's key."""
         over = loop.iter_range
         entries = self._find_entries(over)
         type_ = self._types.get(over.id)
@@ -328,7 +328,7 @@ def _union(one: Range | None, other: Range) -> Range:
 
 
 def _is_binding(loop: Any) -> bool:
-    """Whether a comprehension has no iterations and only binds a name."""
+    """Return whether a comprehension has no iterations and only binds a name."""
     over, condition = loop.iter_range, loop.loop_condition
     return (
         over.HasField("list_expr")
@@ -364,7 +364,7 @@ def _is_scalar(type_: Any) -> bool:
 
 
 def _member(schema: Obj, step: str) -> Obj | None:
-    """The schema of a member, or None."""
+    """Return the schema of a member, or None."""
     extra = schema.get("additionalProperties")
     if step == _ITEMS:
         found = schema.get("items", extra)

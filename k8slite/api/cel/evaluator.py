@@ -108,7 +108,10 @@ class _Compiler:
 
 
 def _pairs(found: Any, has_two: bool) -> Iterable[tuple[Any, Any]]:
-    """The values of a comprehension's variables. A single one is a list's item or a map's key."""
+    """Return the values of a comprehension's variables.
+
+    A single one is a list's item or a map's key.
+    """
     if type(found) is dict:
         return found.items()
     if not isinstance(found, list):
@@ -124,7 +127,7 @@ def _constant(constant: Any) -> Any:
 
 
 def _is_constant(expr: Any) -> bool:
-    """Whether Kubernetes computes the value when it compiles the expression."""
+    """Return whether Kubernetes computes the value when it compiles the expression."""
     is_folded = expr.HasField("list_expr") or expr.HasField("struct_expr")
     if is_folded or expr.call_expr.function in _CONVERSIONS:
         return all(map(_is_constant, children(expr)))
@@ -173,7 +176,7 @@ def _variable(name: str, scope: _Scope) -> Code:
 
 
 def _find(container: Any, key: Any) -> Any:
-    """A member, or _ABSENT. Null and scalars lack every field."""
+    """Return a member, or _ABSENT. Null and scalars lack every field."""
     if type(container) is dict:
         if type(key) not in _KEYS:
             raise ValueError(NO_OVERLOAD)

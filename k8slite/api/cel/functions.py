@@ -49,7 +49,7 @@ PATCHES: Final[tuple[Row, ...]] = (
 
 @cache
 def function(name: str) -> Callable[..., Any]:
-    """A function with all overloads of this name. It raises ValueError."""
+    """Return a function that dispatches to the overloads of this name, or raises ValueError."""
     overloads: dict[str, Callable[..., Any]] = {}
     for own, parameters, result, call in (
         *standard.FUNCTIONS,

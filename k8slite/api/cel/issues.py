@@ -15,7 +15,7 @@ class Issue(NamedTuple):
 
 
 class InvalidExpression(RuntimeError):
-    """The expression has syntax errors or type errors, or exceeds a limit."""
+    """Raised when the expression has syntax errors or type errors, or exceeds a limit."""
 
 
 def describe(source: str, *issues: Issue) -> str:

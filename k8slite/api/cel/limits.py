@@ -17,7 +17,7 @@ _LEAST_BYTES = {"string": 2, "boolean": 4, "integer": 1, "number": 1, "array": 2
 
 
 def max_elements(schema: Obj) -> int:
-    """The maximum number of bytes, list items or map entries; 0 for other types."""
+    """Return the maximum number of bytes, list items or map entries, or 0 for other types."""
     if schema.get("x-kubernetes-int-or-string"):
         return REQUEST_BYTES_MAX - 2
     match schema.get("type"):
@@ -47,7 +47,7 @@ def _text_size(schema: Obj) -> int:
 
 
 def _least_bytes(schema: Obj) -> int:
-    """The length of the shortest JSON that the schema allows."""
+    """Return the length of the shortest JSON that the schema allows."""
     if schema.get("x-kubernetes-int-or-string"):
         return 1
     if schema.get("type") == "string" and schema.get("format") in _STRINGS:
@@ -62,5 +62,8 @@ def _least_bytes(schema: Obj) -> int:
 
 
 def cardinality(schema: Obj, around: int | None) -> int:
-    """How often a rule may run for one object. `around` None: limited by the request size only."""
+    """Return how often a rule may run for one object.
+
+    If `around` is None, only the request size limits that.
+    """
     return REQUEST_BYTES_MAX // (_least_bytes(schema) + 1) if around is None else around

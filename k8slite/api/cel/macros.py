@@ -16,7 +16,7 @@ _SORT_INPUT = "@__sortBy_input__"
 
 
 class MacroError(Exception):
-    """A macro has an argument of the wrong form."""
+    """Raised when a macro has an argument of the wrong form."""
 
     def __init__(self, node: Node, text: str) -> None:
         self.issue = Issue(node.position, text)

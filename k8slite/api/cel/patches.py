@@ -73,7 +73,7 @@ class _Made(NamedTuple):
 
 
 def _made(env: Any, source: str) -> list[_Made]:
-    """The object creations in an expression. Raises CompileError."""
+    """Return the object creations in an expression. Raises CompileError."""
     from k8slite.api.cel.syntax import nodes, positions, unpack
 
     try:
@@ -150,7 +150,7 @@ def _become_map(made: Any, name: str) -> None:
 
 
 def _unescape(name: str) -> str:
-    """The original name of an escaped field."""
+    """Return the original name of an escaped field."""
     if "__" not in name:
         return name
     for theirs, ours in _ESCAPES:
@@ -160,7 +160,7 @@ def _unescape(name: str) -> str:
 
 
 def mismatches(value: Any, path: str = "Object") -> Iterator[str]:
-    """Errors about objects whose type does not match their place."""
+    """Yield the errors about objects whose type does not match their place."""
     if isinstance(value, list):
         for item in value:
             yield from mismatches(item, path)
@@ -177,7 +177,7 @@ def mismatches(value: Any, path: str = "Object") -> Iterator[str]:
 
 
 def plain(value: Any) -> Any:
-    """The value as JSON, without type names. Raises ValueError for other values."""
+    """Return the value as JSON, without type names. Raises ValueError for other values."""
     if isinstance(value, list):
         return [plain(item) for item in value]
     if isinstance(value, dict):

@@ -43,7 +43,9 @@ _MUST = {
 
 
 class CompileError(ValueError):
-    """The expression is invalid or has the wrong type; the text is that of kube-apiserver."""
+    """Raised when the expression is invalid or has the wrong type, with the same message as
+    kube-apiserver.
+    """
 
 
 class EvaluationError(Exception):
@@ -113,7 +115,7 @@ def compile_expression(
 
 
 def check(env: Any, source: str, result: str = ANY) -> tuple[Any, Any]:
-    """The checked tree of an expression, and the type of its result. Raises CompileError."""
+    """Return the checked tree of an expression, and the type of its result. Raises CompileError."""
     from k8slite.api.cel.syntax import unpack
 
     try:

@@ -19,7 +19,7 @@ def _number(text: str) -> Decimal:
 
 
 def _canonical(text: str) -> str:
-    """The plain number, so that equal quantities have equal texts."""
+    """Return the plain number, so that equal quantities have equal texts."""
     return _text(quantity.parse(text))
 
 

@@ -21,7 +21,7 @@ __all__ = ["validate_rules"]
 
 
 def validate_rules(schema: Obj, path: str) -> Iterator[FieldError]:
-    """Errors in the rules of a schema, which is at this path."""
+    """Yield the errors in the rules of a schema, which is at this path."""
     if not has_rules(schema):
         return
     from k8slite.api.cel.schema_types import SchemaTypes, places_with_rules, with_root
@@ -57,7 +57,7 @@ class _Total:
         self._of.append((cost, at))
 
     def most_expensive(self) -> list[str]:
-        """The paths of the four most expensive rules."""
+        """Return the paths of the four most expensive rules."""
         return [at for _, at in sorted(self._of, key=lambda each: -each[0])[:4]]
 
 

@@ -59,7 +59,7 @@ _OLD = re.compile(r"\boldSelf\b")
 
 
 def names_old(source: str) -> bool:
-    """Whether the expression uses the old value."""
+    """Return whether the expression uses the old value."""
     return _OLD.search(source) is not None
 
 
@@ -72,7 +72,7 @@ _REASONS = {
 
 
 def has_rules(schema: Any) -> bool:
-    """Whether the schema contains any rules."""
+    """Return whether the schema contains any rules."""
     if not isinstance(schema, dict):
         return False
     if schema.get("x-kubernetes-validations"):
@@ -83,19 +83,22 @@ def has_rules(schema: Any) -> bool:
 
 
 def with_optional_old(rule: Obj, source: str) -> str:
-    """A rule's expression for the checker, to which an optional oldSelf is a list."""
+    """Rewrite a rule for the type checker, which treats an optional `oldSelf` as a list."""
     return _OLD.sub(_OPTIONAL, source) if rule.get("optionalOldSelf") else source
 
 
 def check_rules(schema: Obj, obj: Obj, old: Obj | None) -> list[FieldError]:
-    """Errors of an object that is structurally valid. `old`: the object that an update replaces."""
+    """Evaluate the CEL rules of a structurally valid object, and return the errors.
+
+    `old` is the object that an update replaces.
+    """
     walk = _Walk()
     walk.check(schema, obj, old, "", root=True)
     return walk.errors
 
 
 def check_default(schema: Obj, path: str) -> list[FieldError]:
-    """Errors of a schema's own default."""
+    """Return the errors of a schema's own default."""
     walk = _Walk()
     walk.check(schema, schema["default"], None, path)
     return walk.errors
@@ -116,7 +119,10 @@ class _Walk:
         return found
 
     def _evaluate(self, rule: Obj, key: str, variables: Obj) -> Any:
-        """The value of `rule` or `messageExpression`. Raises CompileError, EvaluationError."""
+        """Return the value of `rule` or `messageExpression`.
+
+        Raises CompileError or EvaluationError.
+        """
         program = compile_expression(rule[key], VARIABLES, BOOL if key == "rule" else STRING)
         spent = Account(variables)
         try:
@@ -211,7 +217,7 @@ def _join(path: str, name: str) -> str:
 
 
 def _type(schema: Obj) -> str:
-    """The type, which errors of the evaluation show instead of the value."""
+    """Return the type, which errors of the evaluation show instead of the value."""
     found: str = schema.get("type") or ""
     return found
 

@@ -109,7 +109,7 @@ def _old_list(number: int) -> str:
 
 
 def places_with_rules(schema: Obj, path: str, *, root: bool = False) -> Iterator[tuple[Obj, str]]:
-    """Schemas with rules and their paths. `with_root` was already applied to the root."""
+    """Yield the schemas with rules and their paths. `with_root` was already applied to the root."""
     if schema.get("x-kubernetes-validations"):
         yield schema, path
     for name, inner in (schema.get("properties") or {}).items():

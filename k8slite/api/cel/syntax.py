@@ -160,12 +160,12 @@ def unpack(serialized: bytes) -> Any:
 
 
 def positions(tree: Any) -> dict[int, int]:
-    """Where the nodes are in the source, by id."""
+    """Return where the nodes are in the source, by id."""
     return {entry.key: entry.value for entry in tree.source_info.positions}
 
 
 def members(expr: Any, variable: str) -> Iterator[tuple[str, Any]]:
-    """The fields that are selected from a variable, each with the node that selects it."""
+    """Yield the fields that are selected from a variable, each with the node that selects it."""
     for node in nodes(expr):
         call = node.call_expr
         if node.select_expr.operand.ident_expr.name == variable:
@@ -175,14 +175,14 @@ def members(expr: Any, variable: str) -> Iterator[tuple[str, Any]]:
 
 
 def nodes(expr: Any) -> Iterator[Any]:
-    """An Expr and all of its descendants."""
+    """Yield an Expr and all of its descendants."""
     yield expr
     for child in children(expr):
         yield from nodes(child)
 
 
 def children(expr: Any) -> Iterator[Any]:
-    """The direct children of an Expr."""
+    """Yield the direct children of an Expr."""
     if expr.HasField("select_expr"):
         yield expr.select_expr.operand
     elif expr.HasField("call_expr"):

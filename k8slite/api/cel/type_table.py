@@ -66,7 +66,7 @@ class TypeTable:
             self._message(schema)
 
     def type_of(self, schema: Obj) -> t.Type:
-        """The checker's type for a schema."""
+        """Return the checker's type for a schema."""
         shape = _shape(schema)
         if shape == "list":
             return t.list_of(self.type_of(schema["items"]))
@@ -149,6 +149,6 @@ def _shape(schema: Obj) -> str:
 
 
 def _entry_name(field: str) -> str:
-    """The name that protobuf requires for the message of a map field's entries."""
+    """Return the name that protobuf requires for the message of a map field's entries."""
     parts = field.split("_")
     return "".join(part[:1].upper() + part[1:] for part in parts) + "Entry"

@@ -145,7 +145,7 @@ TYPES: Final = {
 
 
 def code_of(value: Any) -> str:
-    """The letter of the value's type."""
+    """Return the letter of the value's type."""
     code: str = _CODES.get(type(value)) or value.code
     return code
 

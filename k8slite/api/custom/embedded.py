@@ -20,7 +20,7 @@ _STRING = "must be a string"
 
 
 def below(schema: Any, value: Any, path: str) -> list[tuple[Any, Any, str]]:
-    """Schema, value and path of all children of a map or list that have a schema."""
+    """Return the schema, value and path of all children of a map or list that have a schema."""
     if not isinstance(schema, dict):
         return []
     if isinstance(value, list):

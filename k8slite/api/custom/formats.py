@@ -120,18 +120,18 @@ _CHECKS: dict[str, Check] = {
 
 
 def is_known(form: str) -> bool:
-    """Whether this format is checked."""
+    """Return whether this format is checked."""
     return form.replace("-", "") in _CHECKS
 
 
 def has_format(form: str, text: str) -> bool:
-    """Whether the text has this format. Unknown formats match everything."""
+    """Return whether the text has this format. Unknown formats match everything."""
     check = _CHECKS.get(form.replace("-", ""))
     return check is None or bool(check(text))
 
 
 def is_within(type_: str, form: str, number: float) -> bool:
-    """Whether a number is in the range of this type and format."""
+    """Return whether a number is in the range of this type and format."""
     if type_ == "integer":
         bits = 31 if form == "int32" else 63
         return -(1 << bits) <= number < 1 << bits

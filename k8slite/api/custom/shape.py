@@ -75,7 +75,7 @@ def prune_value(schema: Obj, value: Any) -> Any:
 
 
 def readable_defaults(schema: Obj) -> Obj:
-    """The schema, with invalid metadata of embedded objects removed from its defaults."""
+    """Return the schema, with invalid metadata of embedded objects removed from its defaults."""
     if not _has_embedded(schema):
         return schema
     schema = copy(schema)
@@ -84,7 +84,7 @@ def readable_defaults(schema: Obj) -> Obj:
 
 
 def _below(schema: Obj) -> list[tuple[str, Any]]:
-    """The schemas directly below a schema. Only properties have a name."""
+    """Return the schemas directly below a schema. Only properties have a name."""
     others = ("", schema.get("items")), ("", schema.get("additionalProperties"))
     return [*(schema.get("properties") or {}).items(), *others]
 

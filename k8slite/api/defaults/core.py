@@ -9,7 +9,9 @@ from k8slite.api.meta import Obj
 
 
 def externally_accessible(service_spec: Obj) -> bool:
-    """Whether the service has addresses or ports that are reached from outside the cluster."""
+    """Return whether the service has addresses or ports that are reached from outside
+    the cluster.
+    """
     type_ = service_spec.get("type")
     outer = type_ == "ClusterIP" and bool(service_spec.get("externalIPs"))
     return type_ in ("NodePort", "LoadBalancer") or outer

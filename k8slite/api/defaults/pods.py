@@ -101,7 +101,7 @@ def _default_lifecycle(container: Obj) -> None:
 
 @memoised
 def image_tag(image: str) -> str:
-    """The tag of an image reference; "latest" without tag and digest."""
+    """Return the tag of an image reference; "latest" without tag and digest."""
     match = _REFERENCE.fullmatch(image)
     if match is None or len(match[1]) > 255 or match[3]:
         return ""

@@ -59,7 +59,7 @@ def encode(value: Any) -> bytes:
 
 
 def media_type(content_type: str) -> str:
-    """The bare, lower-case type of a Content-Type header; "" means JSON."""
+    """Return the bare, lower-case type of a Content-Type header; "" means JSON."""
     return content_type.partition(";")[0].strip().lower() or JSON
 
 
@@ -270,7 +270,7 @@ def _parse_json(
 
 
 def repetitions(body: bytes, raw: Any) -> list[str]:
-    """An error for each duplicate key in `body`. `raw`: the parsed body."""
+    """Return an error for each duplicate key in `body`. `raw` is the parsed body."""
     if not _may_repeat_keys(body, raw):
         return []
     return [f"duplicate field {quote(path)}" for path in duplicate_fields(body)]
@@ -321,7 +321,7 @@ def _fields(body: bytes) -> Iterator[tuple[str, bool]]:
 
 
 def duplicate_fields(body: bytes) -> list[str]:
-    """The paths of duplicate keys."""
+    """Return the paths of duplicate keys."""
     return list(dict.fromkeys(path for path, again in _fields(body) if again))
 
 
@@ -334,7 +334,7 @@ def in_order(body: bytes, problems: list[str]) -> list[str]:
 
 
 def go_syntax_error(body: bytes, error: orjson.JSONDecodeError) -> str:
-    """The message of Go's decoder for common errors, otherwise that of orjson."""
+    """Return the message of Go's decoder for common errors, otherwise that of orjson."""
     text = body.decode(errors="replace")
     if not text.strip() or error.pos >= len(text.rstrip()):
         return "unexpected end of JSON input"

@@ -23,8 +23,9 @@ _ZERO: Mapping[str, Any] = {"s": "", "i": 0, "b": False, "q": "0", "-": None}
 
 
 class _Field(NamedTuple):
-    """One field `Name=json:TYPE` of a row. `type`: a letter of _ZERO or a name of TYPES. Embedded
-    structs have no name.
+    """One field `Name=json:TYPE` of a row.
+
+    `type` is a letter of _ZERO or a name of TYPES. Embedded structs have no name.
     """
 
     name: str
@@ -102,7 +103,7 @@ def _with_shared_namespaces(spec: Obj) -> Obj:
 
 
 def difference(type_name: str, old: Any, new: Any) -> str:
-    """The differences of the internal forms with three lines of context, like `diff -u`.
+    """Return the differences of the internal forms with three lines of context, like `diff -u`.
 
     `[]TYPE` means a list of structs.
     """

@@ -188,7 +188,7 @@ def _go_type_length(field: Field, shape: str) -> int:
 
 
 def json_type(value: Any) -> str:
-    """Go's name for a JSON type: "string", "number", "bool", "array", "object"."""
+    """Return Go's name for a JSON type: "string", "number", "bool", "array", "object"."""
     if isinstance(value, bool):
         return "bool"
     if isinstance(value, str):
@@ -248,7 +248,7 @@ def _bytes(value: Any) -> str:
 
 
 def _bad_byte(text: str) -> int:
-    """The position at which Go's decoder fails: the first invalid or missing character."""
+    """Return the position at which Go's decoder fails: the first invalid or missing character."""
     match = re.search(r"[^A-Za-z0-9+/]", text)
     if match is None:
         return len(text) // 4 * 4 if len(text) % 4 == 0 else len(text) - len(text) % 4

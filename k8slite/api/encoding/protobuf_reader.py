@@ -269,7 +269,7 @@ _READERS = {
 
 
 def _fields(data: bytes, at: int, end: int) -> list[tuple[int, int, Any]]:
-    """(field number, wire type, int or bytes) for each field of a message, in order."""
+    """Return (field number, wire type, int or bytes) for each field of a message, in order."""
     found: list[tuple[int, int, Any]] = []
     while at < end:
         key, at = read_varint(data, at)

@@ -57,7 +57,7 @@ def write_list(metadata: Obj, items: Iterable[bytes]) -> bytes:
 
 
 def watch_frame(event: str, body: bytes) -> bytes:
-    """An event of a stream: its length, then a WatchEvent with the enveloped object."""
+    """Encode a length-prefixed WatchEvent that contains the enveloped object."""
     message = _text(1, event) + bytes_field(2, bytes_field(1, body))
     return len(message).to_bytes(4, "big") + message
 
@@ -82,7 +82,7 @@ def _whole(obj: Obj, api_version: str, kind: str) -> bytes | None:
 
 @lru_cache(maxsize=512)
 def message_type(group: str, version: str, kind: str) -> Type | None:
-    """The type, if it has a protobuf message, so that its fields have numbers."""
+    """Return the type, if it has a protobuf message, so that its fields have numbers."""
     type_ = type_of_gvk(group, version, kind)
     numbered = type_ is not None and any(field.numbers for field in type_.fields.values())
     return type_ if numbered else None
@@ -109,7 +109,7 @@ _Write = Callable[[Any], bytes]
 
 @cache
 def _writers(type_: Type) -> dict[str, _Write]:
-    """The encoder for each JSON name."""
+    """Return the encoder for each JSON name."""
     return {
         name: _writer(each, each.numbers) for name, each in type_.fields.items() if each.numbers
     }

@@ -152,7 +152,7 @@ def load(text: bytes | str, problems: list[str] | None = None) -> Any:
 
 
 def _go_words(error: Exception) -> str:
-    """The message of Go's parser, which is a port of the same C library."""
+    """Return the message of Go's parser, which is a port of the same C library."""
     problem = getattr(error, "problem", None)
     if not problem:
         return str(error)
@@ -176,7 +176,8 @@ def load_all(text: bytes | str) -> list[Any]:
 
 
 def compose_all(text: str) -> Iterator[tuple[Any, Callable[[], Any]]]:
-    """The syntax tree of each document, which knows its lines, with a function that gives its data.
+    """Yield the syntax tree of each document, which knows its lines, with a function that gives its
+    data.
 
     For a user's own files, which may be large. Raises YamlError, and the errors of PyYAML.
     """

@@ -11,7 +11,7 @@ REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 
 def matches_term(term: Obj, labels: Mapping[str, str], node_name: str) -> bool:
-    """Whether all expressions of a NodeSelectorTerm match. An empty term matches nothing."""
+    """Return whether all expressions of a NodeSelectorTerm match. An empty term matches nothing."""
     expressions = term.get("matchExpressions") or ()
     fields = term.get("matchFields") or ()
     if not expressions and not fields:
@@ -23,14 +23,14 @@ def matches_term(term: Obj, labels: Mapping[str, str], node_name: str) -> bool:
 
 
 def required_terms(spec: Obj) -> Sequence[Obj] | None:
-    """The required terms, of which one must match; None: no restriction."""
+    """Return the required terms, of which one must match; None: no restriction."""
     affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
     required = affinity.get(REQUIRED)
     return None if required is None else required.get("nodeSelectorTerms") or ()
 
 
 def allows(spec: Obj, labels: Mapping[str, str], node_name: str) -> bool:
-    """Whether selector and affinity of a pod spec allow the node."""
+    """Return whether selector and affinity of a pod spec allow the node."""
     if not (spec.get("nodeSelector") or {}).items() <= labels.items():
         return False
     terms = required_terms(spec)

@@ -43,7 +43,7 @@ NEVER = float("inf")
 
 
 def plain_kind(resource: str) -> str:
-    """The kind whose objects a resource name counts, as "pods" or "deployments.apps"."""
+    """Return the kind whose objects a resource name counts, as "pods" or "deployments.apps"."""
     if resource.startswith(COUNT):
         return resource.removeprefix(COUNT)
     if resource in _SERVICES:
@@ -56,7 +56,7 @@ def plain_kind(resource: str) -> str:
 
 
 def usage(kind: Kind, obj: Obj, now: float = 0.0) -> Amounts:
-    """The usage of one object at this time (wall clock)."""
+    """Return the usage of one object at this time (wall clock)."""
     taken: Amounts = {COUNT + kind.resource: "1"}
     match kind.resource:
         case "pods":
@@ -89,7 +89,7 @@ def grown(after: Mapping[str, str], before: Mapping[str, str]) -> Amounts:
 
 
 def exceeded(hard: Mapping[str, str], used: Mapping[str, str], more: Mapping[str, str]) -> str:
-    """Why `more` exceeds the quota; "" if it does not."""
+    """Return why `more` exceeds the quota, or "" if it does not."""
     over = sorted(
         name
         for name, amount in more.items()
@@ -105,7 +105,7 @@ def exceeded(hard: Mapping[str, str], used: Mapping[str, str], more: Mapping[str
 
 
 def missing_requests(pod: Obj, resources: Iterable[str]) -> str:
-    """Why containers lack requests or limits for quota resources; "" if they do not."""
+    """Return why containers lack requests or limits for quota resources, or "" if they do not."""
     spec = pod["spec"]
     given_for_all = spec.get("resources") or {}
     silent: dict[str, list[str]] = {}
@@ -127,12 +127,12 @@ def missing_requests(pod: Obj, resources: Iterable[str]) -> str:
 
 
 def selects(quota: Obj, kind: Kind, obj: Obj) -> bool:
-    """Whether the quota's scopes match the object. Without scopes, all match."""
+    """Return whether the quota's scopes match the object. Without scopes, all match."""
     return all(in_scope(term, kind, obj) for term in scopes_of(quota))
 
 
 def scopes_of(quota: Obj) -> list[Obj]:
-    """The scopes as selector terms, from either field."""
+    """Return the scopes as selector terms, from either field."""
     spec = quota["spec"]
     declared = [{"scopeName": scope, "operator": "Exists"} for scope in spec.get("scopes") or ()]
     return [*declared, *((spec.get("scopeSelector") or {}).get("matchExpressions") or ())]
@@ -164,7 +164,7 @@ def in_scope(term: Obj, kind: Kind, obj: Obj) -> bool:
 
 
 def attributes_classes(claim: Obj) -> list[str]:
-    """The desired, current and target VolumeAttributesClass of a claim or volume."""
+    """Return the desired, current and target VolumeAttributesClass of a claim or volume."""
     status = claim.get("status") or {}
     names = (
         claim["spec"].get("volumeAttributesClassName"),
@@ -186,7 +186,7 @@ def _compare(operator: str, value: str, term: Obj) -> bool:
 
 
 def _reaches_out(affinity: Obj) -> bool:
-    """Whether an affinity term refers to other namespaces."""
+    """Return whether an affinity term refers to other namespaces."""
     for side in ("podAffinity", "podAntiAffinity"):
         rules = affinity.get(side) or {}
         terms = [*(rules.get("requiredDuringSchedulingIgnoredDuringExecution") or ())]
@@ -229,7 +229,7 @@ def given_up_at(pod: Obj) -> float:
 
 
 def pod_total(spec: Obj, part: str) -> Amounts:
-    """The pod-level resources, or else those of its containers, plus the overhead."""
+    """Return the pod-level resources, or else those of its containers, plus the overhead."""
     total = container_total(spec, part) | ((spec.get("resources") or {}).get(part) or {})
     overhead = spec.get("overhead") or {}
     if part == "limits":  # overhead is only added to existing limits
@@ -238,7 +238,9 @@ def pod_total(spec: Obj, part: str) -> Amounts:
 
 
 def container_total(spec: Obj, part: str) -> Amounts:
-    """The sum over containers and sidecars, or the largest init container if it needs more."""
+    """Return the sum over containers and sidecars, or the largest init container if it
+    needs more.
+    """
 
     def declared(container: Obj) -> Amounts:
         return dict((container.get("resources") or {}).get(part) or {})

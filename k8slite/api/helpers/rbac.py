@@ -76,7 +76,7 @@ def _has(rule: Obj, field: str, value: str) -> bool:
 
 
 def show_rules(rules: Sequence[Obj]) -> list[str]:
-    """The rules in Kubernetes' format, with the verbs of each resource combined. Sorted."""
+    """Return the rules in Kubernetes' format, with the verbs of each resource combined. Sorted."""
     merged: dict[str, Obj] = {}
     for rule in rules:
         subject = {field: rule[field] for field in _FIELDS if field != "verbs" and rule.get(field)}

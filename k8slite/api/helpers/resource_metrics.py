@@ -72,7 +72,7 @@ SCHEMAS: Final[dict[str, Obj]] = {
 
 
 def node_metrics(node: Obj, summary: Obj, created: str) -> Obj | None:
-    """The metrics of a node; None while its CPU rate is unknown."""
+    """Return the metrics of a node, or None while its CPU rate is unknown."""
     measured = summary.get("node") or {}
     usage = _usage(measured)
     if usage is None:
@@ -87,7 +87,7 @@ def node_metrics(node: Obj, summary: Obj, created: str) -> Obj | None:
 
 
 def pod_metrics(pod: Obj, measured: Obj, created: str) -> Obj | None:
-    """The metrics of a pod; None until all containers have a CPU rate."""
+    """Return the metrics of a pod, or None until all containers have a CPU rate."""
     containers = []
     for each in measured.get("containers") or ():
         usage = _usage(each)
@@ -129,7 +129,7 @@ def _when(measured: Obj) -> Obj:
 
 
 def cells(o: Obj, now: float) -> list[Any]:
-    """One row of a table."""
+    """Return one row of a table."""
     usages = [o["usage"]] if "usage" in o else [each["usage"] for each in o["containers"]]
     return [o["metadata"]["name"], *_sums(usages), o["window"]]
 

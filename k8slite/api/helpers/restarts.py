@@ -22,7 +22,7 @@ def restart_policy(spec: Obj, container: Mapping[str, Any] | None = None) -> str
 
 
 def rule_of(container: Obj, exit_code: int) -> str:
-    """The action of the first matching rule, or ""."""
+    """Return the action of the first matching rule, or ""."""
     for rule in container.get("restartPolicyRules") or ():
         codes = rule.get("exitCodes") or {}
         if (exit_code in (codes.get("values") or ())) == (codes.get("operator") == "In"):

@@ -10,7 +10,7 @@ UNSCHEDULABLE = "node.kubernetes.io/unschedulable"
 
 
 def tolerates(toleration: Obj, taint: Obj) -> bool:
-    """Whether one toleration accepts one taint."""
+    """Return whether one toleration accepts one taint."""
     if toleration.get("effect") and toleration["effect"] != taint["effect"]:
         return False
     if toleration.get("key") and toleration["key"] != taint["key"]:

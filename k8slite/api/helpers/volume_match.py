@@ -27,19 +27,19 @@ IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
 
 
 def class_of(obj: Obj) -> str:
-    """The storage class of a claim or volume; "" for none."""
+    """Return the storage class of a claim or volume, or "" for none."""
     old: str | None = meta.annotations(obj).get(OLD_CLASS)
     found: str = old if old is not None else obj["spec"].get("storageClassName") or ""
     return found
 
 
 def names_class(claim: Obj) -> bool:
-    """Whether the claim specifies a class, or explicitly none."""
+    """Return whether the claim specifies a class, or explicitly none."""
     return claim["spec"].get("storageClassName") is not None or OLD_CLASS in meta.annotations(claim)
 
 
 def default_class(classes: Iterable[Obj]) -> str:
-    """The newest class marked as default, or ""."""
+    """Return the newest class marked as default, or ""."""
     marked = [each for each in classes if meta.annotations(each).get(IS_DEFAULT) == "true"]
     newest = max((each["metadata"].get("creationTimestamp", "") for each in marked), default="")
     same = [each for each in marked if each["metadata"].get("creationTimestamp", "") == newest]
@@ -68,14 +68,14 @@ def claim_reference(claim: Obj) -> Obj:
 
 
 def is_for(volume: Obj, claim: Obj) -> bool:
-    """Whether the volume is bound to this claim, or reserved for its name."""
+    """Return whether the volume is bound to this claim, or reserved for its name."""
     reference = volume["spec"].get("claimRef") or {}
     same = (reference.get("namespace"), reference.get("name")) == (namespace(claim), name(claim))
     return same and reference.get("uid") in (None, "", uid(claim))
 
 
 def why_not(volume: Obj, claim: Obj, *, any_class: bool = False) -> str:
-    """Why the volume does not match the claim, even if it were free; "" if it matches."""
+    """Return why the volume does not match the claim, even if it were free, or "" if it matches."""
     spec, asked = volume["spec"], claim["spec"]
     if deleting(volume):
         return f'the volume is marked for deletion "{name(volume)}"'
@@ -93,7 +93,7 @@ def why_not(volume: Obj, claim: Obj, *, any_class: bool = False) -> str:
 
 
 def best_volume(claim: Obj, volumes: Iterable[Obj], *, prebound_only: bool = False) -> Obj | None:
-    """The volume reserved for the claim, of any class, or else the smallest free match."""
+    """Return the volume reserved for the claim, of any class, or else the smallest free match."""
     wanted = claim["spec"].get("selector")
     selector = from_object(wanted) if wanted else None
     found: Obj | None = None

@@ -28,7 +28,7 @@ _NOTHING = Described()
 
 
 def describe(open_api_name: str) -> Described:
-    """The descriptions of a type such as "io.k8s.api.core.v1.Pod"; empty if unknown."""
+    """Return the descriptions of a type such as "io.k8s.api.core.v1.Pod"; empty if unknown."""
     return _all().get(open_api_name, _NOTHING)
 
 

@@ -101,7 +101,7 @@ def discovery_path(group: str, version: str, operation_id: str, answer: Obj) -> 
 
 
 class Resource:
-    """The paths of one kind. `custom`: its openAPIV3Schema, unless it is built in."""
+    """The paths of one kind. `custom` is its openAPIV3Schema, unless it is built in."""
 
     def __init__(self, schemas: Schemas, kind: Kind, custom: Obj | None) -> None:
         self._schemas = schemas

@@ -162,7 +162,7 @@ class Schemas:
         return _reference(name)
 
     def _head(self, metadata: str) -> dict[str, Obj]:
-        """The fields that every object has, or every list."""
+        """Return the fields that every object has, or every list."""
         described = describe("io.k8s.api.core.v1.Pod").fields  # the same for all kinds
         fields: dict[str, Obj] = {
             "apiVersion": {"type": "string"},

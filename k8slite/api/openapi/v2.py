@@ -65,7 +65,7 @@ HEAD = {
 
 
 def swagger(documents: Iterable[bytes]) -> bytes:
-    """One document for all groups and versions, as JSON."""
+    """Return one document for all groups and versions, as JSON."""
     definitions: dict[str, orjson.Fragment] = {}
     paths: dict[str, orjson.Fragment] = {}
     for each in map(part, documents):

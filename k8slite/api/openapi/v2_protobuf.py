@@ -42,7 +42,7 @@ _MALFORMED = (
 
 
 def encode(documents: Iterable[bytes]) -> bytes:
-    """The result of `v2.swagger` for these documents, as a Document message."""
+    """Return the result of `v2.swagger` for these documents, as a Document message."""
     definitions: dict[str, bytes] = {}
     paths: dict[str, bytes] = {}
     for each in map(_encode_part, documents):
@@ -55,7 +55,7 @@ def encode(documents: Iterable[bytes]) -> bytes:
 
 
 def is_readable(document: bytes) -> bool:
-    """Whether an OpenAPI v3 document of an aggregated server can be converted."""
+    """Return whether an OpenAPI v3 document of an aggregated server can be converted."""
     try:
         _encode_part(document)
     except _MALFORMED:
@@ -104,12 +104,12 @@ def _anys(number: int, value: Any) -> bytes:
 
 
 def _of(table: Callable[[], Table]) -> Write:
-    """A message with this table, which may be defined later in the file."""
+    """Return an encoder for a message whose table may be defined later in the file."""
     return lambda number, value: bytes_field(number, _message(table(), value))
 
 
 def _named(write: Write) -> Write:
-    """A map: a message with name = 1 and value = 2 for each entry."""
+    """Return an encoder for a map, whose entries have the fields name = 1 and value = 2."""
 
     def writes(number: int, value: Any) -> bytes:
         return b"".join(

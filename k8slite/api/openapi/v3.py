@@ -32,12 +32,12 @@ SECURITY = {"BearerToken": {"type": "apiKey", "name": "authorization", "in": "he
 
 
 def group_path(group: str, version: str) -> str:
-    """The document's name in the index and in its URL: "api/v1" or "apis/apps/v1"."""
+    """Return the document's name in the index and in its URL: "api/v1" or "apis/apps/v1"."""
     return f"apis/{group}/{version}" if group else f"api/{version}"
 
 
 def index(documents: Iterable[tuple[str, bytes]]) -> Obj:
-    """The response to GET /openapi/v3: group path -> URL with the document's hash."""
+    """Return the response to GET /openapi/v3: group path -> URL with the document's hash."""
     return {
         "paths": {
             path: {"serverRelativeURL": f"/openapi/v3/{path}?hash={digest(document)}"}
@@ -47,12 +47,12 @@ def index(documents: Iterable[tuple[str, bytes]]) -> Obj:
 
 
 def digest(document: bytes) -> str:
-    """The document's hash, which is also its ETag."""
+    """Return the document's hash, which is also its ETag."""
     return hashlib.sha512(document).hexdigest().upper()
 
 
 def built_in_documents() -> Iterator[tuple[str, bytes]]:
-    """(group path, document) of every built-in group and version."""
+    """Yield (group path, document) of every built-in group and version."""
     for group, version in dict.fromkeys((k.group, k.version) for k in KINDS):
         yield group_path(group, version), built_in_document(group, version)
 
@@ -62,7 +62,7 @@ _built_in: set[bytes] = set()
 
 @cache
 def built_in_document(group: str, version: str) -> bytes:
-    """The document of one built-in group and version. Raises KeyError if there is none."""
+    """Return the document of one built-in group and version. Raises KeyError if there is none."""
     kinds = [k for k in KINDS if k.group == group and k.version == version]
     if not kinds:
         raise KeyError(group_path(group, version))
@@ -72,14 +72,14 @@ def built_in_document(group: str, version: str) -> bytes:
 
 
 def is_built_in(document: bytes) -> bool:
-    """Whether it is a result of `built_in_document`."""
+    """Return whether it is a result of `built_in_document`."""
     return document in _built_in
 
 
 def document(kinds: Sequence[Kind], custom: Mapping[str, Obj] = {}) -> Obj:
-    """The document of these kinds, all of one group and version.
+    """Return the document of these kinds, all of one group and version.
 
-    `custom`: the openAPIV3Schema of each kind that is not built in, by its name.
+    `custom` is the openAPIV3Schema of each kind that is not built in, by its name.
     """
     schemas, paths = Schemas(), {}
     if not custom:

@@ -83,7 +83,7 @@ def _steps(pointer: Any) -> list[str]:
 
 
 def _find(holder: Any, pointer: Any) -> tuple[Any, str]:
-    """The container of the value at a pointer, and the last step."""
+    """Return the container of the value at a pointer, and the last step."""
     *way, last = _steps(pointer)
     node = holder
     for step in way:

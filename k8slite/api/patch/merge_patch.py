@@ -26,7 +26,10 @@ def merge_patch(obj: Any, patch: Any) -> Any:
 
 
 def create_merge_patch(old: Obj, new: Obj) -> Obj:
-    """The smallest merge patch that turns `old` into `new`. Lists are replaced completely."""
+    """Return the smallest merge patch that turns `old` into `new`.
+
+    Lists are replaced completely.
+    """
     patch: Obj = {key: None for key in old if key not in new}
     for key, value in new.items():
         if key not in old:

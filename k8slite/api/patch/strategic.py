@@ -239,7 +239,7 @@ def _directed(key: str, original: list[Any], patch: list[Any]) -> tuple[list[Any
 
 
 def _ordered(field: Field, merged: list[Any], order: list[Any], before: list[Any]) -> list[Any]:
-    """The order of a merged list, as in strategicpatch.
+    """Return the order of a merged list, as in strategicpatch.
 
     Items in `order` have that order. Items that only the server has keep their relative order, and
     each is placed before the first item of `order` that followed it on the server. New items of

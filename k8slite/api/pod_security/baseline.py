@@ -82,7 +82,7 @@ def _app_armor(pod: Pod) -> Found | None:
 
 
 def added(pod: Pod, allowed: frozenset[str]) -> str:
-    """The message about added capabilities that are not allowed; "" if there are none."""
+    """Return the message about added capabilities that are not allowed, or "" if there are none."""
     bad = [
         (name, more)
         for name, context in pod.contexts()
@@ -129,7 +129,7 @@ def _host_ports(pod: Pod) -> Found | None:
 
 
 def _hosts(container: Obj) -> set[str]:
-    """The hosts that probes and hooks of a container name, even loopback addresses."""
+    """Return the hosts that probes and hooks of a container name, even loopback addresses."""
     hooks = container.get("lifecycle") or {}
     probes = [container.get(f) for f in ("livenessProbe", "readinessProbe", "startupProbe")]
     handlers = [h for h in (*probes, hooks.get("postStart"), hooks.get("preStop")) if h]
@@ -195,7 +195,7 @@ def _selinux(pod: Pod) -> Found | None:
 
 
 def bad_seccomp(context: Obj) -> str:
-    """The type of a seccomp profile that is not allowed, or ""."""
+    """Return the type of a seccomp profile that is not allowed, or ""."""
     kind: str = (context.get("seccompProfile") or {}).get("type", "RuntimeDefault")
     return "" if kind in ("RuntimeDefault", "Localhost") else kind
 

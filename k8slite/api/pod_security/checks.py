@@ -36,19 +36,19 @@ class Pod(NamedTuple):
         return Pod(metadata, spec, [c for f in fields for c in spec.get(f) or ()], minor)
 
     def context(self) -> Obj:
-        """The pod's own security context."""
+        """Return the pod's own security context."""
         return self.spec.get("securityContext") or {}
 
     def contexts(self) -> list[tuple[str, Obj]]:
-        """The names and security contexts of the containers."""
+        """Return the names and security contexts of the containers."""
         return [(c.get("name", ""), c.get("securityContext") or {}) for c in self.containers]
 
     def is_windows(self) -> bool:
-        """Whether it is a Windows pod, which matters since 1.25."""
+        """Return whether it is a Windows pod, which matters since 1.25."""
         return self.minor >= 25 and (self.spec.get("os") or {}).get("name") == "windows"
 
     def has_own_users(self) -> bool:
-        """Whether it has its own user namespace."""
+        """Return whether it has its own user namespace."""
         return self.spec.get("hostUsers") is False
 
 
@@ -78,6 +78,6 @@ def setters(pod: Pod, is_bad: Callable[[Obj], Any]) -> str:
 
 
 def values(pod: Pod, is_bad: Callable[[Obj], Any]) -> list[str]:
-    """The results of `is_bad` for all bad security contexts, sorted."""
+    """Return the results of `is_bad` for all bad security contexts, sorted."""
     all_contexts = [pod.context(), *(context for _, context in pod.contexts())]
     return sorted({str(value) for context in all_contexts if (value := is_bad(context))})

@@ -68,7 +68,7 @@ def policy_of(labels: Mapping[str, str]) -> Asked:
 
 
 def violations(policy: Policy, metadata: Obj, spec: Obj) -> list[Found]:
-    """The violations of the policy by a pod, in Kubernetes' order."""
+    """Return the violations of the policy by a pod, in Kubernetes' order."""
     if policy.level == PRIVILEGED:
         return []
     minor = LATEST if policy.version == "latest" else int(policy.version.removeprefix("v1."))

@@ -76,7 +76,7 @@ def _non_root(pod: Pod) -> Found | None:
 
 
 def _silent(pod: Pod, field: str) -> list[str]:
-    """Containers for which neither they nor the pod set the field."""
+    """Return the containers for which neither they nor the pod set the field."""
     if pod.context().get(field):
         return []
     return [name for name, context in pod.contexts() if not context.get(field)]

@@ -136,7 +136,7 @@ def set_generation(kind: Kind, new: Obj, old: Obj) -> None:
 
 
 def desired_changed(new: Obj, old: Obj) -> bool:
-    """Whether anything except for metadata and status differs."""
+    """Return whether anything except for metadata and status differs."""
     keys = (new.keys() | old.keys()) - _NOT_DESIRED
     return any(new.get(k) != old.get(k) for k in keys)
 

@@ -36,8 +36,9 @@ _AGE = Column("Age", "string", "", 0)
 
 
 def columns_of(kind: Kind, printer_columns: Sequence[Obj] | None = None) -> list[Obj]:
-    """The Table's columnDefinitions. `printer_columns`: additionalPrinterColumns of a
-    definition.
+    """Return the Table's columnDefinitions.
+
+    `printer_columns`: additionalPrinterColumns of a definition.
     """
     described = [(c, "") for c in kind.columns or (_NAME, _AGE)]
     if printer_columns:
@@ -78,7 +79,7 @@ def cells_of(
 
 
 def _custom_cell(column: Obj, o: Obj, now: float) -> Any:
-    """The first value at the path if it has the column's type. Strings accept any value."""
+    """Return the first value at the path if it has the column's type. Strings accept any value."""
     values = find(o, column.get("jsonPath", ""))
     if not values:
         return None
@@ -106,7 +107,7 @@ def _text(value: Any) -> str:
 
 
 def partial_metadata(o: Obj) -> Obj:
-    """The object's metadata alone."""
+    """Return the object's metadata alone."""
     return {
         "kind": "PartialObjectMetadata",
         "apiVersion": "meta.k8s.io/v1",
@@ -125,11 +126,12 @@ def to_table(
     printer_columns: Sequence[Obj] | None = None,
     pack: Callable[[Obj], object] = lambda row: row,
 ) -> Obj:
-    """A meta.k8s.io/v1 Table. `now` in seconds since 1970; `include_object` Metadata, Object or
-    None.
+    """Return a meta.k8s.io/v1 Table.
 
-    `columns=False` leaves the definitions out, as every watch event but the first does.
-    `pack` returns what to keep of each row.
+    `now` in seconds since 1970; `include_object` Metadata, Object or None.
+
+    `columns=False` leaves the definitions out, as every watch event but the first does. `pack`
+    returns what to keep of each row.
     """
     rows = []
     if kind.plural == "flowschemas":  # by precedence
@@ -159,7 +161,7 @@ def _precedence(flow_schema: Obj) -> tuple[int, str]:
 
 
 def _finished(kind: Kind, o: Obj) -> Obj | None:
-    """The condition Completed for finished pods, which kubectl uses."""
+    """Return the condition Completed for finished pods, which kubectl uses."""
     if kind.resource != "pods":
         return None
     match (o.get("status") or {}).get("phase"):

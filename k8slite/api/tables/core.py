@@ -19,7 +19,7 @@ def created(o: Obj, now: float) -> str:
 
 
 def join_labels(labels: dict[str, str] | None) -> str:
-    """Labels as "a=1,b=2", sorted; "<none>" if there are none."""
+    """Return the labels as "a=1,b=2", sorted; "<none>" if there are none."""
     return ",".join(f"{k}={v}" for k, v in sorted((labels or {}).items())) or NONE
 
 
@@ -240,7 +240,7 @@ def _external_ip(o: Obj, spec: Obj) -> str:
 
 
 def balancer_addresses(o: Obj) -> list[str]:
-    """The external addresses of a Service or Ingress."""
+    """Return the external addresses of a Service or Ingress."""
     ingress = ((o.get("status") or {}).get("loadBalancer") or {}).get("ingress") or []
     return sorted({i.get("ip") or i.get("hostname") or "" for i in ingress} - {""})
 

@@ -9,7 +9,7 @@ UNKNOWN = "<unknown>"
 
 
 def age(timestamp: str | None, now: float) -> str:
-    """The time since an RFC 3339 timestamp; "<unknown>" without one."""
+    """Return the time since an RFC 3339 timestamp; "<unknown>" without one."""
     if not timestamp:
         return UNKNOWN
     try:

@@ -40,7 +40,7 @@ _HOW: dict[str, Callable[[Any, Any], bool]] = {
 
 
 def find(value: Any, path: str) -> list[Any]:
-    """The values at a path; [] if there are none or the path is not supported."""
+    """Return the values at a path, or [] if there are none or the path is not supported."""
     steps = _steps(path)
     found = [value] if steps else []
     for step in steps:
@@ -53,7 +53,7 @@ def is_supported(path: str) -> bool:
 
 
 def parts_of(path: str) -> list[str]:
-    """The text of each step of a supported path, such as `.items`, `[0]` and `.name`."""
+    """Return the text of each step of a supported path, such as `.items`, `[0]` and `.name`."""
     return [match[0] for match in _TOKEN.finditer(_bare(path))]
 
 

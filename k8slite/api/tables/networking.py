@@ -22,7 +22,7 @@ def _ingress(o: Obj, now: float) -> list[Any]:
 
 
 def _hosts(rules: list[Obj]) -> str:
-    """The hosts of the first three rules, and the number of further rules."""
+    """Return the hosts of the first three rules, and the number of further rules."""
     hosts: list[str] = []
     for rule in rules:
         if len(hosts) == 3:

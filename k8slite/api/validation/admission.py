@@ -40,7 +40,7 @@ AUDIT_BYTES_MAX = 5 * 1024
 
 
 def policy_variables(spec: Obj) -> tuple[str, ...]:
-    """The variables that expressions of this policy can use."""
+    """Return the variables that expressions of this policy can use."""
     return (*POLICY_VARIABLES, "params") if spec.get("paramKind") else POLICY_VARIABLES
 
 

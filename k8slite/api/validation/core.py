@@ -197,7 +197,7 @@ _JSON_KEYS = (".dockercfg", ".dockerconfigjson")
 
 
 def _json_problem(text: str) -> str:
-    """Why a text is not a JSON object, with the message of Go's decoder."""
+    """Return why a text is not a JSON object, with the message of Go's decoder."""
     data = base64.b64decode(text)
     if not data.strip():
         return "unexpected end of JSON input"

@@ -84,7 +84,7 @@ def validate_claim_template_update(new: Obj, old: Obj) -> list[FieldError]:
 
 
 def known_requests(spec: Obj) -> dict[Any, list[Any]]:
-    """The names of a claim's requests, with those of their alternatives."""
+    """Return the names of a claim's requests, with those of their alternatives."""
     requests = (spec.get("devices") or {}).get("requests") or ()
     return {r.get("name"): [s.get("name") for s in r.get("firstAvailable") or ()] for r in requests}
 

@@ -36,7 +36,7 @@ _PEM_BLOCK = re.compile(rb"-----BEGIN ([^-]+)-----.*?-----END \1-----", re.DOTAL
 
 
 def bundle_problem(config: Obj | None) -> str:
-    """Why a webhook's CA bundle is invalid; "" if it is valid or missing."""
+    """Return why a webhook's CA bundle is invalid, or "" if it is valid or missing."""
     from cryptography import x509
 
     bundle = base64.b64decode((config or {}).get("caBundle") or "")
@@ -86,7 +86,7 @@ def _webhook_url(url: str, path: str, errors: Errors) -> None:
 
 
 def review_versions(versions: list[str], missing: str, path: str, errors: Errors) -> None:
-    """Validate the accepted review versions. `missing`: the error if there are none."""
+    """Validate the accepted review versions. `missing` is the error if there are none."""
     if not versions:
         errors.append(required(path, missing))
         return

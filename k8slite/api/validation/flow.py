@@ -329,5 +329,5 @@ def _queuing(o: Obj, path: str, errors: Errors) -> None:
 
 
 def _entropy_bits(deck: int, hand: int) -> int:
-    """The number of hash bits needed to choose such a hand of queues."""
+    """Return the number of hash bits needed to choose such a hand of queues."""
     return math.ceil(sum(math.log2(deck - i) for i in range(hand)))

@@ -59,7 +59,10 @@ def check_ip(
     kept: Container[str] = (),
     canonical: bool = False,
 ) -> bool:
-    """Whether the address is valid. `canonical`: for newer fields, which require canonical form."""
+    """Return whether the address is valid.
+
+    `canonical`: for newer fields, which require canonical form.
+    """
     if value in kept:
         return True
     parsed = parse_ip(value)

@@ -166,7 +166,7 @@ _NOT_KNOWN = "name is neither a standard finalizer name nor is it fully qualifie
 
 
 def is_known_finalizer(name: str) -> bool:
-    """Whether it is one of Kubernetes' own finalizers or has a domain prefix."""
+    """Return whether it is one of Kubernetes' own finalizers or has a domain prefix."""
     return "/" in name or name in _STANDARD_FINALIZERS
 
 

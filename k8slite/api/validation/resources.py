@@ -48,7 +48,7 @@ def is_native(name: str) -> bool:
 
 
 def is_integer(name: str) -> bool:
-    """Whether the resource is counted in whole numbers, like pods and extended resources."""
+    """Return whether the resource is counted in whole numbers, like pods and extended resources."""
     counted = ("pods", "services", "secrets", "configmaps", "resourcequotas")
     return name in counted or not is_native(name)
 

@@ -303,8 +303,8 @@ def _claim_templates(claims: list[Obj], errors: Errors) -> None:
 
 
 def _as_its_pods(template: Obj, spec: Obj) -> Obj:
-    """The template with what the controller adds: a name, and a volume for each claim, to which
-    containers can refer.
+    """Return the template with what the controller adds: a name, and a volume for each claim, to
+    which containers can refer.
     """
     claims = spec.get("volumeClaimTemplates") or []
     named = list(dict.fromkeys((c.get("metadata") or {}).get("name", "") for c in claims))

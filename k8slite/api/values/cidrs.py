@@ -8,7 +8,7 @@ __all__ = ["addresses_of", "first_range", "other_ranges"]
 
 
 def first_range(ranges: str) -> str:
-    """The range of the cluster's first IP family."""
+    """Return the range of the cluster's first IP family."""
     return ranges.partition(",")[0]
 
 
@@ -17,7 +17,7 @@ def other_ranges(ranges: str) -> list[str]:
 
 
 def addresses_of(first: str, ranges: str) -> list[str]:
-    """All addresses that belong to `first`: those with the same number in each range.
+    """Return all addresses that belong to `first`: those with the same number in each range.
 
     So a dual-stack node only has to keep track of one family. An address outside of the first range
     has no others.

@@ -55,7 +55,7 @@ EMPTY = "must be non-empty"
 
 
 def regex_error(message: str, pattern: str, *examples: str) -> str:
-    """The text of Kubernetes' validation.RegexError."""
+    """Return the text of Kubernetes' validation.RegexError."""
     if not examples:
         return f"{message} (regex used for validation is '{pattern}')"
     shown = " or ".join(f"'{e}', " for e in examples)

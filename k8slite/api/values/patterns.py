@@ -38,12 +38,12 @@ def _compiled(pattern: str) -> Any:
 
 
 def search_steps(pattern: str, text: str) -> int:
-    """The most steps that a search can take. Raises ValueError for an invalid pattern."""
+    """Return the most steps that a search can take. Raises ValueError for an invalid pattern."""
     return int(_compiled(pattern).programsize) * len(text)
 
 
 def pattern_error(pattern: str) -> str:
-    """Why a pattern is invalid; "" if it is valid."""
+    """Return why a pattern is invalid, or "" if it is valid."""
     try:
         _compiled(pattern)
     except ValueError as error:
@@ -52,7 +52,7 @@ def pattern_error(pattern: str) -> str:
 
 
 def matches(pattern: str, text: str) -> bool:
-    """Whether it matches anywhere in the text. Invalid patterns match everything.
+    """Return whether a pattern matches anywhere in the text. Invalid patterns always match.
 
     Raises ApiError 413 if that could take seconds, since a search cannot be interrupted.
     """

@@ -33,7 +33,7 @@ WRONG_SUFFIX = "unable to parse quantity's suffix"
 
 
 class QuantityError(ValueError):
-    """The text is not a quantity; the message is that of kube-apiserver."""
+    """Raised when the text is not a quantity, with the same message as kube-apiserver."""
 
 
 @memoised
@@ -56,8 +56,8 @@ def milli_value(text: str) -> int:
 
 @memoised
 def canonical(text: str) -> str:
-    """The canonical form, in which the API stores it: "1000m" -> "1", "1024Mi" -> "1Gi", "0.5" ->
-    "500m", "1e3" -> "1e3".
+    """Return the canonical form, in which the API stores it: "1000m" -> "1", "1024Mi" -> "1Gi",
+    "0.5" -> "500m", "1e3" -> "1e3".
     """
     number, family = _split(text)
     return _format(number, family)
@@ -71,7 +71,7 @@ def in_thousandths(text: str) -> str:
 
 
 def add(a: str, b: str) -> str:
-    """The sum, in the format of a (or b if a is zero), like Quantity.Add."""
+    """Return the sum, in the format of a (or b if a is zero), like Quantity.Add."""
     left, family = _split(a)
     right, other = _split(b)
     return _format(left + right, family if left else other)
@@ -126,7 +126,10 @@ def _why(text: str) -> str:
 
 
 def _format(number: Decimal, family: str) -> str:
-    """Canonical text. Families: "decimal" ("1500m"), "binary" ("1536Mi"), "exponent" ("15e2")."""
+    """Return the canonical text.
+
+    Families: "decimal" ("1500m"), "binary" ("1536Mi"), "exponent" ("15e2").
+    """
     if not number:
         return "0"
     sign, number = ("-", -number) if number < 0 else ("", number)

@@ -147,6 +147,6 @@ _BY_RESOURCE: dict[str, Callable[[Obj, Obj | None], Warnings]] = {
 
 
 def warnings_of(kind: Kind, new: Obj, old: Obj | None) -> Warnings:
-    """All warnings, in kube-apiserver's order."""
+    """Return all warnings, in kube-apiserver's order."""
     find = _BY_RESOURCE.get(kind.resource, None if kind.resource in KIND else _custom)
     return find(new, old) if find is not None else iter(())

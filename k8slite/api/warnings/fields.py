@@ -65,14 +65,14 @@ def byte_warnings(amounts: Obj, path: str, *resources: str) -> Iterator[str]:
 
 
 def claim_spec_warnings(spec: Obj, path: str) -> Iterator[str]:
-    """Warnings about the spec of a PersistentVolumeClaim."""
+    """Yield the warnings about the spec of a PersistentVolumeClaim."""
     resources = spec.get("resources") or {}
     for field in ("requests", "limits"):
         yield from byte_warnings(resources.get(field) or {}, f"{path}.resources.{field}", "storage")
 
 
 def term_warnings(term: Obj, path: str, *, preferred: bool = False) -> Iterator[str]:
-    """Warnings about the expressions of a node selector term."""
+    """Yield the warnings about the expressions of a node selector term."""
     for i, expression in enumerate(term.get("matchExpressions") or ()):
         at = f"{path}.matchExpressions[{i}]"
         key = expression.get("key", "")

@@ -14,7 +14,7 @@ COMPARED_PATHS_MAX = 100
 
 
 def overlap_warnings(volumes: Sequence[Obj]) -> Iterator[str]:
-    """Warnings about volumes with overlapping files."""
+    """Yield the warnings about volumes with overlapping files."""
     for volume in volumes:
         start = f"volume {quote(volume.get('name', ''))}"
         for field, title in (("configMap", "ConfigMap"), ("secret", "Secret")):

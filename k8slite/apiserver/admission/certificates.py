@@ -58,6 +58,6 @@ def _signed(request: Obj) -> list[object]:
 
 
 def names_in(request: Obj, kind: ObjectIdentifier) -> list[str]:
-    """Names of this type in the subject of a (valid) CertificateSigningRequest."""
+    """Return the names of this type in the subject of a (valid) CertificateSigningRequest."""
     asked = x509.load_pem_x509_csr(base64.b64decode(request["spec"]["request"]))
     return [str(name.value) for name in asked.subject.get_attributes_for_oid(kind)]

@@ -48,7 +48,7 @@ _VALIDATING = policies.BINDINGS, VALIDATING
 
 
 def _is_configured(call: Call, kinds: tuple[Kind, Kind]) -> bool:
-    """Whether there are policies or webhooks. Most clusters need not prepare for them."""
+    """Return whether there are policies or webhooks. Most clusters need not prepare for them."""
     cache = call.context.watch_cache.cache
     return bool(cache(kinds[0]).entries or cache(kinds[1]).entries)
 

@@ -95,7 +95,7 @@ async def claim_status_authority(call: Call, new: Obj, old: Obj | None) -> None:
 
 
 async def _refused(call: Call, asked: Attributes) -> str:
-    """Why the user is not allowed; "" if allowed."""
+    """Return why the user is not allowed, or "" if allowed."""
     decision = await call.context.authorizer.decide(call.user, asked)
     if not decision.allowed:
         await call.context.watch_cache.wait_fresh()  # the permission may be new
@@ -104,7 +104,7 @@ async def _refused(call: Call, asked: Attributes) -> str:
 
 
 def _changed_drivers(now: Obj, was: Obj) -> list[str]:
-    """The drivers of devices whose status has changed."""
+    """Return the drivers of devices whose status has changed."""
 
     def by_device(status: Obj) -> dict[tuple[Any, ...], Obj]:
         parts = ("driver", "pool", "device", "shareID")
@@ -116,7 +116,7 @@ def _changed_drivers(now: Obj, was: Obj) -> list[str]:
 
 
 def _node_of(allocation: Obj) -> str:
-    """The node of the devices, if the allocation is bound to a single node by name."""
+    """Return the node of the devices, if the allocation is bound to a single node by name."""
     match (allocation.get("nodeSelector") or {}).get("nodeSelectorTerms"):
         case [
             {

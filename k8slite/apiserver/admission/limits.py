@@ -23,7 +23,7 @@ _CONTAINERS = (("container", "containers"), ("init container", "initContainers")
 
 
 def _items(call: Call, type_: str) -> Iterator[Obj]:
-    """The items of this type in the LimitRanges of the call's namespace."""
+    """Yield the items of this type in the LimitRanges of the call's namespace."""
     for entry in call.context.watch_cache.cache(LIMIT_RANGES).select(f"{call.namespace}/"):
         for item in (entry.parsed().get("spec") or {}).get("limits") or ():
             if item.get("type") == type_:

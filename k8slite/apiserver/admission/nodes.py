@@ -161,7 +161,7 @@ def _node(asked: Attributes, node: str) -> str:
 
 
 def _is_reserved(label: str) -> bool:
-    """Whether nodes may not set this label on themselves, since it could attract pods."""
+    """Return whether nodes may not set this label on themselves, since it could attract pods."""
     domain = label.partition("/")[0] if "/" in label else ""
     if _is_below(domain, (RESTRICTED_DOMAIN,)):
         return True

@@ -58,7 +58,7 @@ async def pod_security(call: Call, new: Obj, old: Obj | None) -> None:
 
 
 def _images(pod: Obj) -> list[tuple[str, str, str]]:
-    """The mutable fields of a pod that a policy can check."""
+    """Return the mutable fields of a pod that a policy can check."""
     return [
         (field, container["name"], container.get("image", ""))
         for field in ("initContainers", "containers", "ephemeralContainers")

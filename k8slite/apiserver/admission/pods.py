@@ -60,7 +60,7 @@ async def service_account(call: Call, new: Obj, old: Obj | None) -> None:
 
 
 async def account_of(call: Call, pod: Obj) -> Obj:
-    """The pod's service account. Raises ApiError 403 if there is none."""
+    """Return the pod's service account. Raises ApiError 403 if there is none."""
     name = pod["spec"].get("serviceAccountName", "")
     entry = await _look_up(call, SERVICE_ACCOUNTS.resource, call.namespace, name)
     if entry is None:
@@ -152,7 +152,7 @@ async def priority(call: Call, new: Obj, old: Obj | None) -> None:
 
 
 def _default_priority(call: Call) -> Obj | None:
-    """The default PriorityClass; of several, the one with the lowest value."""
+    """Return the default PriorityClass; of several, the one with the lowest value."""
     lowest = None
     for entry in call.context.watch_cache.cache(PRIORITY_CLASSES).having("globalDefault", "true"):
         if lowest is None or entry.parsed()["value"] < lowest["value"]:
@@ -235,7 +235,7 @@ async def runtime_class(call: Call, new: Obj, old: Obj | None) -> None:
 
 
 def _same(one: dict[str, str], other: dict[str, str]) -> bool:
-    """Whether resources have the same quantities, however they are written."""
+    """Return whether resources have the same quantities, however they are written."""
     return one.keys() == other.keys() and all(parse(one[key]) == parse(other[key]) for key in one)
 
 
@@ -265,7 +265,7 @@ async def topology_labels(call: Call, new: Obj, old: Obj | None) -> None:
 
 
 def topology_of(call: Call, node: str) -> dict[str, str]:
-    """The zone and region labels of a node; {} if it is unknown."""
+    """Return the zone and region labels of a node, or {} if it is unknown."""
     entry = call.context.watch_cache.cache(NODES).get("", node)
     labels = entry.parsed()["metadata"].get("labels") or {} if entry is not None else {}
     return {key: labels[key] for key in _TOPOLOGY if key in labels}

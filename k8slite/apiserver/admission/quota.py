@@ -81,7 +81,7 @@ async def _quota_turn(call: Call, new: Obj, old: Obj | None) -> AsyncIterator[Tu
 
 
 async def charges(call: Call, new: Obj, old: Obj | None) -> list[Write]:
-    """The writes that charge the affected quotas. Raises ApiError 403.
+    """Return the writes that charge the affected quotas. Raises ApiError 403.
 
     Before a request is refused, the watch cache is brought up to date.
     """
@@ -112,7 +112,7 @@ async def charges(call: Call, new: Obj, old: Obj | None) -> list[Write]:
 
 
 def _charged(call: Call, new: Obj, old: Obj | None) -> list[tuple[Entry, Amounts]]:
-    """The affected quotas, and what this write adds to each."""
+    """Return the affected quotas, and what this write adds to each."""
     kind = call.kind
     if not kind.namespaced or not call.namespace:
         return []
@@ -132,7 +132,9 @@ def _charged(call: Call, new: Obj, old: Obj | None) -> list[tuple[Entry, Amounts
 
 
 def _uncovered(call: Call, new: Obj, old: Obj | None) -> ApiError | None:
-    """The error if the configuration requires a quota for this resource and there is none."""
+    """Return the error if the configuration requires a quota for this resource and
+    there is none.
+    """
     kind = call.kind
     limits = [each for each in call.context.plugins.settings.limited if each.kind == kind.resource]
     if not limits or not call.namespace:
@@ -156,7 +158,7 @@ def _uncovered(call: Call, new: Obj, old: Obj | None) -> ApiError | None:
 
 
 def _shown(term: Obj) -> str:
-    """The term as Go prints it."""
+    """Return the term as Go prints it."""
     values = " ".join(term.get("values") or ())
     return f"{{{term['scopeName']} {term.get('operator', '')} [{values}]}}"
 

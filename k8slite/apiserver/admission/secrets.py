@@ -43,8 +43,9 @@ async def allowed_secrets(call: Call, new: Obj, old: Obj | None) -> None:
 
 
 def _of_mirror(pod: Obj) -> str:
-    """Why a mirror pod is rejected for its references; "" if it is not. Static pods cannot use API
-    objects.
+    """Return why a mirror pod is rejected for its references, or "" if it is not.
+
+    Static pods cannot use API objects.
     """
     if pod["spec"].get("serviceAccountName"):
         return "a mirror pod may not reference service accounts"

@@ -84,7 +84,7 @@ async def _round(core: Core, looked: dict[str, tuple[Hashable, float]]) -> bool:
 
 
 def _inputs(core: Core, service: Service) -> Hashable:
-    """The inputs of the check, besides the other server's state."""
+    """Return the inputs of the check, besides the other server's state."""
     obj, reference = service.obj, service.reference
     name, namespace = reference.get("name", ""), reference.get("namespace", "")
     own = {"spec": obj["spec"], "labels": obj["metadata"].get("labels")}

@@ -61,7 +61,9 @@ def _unavailable(text: str) -> Response:
 
 
 def _passed(request: Request) -> list[Header]:
-    """The client's headers, except hop-by-hop headers, credentials and those that name a user."""
+    """Return the client's headers, except hop-by-hop headers, credentials and those that name a
+    user.
+    """
     given = request.headers
     headers = [
         (name, value)
@@ -79,7 +81,7 @@ def _passed(request: Request) -> list[Header]:
 
 
 def user_headers(user: User) -> list[Header]:
-    """The headers that name the user to a server that trusts us."""
+    """Return the headers that name the user to a server that trusts us."""
     headers = [(b"X-Remote-User", _value(user.name))]
     if user.uid:
         headers.append((b"X-Remote-Uid", _value(user.uid)))
@@ -91,5 +93,5 @@ def user_headers(user: User) -> list[Header]:
 
 
 def _value(text: str) -> bytes:
-    """A header's value, without characters that could end it."""
+    """Return a header's value, without characters that could end it."""
     return "".join(c for c in text if c.isprintable()).encode()

@@ -24,7 +24,7 @@ _STAMP = "%Y-%m-%dT%H-%M-%S"
 
 
 def old_name(path: Path, now: float) -> str:
-    """The name for a file that is rotated now."""
+    """Return the name for a file that is rotated now."""
     when = datetime.datetime.fromtimestamp(now, datetime.UTC)
     return f"{path.stem}-{when.strftime(_STAMP)}.{when.microsecond // 1000:03}{path.suffix}"
 

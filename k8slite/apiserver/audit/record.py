@@ -72,7 +72,7 @@ class Record:
         self._event.setdefault("annotations", {})[key] = value
 
     def event(self, stage: str, now: float, answer: Answer | None = None) -> bytes | None:
-        """The log line of a stage; None if the policy omits it."""
+        """Return the log line of a stage, or None if the policy omits it."""
         decision = self.decision
         if stage in decision.omit_stages:
             return None

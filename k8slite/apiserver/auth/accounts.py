@@ -43,11 +43,11 @@ class ServiceAccountTokens:
         """Called if a Secret's token is used on another day than its label says."""
 
     def key_set(self) -> dict[str, Any]:
-        """The public keys of tokens, as a JSON Web Key Set."""
+        """Return the public keys of tokens, as a JSON Web Key Set."""
         return self._verifier.key_set()
 
     def user_of(self, token: str, now: float, audiences: tuple[str, ...]) -> User | None:
-        """The token's user; None if the token is invalid or expired."""
+        """Return the token's user, or None if the token is invalid or expired."""
         claims = self._claims.get(token)
         if claims is None or now >= claims.get("exp", now + 1):
             try:
@@ -97,7 +97,7 @@ class ServiceAccountTokens:
     def _of_secret(
         self, claims: dict[str, Any], token: str, now: float, audiences: tuple[str, ...]
     ) -> User | None:
-        """The user of a Secret's token, which is valid as long as the Secret contains it."""
+        """Return the user of a Secret's token, which is valid as long as the Secret contains it."""
         namespace = str(claims.get(f"{_LEGACY}namespace", ""))
         name = str(claims.get(f"{_LEGACY}service-account.name", ""))
         uid = str(claims.get(f"{_LEGACY}service-account.uid", ""))
@@ -124,7 +124,7 @@ class ServiceAccountTokens:
         return _user(namespace, name, uid, {})
 
     def _find(self, kind: Kind, namespace: str, name: str, uid: str, now: float) -> Obj | None:
-        """The object with this name and uid, or None if it is deleted."""
+        """Return the object with this name and uid, or None if it is deleted."""
         entry = self._watch_cache.cache(kind).get(namespace, name)
         if entry is None or entry.parsed()["metadata"].get("uid") != uid:
             return None

@@ -103,7 +103,7 @@ class Authenticator:
         return found
 
     def key_set(self) -> dict[str, Any]:
-        """The public keys of service account tokens, as a JSON Web Key Set."""
+        """Return the public keys of service account tokens, as a JSON Web Key Set."""
         accounts = self._ways.accounts
         return {"keys": []} if accounts is None else accounts.key_set()
 
@@ -115,7 +115,7 @@ class Authenticator:
     async def of_token(
         self, token: str, now: float, audiences: tuple[str, ...] = ()
     ) -> User | None:
-        """The user of a bearer token; None if it is invalid or expired."""
+        """Return the user of a bearer token, or None if it is invalid or expired."""
         ways = self._ways
         for_us = not audiences or ways.audience in audiences
         user = self._static.get(token) if for_us else None
@@ -138,7 +138,7 @@ def _known(user: User) -> User:
 
 
 def _websocket_token(request: Request) -> str:
-    """The bearer token of a browser's WebSocket, which is sent as a subprotocol."""
+    """Return the bearer token of a browser's WebSocket, which is sent as a subprotocol."""
     prefix = "base64url.bearer.authorization.k8s.io."
     for protocol in request.header(b"sec-websocket-protocol").split(","):
         if protocol.strip().startswith(prefix):

@@ -23,7 +23,7 @@ ALLOWED, NO_OPINION = Decision(True), Decision(False)
 
 
 def attributes_of(info: RequestInfo) -> Attributes:
-    """The attributes of a request."""
+    """Return the attributes of a request."""
     if not info.resource:
         return Attributes(info.verb, path=info.path)
     name, fields = info.name, info.fields
@@ -90,7 +90,7 @@ class Authorizer:
 
 
 def refusal(user: User, asked: Attributes, reason: str = "") -> ApiError:
-    """The 403 for a refused request. `reason` may come from a webhook."""
+    """Return the 403 for a refused request. `reason` may come from a webhook."""
     because = f": {reason}" if reason else ""
     who = f'User "{user.name}" cannot'
     if asked.path:

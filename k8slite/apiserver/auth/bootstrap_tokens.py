@@ -26,7 +26,7 @@ _GROUP = re.compile(r"system:bootstrappers:[a-z0-9:-]{0,255}[a-z0-9]")
 
 
 def user_of_bootstrap_token(watch_cache: WatchCache, token: str, now: float) -> User | None:
-    """The user of a valid token; None for other tokens."""
+    """Return the user of a valid token, or None for other tokens."""
     match = _TOKEN.fullmatch(token)
     if match is None:
         return None

@@ -30,11 +30,13 @@ class FrontProxy:
         self._names: dict[bytes, str | None] = {}
 
     def issued(self, der: bytes) -> bool:
-        """Whether this CA has signed the certificate."""
+        """Return whether this CA has signed the certificate."""
         return self._name(der) is not None
 
     def user_of(self, request: Request) -> User | None:
-        """The user named by the proxy; None if there is none or the proxy is not allowed."""
+        """Return the user named by the proxy, or None if there is none or the proxy is
+        not allowed.
+        """
         certificate = request.peer.certificate
         name = None if certificate is None else self._name(certificate)
         user = request.header(b"x-remote-user")
@@ -49,7 +51,7 @@ class FrontProxy:
         return User(user, request.header(b"x-remote-uid"), groups, extra)
 
     def _name(self, der: bytes) -> str | None:
-        """The certificate's common name; None if another CA has signed it."""
+        """Return the certificate's common name, or None if another CA has signed it."""
         if der not in self._names:
             if len(self._names) >= CACHE_MAX:
                 self._names.clear()

@@ -33,7 +33,10 @@ REMEMBERED_MAX: Final = 1024
 
 
 def wanted_user(request: Request) -> User | None:
-    """The user in the headers, without implied groups; None if absent. Raises ApiError 400."""
+    """Return the user in the headers, without implied groups, or None if absent.
+
+    Raises ApiError 400.
+    """
     if b" ".join(request.headers).find(b"impersonate-") < 0:
         return None
     name, uid = request.header(b"impersonate-user"), request.header(b"impersonate-uid")
@@ -50,7 +53,7 @@ def wanted_user(request: Request) -> User | None:
 
 
 def _account_of(name: str) -> tuple[str, str] | None:
-    """Namespace and name of a service account, or None for other users."""
+    """Return the namespace and name of a service account, or None for other users."""
     namespace, _, account = name.removeprefix(ACCOUNT_PREFIX).partition(":")
     if not name.startswith(ACCOUNT_PREFIX) or check_dns_label(namespace):
         return None
@@ -58,7 +61,7 @@ def _account_of(name: str) -> tuple[str, str] | None:
 
 
 def _node_of(name: str) -> str:
-    """The node's name, or "" for other users."""
+    """Return the node's name, or "" for other users."""
     node = name.removeprefix(NODE_PREFIX)
     return node if name.startswith(NODE_PREFIX) and not check_dns_subdomain(node) else ""
 
@@ -98,7 +101,7 @@ class _Mode:
         return f"impersonate:{self.name}" if self.name else "impersonate"
 
     def needs(self, wanted: User) -> Iterator[tuple[Attributes, str]]:
-        """The permissions needed to act as `wanted`, or a reason why nobody may."""
+        """Yield the permissions needed to act as `wanted`, or a reason why nobody may."""
         verb, group = self.verb, "authentication.k8s.io"
         own = group if self.name else ""
         node, account = self.name and _node_of(wanted.name), _account_of(wanted.name)

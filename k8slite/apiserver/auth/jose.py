@@ -21,7 +21,7 @@ _BY_CURVE = {"secp256r1": ("ES256",), "secp384r1": ("ES384",), "secp521r1": ("ES
 
 
 class InvalidToken(Exception):
-    """The token is malformed, expired, or not signed by a known key."""
+    """Raised when the token is malformed, expired, or not signed by a known key."""
 
 
 @frozen
@@ -52,12 +52,15 @@ def read_token(text: str) -> Token:
 
 
 def read_keys(document: Any) -> dict[str, PublicKey]:
-    """The last key of each id in a JSON Web Key Set. Raises ValueError."""
+    """Return the last key of each id in a JSON Web Key Set. Raises ValueError."""
     return dict(read_key_set(document))
 
 
 def read_key_set(document: Any) -> list[tuple[str, PublicKey]]:
-    """The supported keys of a JSON Web Key Set, with ids that may repeat. Raises ValueError."""
+    """Return the supported keys of a JSON Web Key Set, with ids that may repeat.
+
+    Raises ValueError.
+    """
     if not isinstance(document, dict) or not isinstance(document.get("keys"), list):
         raise ValueError("not a JSON Web Key Set")
     keys = []
@@ -82,12 +85,15 @@ def _public_key(jwk: dict[str, Any]) -> PublicKey | None:
 
 
 def _algorithms(key: PublicKey) -> tuple[str, ...]:
-    """The algorithms that fit a key. A token must not choose another, such as HS256 or none."""
+    """Return the algorithms that fit a key.
+
+    A token must not choose another, such as HS256 or none.
+    """
     return _RSA if isinstance(key, rsa.RSAPublicKey) else _BY_CURVE.get(key.curve.name, ())
 
 
 def verifies(key: PublicKey, token: Token) -> bool:
-    """Whether the key signed the token, with an algorithm that fits the key."""
+    """Return whether the key signed the token, with an algorithm that fits the key."""
     import jwt
 
     if token.algorithm not in _algorithms(key):

@@ -45,13 +45,13 @@ class Signer:
         self._header = _encode(orjson.dumps(header))
 
     def public_key(self) -> bytes:
-        """The public key as PEM."""
+        """Return the public key as PEM."""
         return self._key.public_key().public_bytes(
             serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
         )
 
     def sign(self, claims: dict[str, Any]) -> str:
-        """A signed token in compact form."""
+        """Sign the claims, and return the token in compact form."""
         signed = self._header + b"." + _encode(orjson.dumps(claims))
         if isinstance(self._key, rsa.RSAPrivateKey):
             signature = self._key.sign(signed, padding.PKCS1v15(), hashes.SHA256())
@@ -73,11 +73,11 @@ class Verifier:
             self._keys.append(key)
 
     def key_set(self) -> dict[str, Any]:
-        """The public keys as a JSON Web Key Set."""
+        """Return the public keys as a JSON Web Key Set."""
         return {"keys": [_web_key(key) for key in self._keys]}
 
     def claims(self, text: str, now: float) -> dict[str, Any]:
-        """The claims of a valid token. Raises InvalidToken."""
+        """Return the claims of a valid token. Raises InvalidToken."""
         token = read_token(text)
         if token.algorithm not in ALGORITHMS or not any(verifies(k, token) for k in self._keys):
             raise InvalidToken("the signature is not of a known key")

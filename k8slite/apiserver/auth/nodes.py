@@ -155,8 +155,9 @@ class NodeAuthorizer:
         return None if wanted in self._belongings(node, wanted[0]) else NO_RELATION.format(node)
 
     def _belongings(self, node: str, resource: str) -> Iterator[tuple[str, str, str]]:
-        """Objects related to a node, as (resource, namespace, name). Includes at least all of
-        `resource`.
+        """Yield the objects related to a node, as (resource, namespace, name).
+
+        Includes at least all of `resource`.
         """
         if resource in NAMING_NODES:
             for entry in self._watch_cache.cache(NAMING_NODES[resource]).having(NODE_NAME, node):
@@ -170,7 +171,7 @@ class NodeAuthorizer:
                     yield from self._behind(pod.namespace, name)
 
     def _behind(self, namespace: str, claim: str) -> Iterator[tuple[str, str, str]]:
-        """The volume that a claim is bound to, and the Secrets that its driver needs."""
+        """Yield the volume that a claim is bound to, and the Secrets that its driver needs."""
         volume = self._find(PERSISTENT_VOLUME_CLAIMS, namespace, claim).get("volumeName")
         spec = self._find(PERSISTENT_VOLUMES, "", volume) if volume else {}
         owner = spec.get("claimRef") or {}

@@ -88,7 +88,7 @@ def _issuer_url(token: Token) -> str:
 
 
 def _source_of(claim: str, claims: Obj) -> Obj | None:
-    """Where a claim is to be fetched (OpenID Connect Core, 5.6.2). Raises InvalidToken."""
+    """Return where a claim is to be fetched (OpenID Connect Core, 5.6.2). Raises InvalidToken."""
     if not claim or claim in claims or "_claim_names" not in claims:
         return None
     names, sources = claims["_claim_names"], claims.get("_claim_sources")
@@ -151,7 +151,7 @@ class OpenIdConnect:
         self._fetching: dict[str, trio.Lock] = defaultdict(trio.Lock)
 
     async def user_of(self, text: str, now: float) -> User | None:
-        """The token's user; None if it is invalid or of another issuer."""
+        """Return the token's user, or None if it is invalid or of another issuer."""
         try:
             token = read_token(text)
             issuer = self._issuers.get(_issuer_url(token))
@@ -173,7 +173,9 @@ class OpenIdConnect:
         return token.claims
 
     async def _distributed(self, issuer: Issuer, name: str, source: Obj, now: float) -> Any:
-        """The value of a claim, from a token that the source or any other issuer has signed."""
+        """Return the value of a claim, from a token that the source or any other issuer
+        has signed.
+        """
         url, secret = str(source["endpoint"]), str(source.get("access_token") or "")
         try:
             with trio.fail_after(FETCH_SECONDS):
@@ -212,7 +214,7 @@ class OpenIdConnect:
         return any(verifies(key, token) for name, key in keys if token.key_id in ("", name))
 
     async def _fetch(self, issuer: Issuer) -> list[tuple[str, PublicKey]]:
-        """Fetch the issuer's keys. Raises RemoteError, ValueError."""
+        """Fetch the issuer's keys. Raises RemoteError or ValueError."""
         document = await self._get(issuer, issuer.discovery_url)
         if not isinstance(document, dict) or document.get("issuer") != issuer.url:
             raise ValueError("its discovery document is of another issuer")

@@ -84,7 +84,7 @@ class Rule:
         self.urls = tuple(raw.get("nonResourceURLs") or ())
 
     def allows(self, asked: Attributes) -> bool:
-        """Whether the rule allows this."""
+        """Return whether the rule allows this."""
         if asked.verb not in self.verbs and "*" not in self.verbs:
             return False
         if asked.path:
@@ -145,13 +145,15 @@ class Rbac:
         return Decision(False, why and (f"RBAC: [{why}]" if len(dangling) > 1 else f"RBAC: {why}"))
 
     def rules(self, user: User, namespace: str) -> list[Rule]:
-        """All rules for a user in a namespace."""
+        """Return all rules for a user in a namespace."""
         self._refresh()
         grants = self._grants_of(user, namespace)
         return [rule for g in grants for rule in self._role(g.role_name, g.role_namespace) or ()]
 
     def role_rules(self, name: str, namespace: str = "") -> list[Rule]:
-        """The rules of a Role, or of a ClusterRole without namespace; [] if it does not exist."""
+        """Return the rules of a Role, or of a ClusterRole without namespace; [] if it does not
+        exist.
+        """
         self._refresh()
         return self._role(name, namespace) or []
 
@@ -184,7 +186,7 @@ def _names_in(role: Entry) -> dict[str, None]:
 
 
 def _aggregated(roles: list[Entry]) -> dict[str, list[Rule]]:
-    """The rules of ClusterRoles. Aggregated ones work even before the controller has run."""
+    """Return the rules of ClusterRoles. Aggregated ones work even before the controller has run."""
     rules = {role.name: _rules_in(role) for role in roles}
     parts: dict[str, list[str]] = {}
     for role in roles:

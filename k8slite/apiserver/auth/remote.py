@@ -17,7 +17,7 @@ WEBHOOK_QUERY = "?timeout=30s"
 
 
 class RemoteError(Exception):
-    """There was no valid response; the text says why."""
+    """Raised when there was no valid response. The message says why."""
 
 
 class Remote:
@@ -47,7 +47,10 @@ class Remote:
             self._headers.append(("Authorization", f"Bearer {token}"))
 
     async def send(self, method: str, body: bytes | None) -> bytes:
-        """Return the body of a successful response. Raises RemoteError. Callers limit the time."""
+        """Return the body of a successful response.
+
+        Raises RemoteError. The caller sets the timeout.
+        """
         headers = [*self._headers, ("Content-Type", "application/json")] if body else self._headers
         target = self._place.path + self._query
         try:
@@ -60,7 +63,7 @@ class Remote:
 
 
 def from_kubeconfig(backends: Backends, path: str) -> Remote:
-    """The server and credentials of a kubeconfig's current context.
+    """Return the server and credentials of a kubeconfig's current context.
 
     Raises OSError, or ValueError with the file and the field.
     """

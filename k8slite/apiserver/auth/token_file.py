@@ -53,7 +53,9 @@ def tokens_in(text: str, path: str) -> tuple[StaticToken, ...]:
 
 
 def _delimiter(row: str) -> str:
-    """The first comma, semicolon or tab in the row that occurs often enough to be its delimiter."""
+    """Return the first comma, semicolon or tab in the row that occurs often enough to be its
+    delimiter.
+    """
     return next((each for each in row if each in ",;\t" and row.count(each) >= 2), ",")
 
 

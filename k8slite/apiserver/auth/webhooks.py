@@ -73,7 +73,7 @@ class TokenWebhook:
         self._kept: TtlCache[User] = TtlCache()
 
     async def user_of(self, token: str, audiences: tuple[str, ...]) -> User | None:
-        """The token's user; None if the webhook does not accept the token or fails."""
+        """Return the token's user, or None if the webhook does not accept the token or fails."""
         wanted = audiences or self._audiences
         key = (hashlib.sha256(token.encode()).digest(), wanted)
         known = self._kept.get(key)
@@ -105,7 +105,7 @@ class TokenWebhook:
 
 
 def review_of(user: User, asked: Attributes) -> Obj:
-    """The spec of a SubjectAccessReview."""
+    """Return the spec of a SubjectAccessReview."""
     spec: Obj = {"user": user.name}
     if user.uid:
         spec["uid"] = user.uid

@@ -68,7 +68,7 @@ class Membership:
         self._leaving = False
 
     async def run(self) -> None:
-        """Run forever: renew the Lease and maintain the endpoints."""
+        """Renew the Lease and maintain the endpoints. Runs until cancelled."""
         while True:
             with recover("membership"):
                 await self.step()
@@ -139,7 +139,7 @@ class Membership:
         await core.store.commit([Write(key, encode(lease), expected)])
 
     def _alive(self, *, leaving: bool = False) -> list[tuple[str, int]]:
-        """Address and port of every server whose Lease has changed recently.
+        """Return the address and port of every server whose Lease has changed recently.
 
         Includes this server unless it is leaving. Servers may share an address.
         """

@@ -54,7 +54,7 @@ def lasting_objects(context: Context) -> Iterator[tuple[Kind, Obj]]:
 
 
 def objects(context: Context) -> Iterator[tuple[Kind, Obj]]:
-    """All objects, in the order of creation."""
+    """Yield all objects, in the order of creation."""
     yield from lasting_objects(context)
     yield from rbac_objects()
     for name, value in PRIORITIES.items():
@@ -69,7 +69,7 @@ def objects(context: Context) -> Iterator[tuple[Kind, Obj]]:
 
 
 def new_object(context: Context, kind: Kind, obj: Obj, manager: str = SERVER_MANAGER) -> Obj:
-    """A complete object, ready to be stored: metadata, defaults, strategy."""
+    """Return a complete object, ready to be stored: metadata, defaults, strategy."""
     obj = {"apiVersion": kind.api_version, "kind": kind.kind, **obj}
     namespace = obj["metadata"].get("namespace", "")
     fill_created(kind, obj, namespace, context.now(), context.host.rng)
@@ -88,7 +88,9 @@ async def bootstrap(context: Context) -> None:
 
 
 async def keep_objects(context: Context) -> None:
-    """Run forever: restore lasting objects, and the built-in FlowSchemas and priority levels.
+    """Restore lasting objects, and the built-in FlowSchemas and priority levels.
+
+    Runs until cancelled.
 
     Not after each change, or servers of different versions would overwrite each other's objects in
     a loop.

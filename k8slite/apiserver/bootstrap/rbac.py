@@ -150,7 +150,7 @@ def _binding(
 
 
 def metrics_reader() -> Obj:
-    """The ClusterRole that lets viewers read the built-in metrics."""
+    """Return the ClusterRole that lets viewers read the built-in metrics."""
     labels = {f"{_GROUP}/aggregate-to-{up}": "true" for up in ("admin", "edit", "view")}
     return {
         "metadata": _metadata("k8slite:aggregated-metrics-reader", **labels),
@@ -159,7 +159,7 @@ def metrics_reader() -> Obj:
 
 
 def rbac_objects() -> Iterator[tuple[Kind, Obj]]:
-    """All roles and bindings, without apiVersion and kind."""
+    """Yield all roles and bindings, without apiVersion and kind."""
     for name, rows in roles.ROLES.items():
         labels = {}
         aggregate = name.removeprefix("system:aggregate-to-")

@@ -34,7 +34,7 @@ log = logging.getLogger(__name__)
 
 
 async def run_definitions(context: Context) -> None:
-    """Run forever: check all definitions whenever one has changed."""
+    """Check all definitions whenever one has changed. Runs until cancelled."""
     settled: _Settled = {}
     await run_rounds(context, (CUSTOM_RESOURCE_DEFINITIONS,), lambda: _round(context, settled))
 
@@ -86,7 +86,7 @@ async def _round(context: Context, settled: _Settled) -> bool:
 
 
 def _accepted_names(entries: Sequence[Entry]) -> dict[str, dict[str, Obj]]:
-    """The accepted names of all definitions, by group and by the definition's name."""
+    """Return the accepted names of all definitions, by group and by the definition's name."""
     found: dict[str, dict[str, Obj]] = {}
     for entry in entries:
         definition = entry.parsed()
@@ -98,7 +98,7 @@ def _accepted_names(entries: Sequence[Entry]) -> dict[str, dict[str, Obj]]:
 def _accept(context: Context, definition: Obj, accepted_names: Mapping[str, Obj]) -> None:
     """Accept the names that are free. Establish the definition if it got all of them.
 
-    `accepted_names`: those of all definitions in its group.
+    `accepted_names` holds those of all definitions in its group.
     """
     name, group = definition["metadata"]["name"], definition["spec"]["group"]
     status = definition["status"]
@@ -149,7 +149,7 @@ def _set_approval_condition(definition: Obj, now: str) -> None:
 
 
 def _names_taken(group: str, others: Iterable[Obj]) -> Names:
-    """The names in use in a group: by built-in kinds, and by definitions with `others`."""
+    """Return the names in use in a group: by built-in kinds, and by definitions with `others`."""
     taken = Names(set(), set())
     for kind in KINDS:
         if kind.group == group:

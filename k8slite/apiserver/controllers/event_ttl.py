@@ -26,7 +26,7 @@ COMMIT_WRITES = 50
 
 
 def last_seen(event: Obj) -> float:
-    """When an Event last occurred, in seconds since 1970; 0 if it has no time."""
+    """Return when an Event last occurred, in seconds since 1970, or 0 if it has no time."""
     metadata, series = event["metadata"], event.get("series") or {}
     times = (
         metadata.get("creationTimestamp"),

@@ -24,7 +24,7 @@ CHECK_SECONDS = 30.0
 
 
 async def run_account_secrets(context: Context) -> None:
-    """Run forever: check these Secrets whenever a Secret or a service account changes."""
+    """Check these Secrets whenever a Secret or a service account changes. Runs until cancelled."""
     if context.signer is not None:
         kinds = (SECRETS, SERVICE_ACCOUNTS)
         await run_rounds(context, kinds, lambda: _round(context), every_seconds=CHECK_SECONDS)
@@ -53,7 +53,7 @@ async def _round(context: Context) -> bool:
 
 
 def filled(context: Context, secret: Obj, account: Obj) -> Obj:
-    """The Secret with all its data and annotations."""
+    """Return the Secret with all its data and annotations."""
     assert context.signer is not None
     new, metadata = copy(secret), account["metadata"]
     namespace = metadata["namespace"]

@@ -23,7 +23,7 @@ QUEUE_MAX = 100
 
 
 async def run_token_uses(context: Context) -> None:
-    """Run forever: record the first use of each token on each day."""
+    """Record the first use of each token on each day. Runs until cancelled."""
     send, receive = trio.open_memory_channel[Entry](QUEUE_MAX)
 
     def used(entry: Entry) -> None:

@@ -87,12 +87,12 @@ class FlowControl:
         )
 
     def levels(self) -> Iterator[Level]:
-        """All priority levels, for metrics."""
+        """Return all priority levels, for metrics."""
         self._refresh()
         return iter(self._levels.values())
 
     def _width(self, info: RequestInfo) -> int:
-        """The number of seats for a list, which grows with the number of objects."""
+        """Return the number of seats for a list, which grows with the number of objects."""
         kind = self._kinds.find(info.group, info.version, info.resource)
         if kind is None:
             return 1
@@ -129,7 +129,7 @@ def _shares(configuration: Obj) -> int:
 
 
 def _waiting_max(configuration: Obj) -> int:
-    """The most requests that a flow can have waiting: the total length of its queues."""
+    """Return the most requests that a flow can have waiting: the total length of its queues."""
     limited = (configuration.get("spec") or {}).get("limited") or {}
     response = limited.get("limitResponse") or {}
     if response.get("type") != "Queue":

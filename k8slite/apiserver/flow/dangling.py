@@ -15,7 +15,7 @@ MANAGER = "api-priority-and-fairness-config-consumer-v1"
 
 
 async def run_dangling(context: Context) -> None:
-    """Run forever: check after each change of a FlowSchema or priority level.
+    """Check after each change of a FlowSchema or priority level. Runs until cancelled.
 
     Every API server does this. Writes are conditional on the revision.
     """
@@ -35,7 +35,7 @@ async def _round(context: Context) -> bool:
 
 
 def with_condition(schema: Obj, now: float, *, found: bool) -> Obj:
-    """The FlowSchema with the condition Dangling; the same object if nothing changes."""
+    """Return the FlowSchema with the condition Dangling; the same object if nothing changes."""
     condition = {
         "type": "Dangling",
         "status": "False" if found else "True",

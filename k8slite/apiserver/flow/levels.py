@@ -51,7 +51,10 @@ class Level:
         return False
 
     def _has_room(self, width: int) -> bool:
-        """Whether `width` more seats are free. A request always fits if no other is running."""
+        """Return whether `width` more seats are free.
+
+        A request always fits if no other is running.
+        """
         assert self.seats is not None
         return not self.at_work or self.at_work + width <= self.seats
 

@@ -137,7 +137,7 @@ def _wire_form(request: Request, answer: Response, close: bool) -> bytes:
 
 
 async def _compressed(request: Request, answer: Response) -> Response:
-    """The response in gzip, if the client accepts that."""
+    """Return the response in gzip, if the client accepts that."""
     if b"gzip" not in request.headers.get(b"accept-encoding", b""):
         return answer
     packer = zlib.compressobj(1, zlib.DEFLATED, 31)

@@ -127,11 +127,11 @@ class Request:
         self.seconds = 0.0
 
     def header(self, name: bytes) -> str:
-        """A header's value as text, empty if absent."""
+        """Return a header's value as text, empty if absent."""
         return self.headers.get(name, b"").decode("latin-1")
 
     def values(self, name: bytes) -> tuple[str, ...]:
-        """All values of a repeated header."""
+        """Return all values of a repeated header."""
         sent = self.repeated.get(name) or (self.headers.get(name),)
         return tuple(value.decode("latin-1") for value in sent if value is not None)
 
@@ -147,7 +147,7 @@ class Request:
         return self._query
 
     def param(self, name: str) -> str:
-        """A parameter's first value, empty if absent."""
+        """Return a parameter's first value, empty if absent."""
         if not self.query_string:
             return ""
         values = self.query.get(name)
@@ -272,17 +272,19 @@ def _first_lines(status: int, content_type: bytes, close: bool) -> bytes:
 def json_response(
     status: int, obj: object, headers: tuple[tuple[bytes, bytes], ...] = ()
 ) -> Response:
-    """A response with an object as JSON."""
+    """Return a response with an object as JSON."""
     return encoded(status, orjson.dumps(obj), headers)
 
 
 def encoded(status: int, body: bytes, headers: tuple[tuple[bytes, bytes], ...] = ()) -> Response:
-    """A response with JSON and a final newline, since some clients compare responses by bytes."""
+    """Return a response with JSON and a final newline, since some clients compare responses by
+    bytes.
+    """
     return Response(status, body, headers=headers, tail=b"\n")
 
 
 def peer_of(stream: trio.abc.Stream, address: Address | None = None) -> Peer:
-    """The peer of a stream after its handshake."""
+    """Return the peer of a stream after its handshake."""
     certificate: bytes | None = None
     if isinstance(stream, TlsStream):
         certificate = stream.certificate()

@@ -27,7 +27,7 @@ _VARY = ((b"Vary", b"Accept"),)
 
 
 def _remember(core: Core, key: tuple[str, ...], make: Callable[[], Obj | None]) -> Response | None:
-    """The response made by `make`, cached until the table of kinds changes."""
+    """Return the response made by `make`, cached until the table of kinds changes."""
     core.remotes.refresh()
     memo = core.kinds.memo
     if key not in memo:
@@ -39,7 +39,7 @@ def _remember(core: Core, key: tuple[str, ...], make: Callable[[], Obj | None]) 
 
 
 def _aggregated(core: Core, request: Request, *, of_core: bool) -> Response | None:
-    """The aggregated discovery document, if the client prefers it."""
+    """Return the aggregated discovery document, if the client prefers it."""
     for media, params in clauses(request.header(b"accept")):
         if "as" not in params:
             return None
@@ -130,7 +130,7 @@ def serve_openapi(core: Core, request: Request) -> Response | None:
 
 
 def _index(core: Core) -> Obj:
-    """The index of all documents, including those of aggregated API servers."""
+    """Return the index of all documents, including those of aggregated API servers."""
     made = openapi.index(_documents(core))
     for service in core.remotes.all():
         heard = core.remotes.heard(service.name)
@@ -155,7 +155,9 @@ def serve_swagger(core: Core, request: Request) -> Response:
 
 
 def _swagger(core: Core, form: str, make: Callable[[Iterable[bytes]], bytes]) -> bytes:
-    """The document, cached until the table of kinds or an aggregated server's document changes."""
+    """Return the document, cached until the table of kinds or an aggregated server's document
+    changes.
+    """
     core.remotes.refresh()
     memo, key = core.kinds.memo, ("swagger", form)
     if key not in memo:
@@ -173,7 +175,7 @@ def _documents(core: Core) -> Iterator[tuple[str, bytes]]:
 
 
 def _document(core: Core, group: str, version: str) -> bytes | None:
-    """The document of a group and version."""
+    """Return the document of a group and version."""
     schemas = core.kinds.schemas(group, version)
     if not schemas:
         try:

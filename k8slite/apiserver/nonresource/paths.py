@@ -36,7 +36,7 @@ _CACHED = ((b"Cache-Control", b"public, max-age=3600"),)
 
 
 async def serve_path(core: Core, request: Request, info: RequestInfo) -> Response:
-    """Answer a non-resource request. Raises ApiError 404, 405."""
+    """Answer a non-resource request. Raises ApiError 404 or 405."""
     path = info.path.rstrip("/") or "/"
     if path.startswith(HEALTH_PATHS) or path == "/metrics/slis":
         await probe_store(core)
@@ -62,7 +62,7 @@ def _root(core: Core, request: Request) -> Response:
 
 
 def _page(obj: Mapping[str, object]) -> Response:
-    """A JSON page, indented for people."""
+    """Return a JSON page, indented for people."""
     return Response(200, orjson.dumps(obj, option=orjson.OPT_INDENT_2))
 
 

@@ -71,7 +71,7 @@ async def probe_store(core: Core) -> None:
 
 
 def _checks(core: Core, name: str) -> dict[str, bool]:
-    """The checks of /`name`, in display order."""
+    """Return the checks of /`name`, in display order."""
     store = core.ready.get("store", False)
     checks = {"ping": True, "log": True, "loopback-serving-certificate": True, "etcd": store}
     if name == "readyz":

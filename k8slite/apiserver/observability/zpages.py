@@ -69,7 +69,7 @@ def serve_flagz(core: Core, request: Request) -> Response:
 
 
 def _structured(request: Request, kind: str) -> str:
-    """The version of the kind that the client accepts; "" for text."""
+    """Return the version of the kind that the client accepts, or "" for text."""
     accept = request.header(b"accept")
     for clause in accept.split(","):
         media, *rest = (part.strip() for part in clause.split(";"))

@@ -81,14 +81,14 @@ class Remotes:
         self._found_at = -1
 
     def find(self, group: str, version: str) -> Service | None:
-        """The server for a group and version; None if it is this server."""
+        """Return the server for a group and version, or None if it is this server."""
         if self._found_at != self._cache.revision:
             self._found = {(each.group, each.version): each for each in self.all()}
             self._found_at = self._cache.revision
         return self._found.get((group, version))
 
     def all(self) -> list[Service]:
-        """All aggregated API servers, by name."""
+        """Return all aggregated API servers, by name."""
         return [
             Service(entry.name, entry.parsed())
             for entry in self._cache.entries.values()
@@ -96,7 +96,7 @@ class Remotes:
         ]
 
     def place(self, service: Service, *, insecure: bool = False) -> Place:
-        """The current address of a server. Raises BackendError."""
+        """Return the current address of a server. Raises BackendError."""
         spec, reference = service.obj["spec"], service.reference
         name, namespace = reference.get("name", ""), reference.get("namespace", "")
         try:
@@ -121,7 +121,7 @@ class Remotes:
     # --- documents of other servers -------------------------------------------------------------
 
     def heard(self, name: str) -> DiscoveryDocuments | None:
-        """The latest documents of an APIService."""
+        """Return the latest documents of an APIService."""
         return self._heard.get(name)
 
     def hear(self, name: str, heard: DiscoveryDocuments) -> None:
@@ -131,11 +131,11 @@ class Remotes:
             self._kinds.memo.clear()
 
     def documents(self) -> list[bytes]:
-        """The valid OpenAPI v3 documents."""
+        """Return the valid OpenAPI v3 documents."""
         return [heard.text for _, heard in sorted(self._heard.items()) if heard.text]
 
     def served(self) -> list[Remote]:
-        """The aggregated servers in the form that discovery needs."""
+        """Return the aggregated servers in the form that discovery needs."""
         found = []
         for service in self.all():
             if not service.group:

@@ -56,7 +56,7 @@ BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError, OSError)
 
 
 class BackendError(Exception):
-    """There was no complete response; the text says why."""
+    """Raised when there was no complete response. The message says why."""
 
 
 _REFUSALS = {
@@ -74,7 +74,7 @@ REASON_BYTES_MAX = 2048
 
 
 def refusal_words(answer: Response) -> str:
-    """An unsuccessful response as an error message in client-go's words."""
+    """Describe an unsuccessful response with the same message as client-go."""
     if answer.status in _REFUSALS:
         return _REFUSALS[answer.status]
     if answer.status >= 500:
@@ -148,7 +148,7 @@ def place_of(watch_cache: WatchCache, config: Obj, ca: str, rng: Random) -> Plac
 
 
 def _redirected(place: Place, target: str, location: str) -> Place:
-    """Where a redirect of a request for `target` leads. Raises BackendError."""
+    """Return where a redirect of a request for `target` leads. Raises BackendError."""
     try:
         new = place_at(urljoin(f"https://{place.host}{target}", location), place.ca)
         old = place_at(f"https://{place.host}", place.ca)
@@ -162,7 +162,7 @@ def _redirected(place: Place, target: str, location: str) -> Place:
 def service_endpoint(
     watch_cache: WatchCache, namespace: str, name: str, port: int, rng: Random
 ) -> Endpoint:
-    """A random ready endpoint of a Service. Raises BackendError."""
+    """Return a random ready endpoint of a Service. Raises BackendError."""
     entry = watch_cache.cache(SERVICES).get(namespace, name)
     if entry is None:
         raise BackendError(f'service "{name}" not found')
@@ -180,7 +180,10 @@ def service_endpoint(
 
 @lru_cache(maxsize=128)
 def _context(ca: str, insecure: bool, identity: tuple[str, str] | None) -> ssl.SSLContext:
-    """A context that trusts this CA bundle (PEM), or the system's if empty. Raises ssl.SSLError."""
+    """Return a context that trusts this CA bundle (PEM), or the system's if empty.
+
+    Raises ssl.SSLError.
+    """
     context = unverified_context() if insecure else verifying_context(cadata=ca or None)
     if identity is not None:
         context.load_cert_chain(*identity)
@@ -207,11 +210,14 @@ class Backends:
         self._idle: list[tuple[Place, Connection]] = []
 
     def identified_by(self, identity: tuple[str, str]) -> Backends:
-        """A new client with another client certificate and its own connections."""
+        """Return a new client with another client certificate and its own connections."""
         return Backends(self._host, self._watch_cache, self._kubelet_tls, identity)
 
     async def post(self, place: Place, query: str, body: bytes) -> Response:
-        """POST JSON and return the whole response. Raises BackendError. Callers limit the time."""
+        """POST JSON and return the whole response.
+
+        Raises BackendError. The caller sets the timeout.
+        """
         headers = [
             ("Content-Type", "application/json"),
             ("Accept", "application/json, */*"),

@@ -61,13 +61,13 @@ class Backend:
         self.is_complete = self._has_head
 
     def header(self, name: bytes) -> bytes:
-        """The last value of a response header (lower-case name); b"" if absent."""
+        """Return the last value of a response header (lower-case name), or b"" if absent."""
         return next((v for n, v in reversed(self.headers) if n.lower() == name), b"")
 
     async def request(
         self, method: str, target: str, headers: Iterable[Header], body: bytes = b""
     ) -> None:
-        """Send the request and read the response's head. Raises BROKEN's errors."""
+        """Send the request and read the response's head. Raises an error in BROKEN."""
         lines = [request_line(method, target).encode()]
         lines += [b" ".join((b"%b: %b" % header).splitlines()) for header in headers]
         await self._stream.send_all(b"\r\n".join([*lines, b"", b""]) + body)
@@ -76,13 +76,13 @@ class Backend:
                 raise trio.BrokenResourceError("the connection was closed before the answer")
 
     def take(self) -> bytes:
-        """The body received since the last call."""
+        """Return the body received since the last call."""
         data = b"".join(self._parts)
         self._parts.clear()
         return data
 
     async def read(self) -> bool:
-        """Receive more of the response; return False at its end. Raises BROKEN's errors."""
+        """Receive more of the response, and return False at its end. Raises an error in BROKEN."""
         data = bytes(await self._stream.receive_some(READ_BYTES))
         self._head_bytes += len(data)
         if self._head_bytes > HEAD_BYTES_MAX:
@@ -99,7 +99,7 @@ class Backend:
         return bool(data)
 
     async def read_rest(self, bytes_max: int) -> bytes:
-        """The rest of the body, up to this size. Raises BROKEN's errors."""
+        """Return the rest of the body, up to this size. Raises an error in BROKEN."""
         parts: list[bytes] = []
         size = 0
         while size < bytes_max:
@@ -112,11 +112,11 @@ class Backend:
         return b"".join(parts)[:bytes_max]
 
     def detach(self) -> trio.abc.Stream:
-        """The raw stream after a 101 response, if the server has not sent any data yet."""
+        """Return the raw stream after a 101 response, if the server has not sent any data yet."""
         return self._stream
 
     def byte_stream(self) -> ByteStream:
-        """The connection after an upgrade."""
+        """Return the connection after an upgrade."""
         return ByteStream.over(self._stream, self._early)
 
     async def aclose(self) -> None:
@@ -125,7 +125,7 @@ class Backend:
 
 
 async def secured(stream: trio.abc.Stream, address: Address, tls: ssl.SSLContext | None) -> Backend:
-    """Use an existing connection, with TLS if given. Raises BROKEN's errors."""
+    """Use an existing connection, with TLS if given. Raises an error in BROKEN."""
     if tls is None:
         return Backend(stream, address)
     secure = trio.SSLStream(stream, tls, server_hostname=address.host, https_compatible=True)
@@ -134,7 +134,7 @@ async def secured(stream: trio.abc.Stream, address: Address, tls: ssl.SSLContext
 
 
 def unreachable(address: Address, error: BaseException) -> ApiError:
-    """The error for a backend that cannot be reached or has disconnected."""
+    """Return the error for a backend that cannot be reached or has disconnected."""
     reason = "i/o timeout" if isinstance(error, trio.TooSlowError) else why(error)
     message = f"error trying to reach service: dial tcp {address}: {reason}"
     return ApiError(503, "ServiceUnavailable", message, {})

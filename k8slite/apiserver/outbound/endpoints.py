@@ -33,7 +33,7 @@ class Endpoint(NamedTuple):
 def ready_endpoints(
     watch_cache: WatchCache, namespace: str, service: str, port_name: str
 ) -> list[Endpoint]:
-    """All ready endpoints of a Service's port."""
+    """Return all ready endpoints of a Service's port."""
     found: list[Endpoint] = []
     for entry in watch_cache.cache(ENDPOINT_SLICES).select(f"{namespace}/"):
         slice_ = entry.parsed()
@@ -64,7 +64,7 @@ def _endpoints(slice_: Obj, namespace: str, port_name: str) -> list[Endpoint]:
 
 
 def behind_node(address: Address, where: PodOnNode) -> PodOnNode | None:
-    """The pod, unless it is reached directly, as pods with loopback addresses are."""
+    """Return the pod, unless it is reached directly, as pods with loopback addresses are."""
     direct = not (where.node and where.name) or _is_loopback(address.host)
     return None if direct else where
 

@@ -12,7 +12,7 @@ UNESCAPED = "/$&+,:;=@"
 
 
 def webhook_path(path: str) -> str:
-    """A decoded path as it is sent: without empty segments, `.`, `..` and a final slash.
+    """Return a decoded path as it is sent: without empty segments, `.`, `..` and a final slash.
 
     envtest relies on this, since it writes URLs such as `https://127.0.0.1:9443//validate`.
     """

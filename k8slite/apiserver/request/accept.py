@@ -25,7 +25,7 @@ class Clause(NamedTuple):
 
 @memoised
 def clauses(header: str) -> tuple[Clause, ...]:
-    """The clauses of the header, best first: by quality, then exact types before wildcards.
+    """Return the clauses of the header, best first: by quality, then exact types before wildcards.
 
     A wildcard means JSON. Media types that the server cannot produce are left out.
     """
@@ -49,7 +49,7 @@ def _quality(text: str) -> float:
 
 
 def plain_types(header: str) -> Iterator[str]:
-    """The accepted media types for responses that have only one form, such as errors."""
+    """Yield the accepted media types for responses that have only one form, such as errors."""
     for clause in clauses(header):
         if "as" not in clause.params:
             yield clause.media

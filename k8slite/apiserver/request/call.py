@@ -94,14 +94,14 @@ class Context:
     """The store, if values are encrypted."""
 
     def is_stale(self, kind: Kind, entry: Entry) -> bool:
-        """Whether the entry is encrypted with another key or provider than new writes."""
+        """Return whether the entry is encrypted with another key or provider than new writes."""
         if self.encrypted is None:
             return False
         key = storage_key(storage_kind(kind), entry.namespace, entry.name)
         return self.encrypted.is_stale(key)
 
     def now(self) -> float:
-        """Wall-clock time in seconds since 1970."""
+        """Return the wall-clock time in seconds since 1970."""
         return self.host.now()
 
 
@@ -139,15 +139,17 @@ class Call:
             )
 
     def param(self, name: str) -> str:
-        """A query parameter, empty if absent."""
+        """Return a query parameter, empty if absent."""
         return self.request.query_string and self.request.param(name)
 
     def flag(self, name: str) -> bool:
-        """A boolean query parameter, however it is spelled: the Python client sends "True"."""
+        """Return a boolean query parameter, however it is spelled: the Python client
+        sends "True".
+        """
         return name in self.request.query and is_true(self.param(name))
 
     async def may(self, asked: Attributes) -> bool:
-        """Whether the user is also authorized to do this."""
+        """Return whether the user is also authorized to do this."""
         return (await self.context.authorizer.decide(self.user, asked)).allowed
 
     def warn(self, text: str) -> None:
@@ -162,7 +164,10 @@ class Call:
             self.request.audit.annotate(key, value)
 
     def headers(self) -> tuple[tuple[bytes, bytes], ...]:
-        """Extra headers of the response. Too many warnings are cut, as by kube-apiserver."""
+        """Return the extra headers of the response.
+
+        Too many warnings are cut, as by kube-apiserver.
+        """
         texts = list(self.warnings)
         if sum(map(len, texts)) > WARNINGS_LENGTH_MAX:
             texts = [text[:CUT_WARNING_LENGTH] for text in texts]
@@ -174,7 +179,7 @@ class Call:
 
 
 def internal_call(context: Context, kind: Kind, verb: str, namespace: str, name: str) -> Call:
-    """A call that the server makes itself, without a request of a client."""
+    """Return a call that the server makes itself, without a request of a client."""
     request = Request("GET", "", "", {}, b"", Peer(None, None))
     info = RequestInfo("", verb, kind.group, kind.version, namespace, kind.plural, name)
     return Call(context, request, info, SERVER, kind)

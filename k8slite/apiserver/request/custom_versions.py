@@ -62,14 +62,14 @@ class _ConversionError(Exception):
 
 
 def is_outdated(kind: Kind, entry: Entry) -> bool:
-    """Whether the object would now be stored in another version or with other fields."""
+    """Return whether the object would now be stored in another version or with other fields."""
     return entry.reshaped or bool(
         kind.stored_as and entry.version and entry.version != kind.stored_as
     )
 
 
 async def prepare(context: Context, kind: Kind, entries: Iterable[Entry]) -> None:
-    """Convert entries so that `forms.read` can decode them. Raises ApiError 500."""
+    """Convert entries so that `negotiation.read` can decode them. Raises ApiError 500."""
     if is_custom(kind):
         entries = list(entries)
         for start in range(0, len(entries), BATCH_OBJECTS):
@@ -123,14 +123,16 @@ def _as_stored(kind: Kind, entry: Entry) -> Obj:
 
 
 async def in_version(context: Context, asked: Kind, wanted: Kind, obj: Obj) -> Obj:
-    """A copy of an object, converted to another version. Raises ApiError 500."""
+    """Return a copy of an object, converted to another version. Raises ApiError 500."""
     if asked.stored_as:
         return (await _convert(context, asked, [copy(obj)], wanted.api_version))[0]
     return from_stored(wanted, copy(to_stored(asked, copy(obj))))
 
 
 def differing(kind: Kind, obj: Obj) -> set[str]:
-    """The apiVersions in managedFields whose field names may differ from those in this version."""
+    """Return the apiVersions in managedFields whose field names may differ from those in this
+    version.
+    """
     found = set()
     for entry in obj["metadata"].get("managedFields") or ():
         version = entry.get("apiVersion", "")
@@ -187,8 +189,9 @@ async def stored_value(context: Context, kind: Kind, obj: Obj) -> bytes:
 
 
 async def as_read(context: Context, kind: Kind, obj: Obj, value: bytes, revision: int) -> Obj:
-    """The object for the response to a write: with the defaults of the stored version, and without
-    what that cannot hold. Raises ApiError 500.
+    """Return a written object as a later read would show it. Raises ApiError 500.
+
+    It has the stored version's defaults, and lacks the fields that this version cannot hold.
     """
     if kind.stored_as in ("", kind.api_version):
         return obj

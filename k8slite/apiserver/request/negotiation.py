@@ -66,7 +66,7 @@ class NegotiatedFormat:
     """Protobuf. The methods here return JSON all the same, which `translated` converts."""
 
     def uses_messages(self, kind: Kind) -> bool:
-        """Whether responses can be put together from `message`s."""
+        """Return whether responses can be put together from `message`s."""
         return (
             self.binary
             and self.style == "json"
@@ -135,7 +135,7 @@ class NegotiatedFormat:
         return orjson.dumps(table)
 
     def bookmark(self, kind: Kind, metadata: Obj) -> Obj:
-        """The object of a BOOKMARK event."""
+        """Return the object of a BOOKMARK event."""
         if self.style == "json":
             return {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}
         partial = self._metadata({"metadata": metadata})
@@ -161,7 +161,7 @@ class NegotiatedFormat:
     def response(
         self, status: int, body: bytes, headers: tuple[tuple[bytes, bytes], ...] = ()
     ) -> Response:
-        """A response with a JSON body; `translated` may convert it later."""
+        """Return a response with a JSON body; `translated` may convert it later."""
         return encoded(status, body, headers)
 
     def _metadata(self, obj: Obj) -> Obj:
@@ -204,7 +204,10 @@ def read(kind: Kind, entry: Entry) -> Obj:
 
 
 def message(kind: Kind, entry: Entry) -> bytes:
-    """The protobuf message of a built-in kind in its stored version. It is encoded only once."""
+    """Return the protobuf message of a built-in kind in its stored version.
+
+    It is encoded only once.
+    """
     if not entry.message:
         type_ = message_type(kind.group, kind.version, kind.kind)
         assert type_ is not None
@@ -218,7 +221,10 @@ def _packed(item: Obj) -> orjson.Fragment:
 
 
 def _item(kind: Kind, obj: Obj) -> Obj:
-    """An object as an item of a list. Items of built-in kinds have no apiVersion and kind."""
+    """Return an object as an item of a list.
+
+    Items of built-in kinds have no apiVersion and kind.
+    """
     if kind.resource not in KIND:
         return obj
     return {k: v for k, v in obj.items() if k not in ("kind", "apiVersion")}
@@ -236,7 +242,7 @@ def _check_shape(call: Call, style: str) -> None:
 
 
 def negotiate(call: Call) -> NegotiatedFormat:
-    """The first supported form in the Accept header. Raises ApiError 406."""
+    """Return the first supported form in the Accept header. Raises ApiError 406."""
     request = call.request
     accept = request.headers.get(b"accept")
     if accept is None or accept in (b"*/*", b"application/json"):
@@ -314,7 +320,9 @@ _TRUE = ("1", "t", "T", "true", "TRUE", "True")
 
 
 def _is_read_by_people(request: Request) -> bool:
-    """Whether to indent JSON: if `pretty` asks for it, or by default for browsers and curl."""
+    """Return whether to indent JSON: if `pretty` asks for it, or by default for
+    browsers and curl.
+    """
     if "pretty" in request.query_string and request.param("pretty"):
         return request.param("pretty") in _TRUE
     if request.headers.get(b"user-agent", b"").startswith(_PEOPLE):
@@ -323,7 +331,7 @@ def _is_read_by_people(request: Request) -> bool:
 
 
 async def indented(request: Request, answer: Response) -> Response:
-    """The response, its JSON indented if the client wants that."""
+    """Return the response, its JSON indented if the client wants that."""
     if not answer.tail or not _is_read_by_people(request) or _has_too_many_lines(answer.body):
         return answer
     body = answer.body

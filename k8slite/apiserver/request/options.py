@@ -58,7 +58,7 @@ _SHOWN_MAX = 64
 class Selection(NamedTuple):
     """The label and field selector of a request.
 
-    `converts`: the kind, if selectable fields differ between its versions. Entries must then have
+    `converts` is the kind, if selectable fields differ between its versions. Entries must then have
     been converted by `custom_versions.prepare`.
     """
 
@@ -72,7 +72,7 @@ class Selection(NamedTuple):
         return self.labels.empty and self.fields.empty
 
     def matches(self, entry: Entry) -> bool:
-        """Whether it selects this object."""
+        """Return whether it selects this object."""
         labels, fields, converts = self
         if converts is not None and converts.version in entry.converted:
             obj = entry.converted[converts.version][1]
@@ -83,7 +83,7 @@ class Selection(NamedTuple):
         return labels.empty or labels.matches(entry.labels())
 
     def required(self) -> Iterator[tuple[Attribute, str]]:
-        """Values that every selected object has."""
+        """Yield the values that every selected object has."""
         for path, value, equal in self.fields.terms:
             if equal:
                 yield Attribute(path), value
@@ -229,7 +229,7 @@ NEWEST = -1
 
 
 def encode_continue(revision: int, start: str) -> str:
-    """An opaque continue token: list from key `start` on, as of `revision`."""
+    """Return an opaque continue token: list from key `start` on, as of `revision`."""
     token = orjson.dumps({"v": "meta.k8s.io/v1", "rv": revision, "start": start})
     return base64.urlsafe_b64encode(token).decode().rstrip("=")
 
@@ -281,5 +281,5 @@ def check_write_options(call: Call) -> None:
 
 
 def is_dry_run(call: Call) -> bool:
-    """Whether the request is a dry run."""
+    """Return whether the request is a dry run."""
     return "All" in call.request.query.get("dryRun", ())

@@ -92,9 +92,9 @@ class Batch(NamedTuple):
 
 
 class Changed(Exception):
-    """Keys did not have the expected revisions; nothing was written.
+    """Raised when keys did not have the expected revisions; nothing was written.
 
-    `current`: the present state of the keys that the commit writes (None: it does not exist).
+    `current` is the present state of the keys that the commit writes (None: it does not exist).
     """
 
     def __init__(self, current: Mapping[bytes, Item | None]) -> None:
@@ -122,22 +122,25 @@ class Store(Protocol):
     """
 
     async def current_revision(self) -> int:
-        """A revision that covers every commit acknowledged before the call (linearizable)."""
+        """Return a revision that covers every commit acknowledged before the call
+        (linearizable).
+        """
         ...
 
     async def get(self, key: bytes) -> Item | None:
-        """The newest state of a key (linearizable), or None."""
+        """Return the newest state of a key (linearizable), or None."""
         ...
 
     async def page(self, start: bytes, end: bytes, limit: int = 0, revision: int = 0) -> Page:
-        """Keys in [start, end) at `revision` (0: newest, linearizable), at most `limit` (0: all).
+        """Return the keys in [start, end) at `revision` (0: newest, linearizable), at most `limit`
+        (0: all).
 
         Raises Compacted or FutureRevision.
         """
         ...
 
     async def commit(self, writes: Sequence[Write], given: Sequence[Unchanged] = ()) -> int:
-        """Write everything or nothing; return the revision of the commit.
+        """Write everything or nothing, and return the revision of the commit.
 
         Raises Changed if a condition of `writes` or `given` does not hold.
         """
@@ -153,11 +156,11 @@ class Store(Protocol):
 
 
 async def revision_of(store: Store, writes: Sequence[Write]) -> int | None:
-    """The revision of a commit whose response was lost, if it can be seen in the store.
+    """Return the revision of a commit whose response was lost, if it can be seen in the store.
 
     Only a creation can be recognised, by the uid in its value. An update may equal that of another
-    client, who has won: two that increment a counter must not both be told that they have.
-    None proves nothing: the commit may still take place.
+    client, who has won: two that increment a counter must not both be told that they have. None
+    proves nothing: the commit may still take place.
     """
     if writes and writes[0].expected == 0:
         found = await store.get(writes[0].key)
@@ -167,7 +170,7 @@ async def revision_of(store: Store, writes: Sequence[Write]) -> int | None:
 
 
 def prefix_end(prefix: bytes) -> bytes:
-    """The first key after all keys with this prefix (which does not end in 0xff)."""
+    """Return the first key after all keys with this prefix (which does not end in 0xff)."""
     assert prefix
     assert prefix[-1] < 255
     return prefix[:-1] + bytes([prefix[-1] + 1])

@@ -35,7 +35,7 @@ __all__ = ["EncryptedStore", "Unreadable", "open_encrypted"]
 
 
 class Unreadable(KvError):
-    """A value could not be decrypted; the text has its key and the reason."""
+    """Raised when a value could not be decrypted. The message has its key and the reason."""
 
 
 def open_encrypted(path: str, inner: Store) -> EncryptedStore | None:
@@ -60,7 +60,7 @@ class EncryptedStore:
         self._stale: set[bytes] = set()
 
     def is_stale(self, key: bytes) -> bool:
-        """Whether the value would now be encrypted differently."""
+        """Return whether the value would now be encrypted differently."""
         return key in self._stale
 
     def _chosen(self, key: bytes) -> Chosen:
@@ -125,7 +125,7 @@ class EncryptedStore:
             yield _OpenedWatch(watch, self)
 
     def opened(self, batch: Batch) -> Batch:
-        """The batch with decrypted values."""
+        """Return the batch with decrypted values."""
         return batch._replace(changes=[self._change(change) for change in batch.changes])
 
 

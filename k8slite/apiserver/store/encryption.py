@@ -150,7 +150,10 @@ class Encryption:
     rules: tuple[tuple[str, Chosen], ...]
 
     def of(self, group: str, plural: str) -> Chosen:
-        """The keys of a resource. Without a rule, its values are stored and read unencrypted."""
+        """Return the keys of a resource.
+
+        Without a rule, its values are stored and read unencrypted.
+        """
         whole = f"{plural}.{group}" if group else plural
         for resource, chosen in self.rules:
             if resource in (whole, f"*.{group}", "*.*"):

@@ -61,7 +61,7 @@ class ServiceStrategy(Strategy):
 
 
 def _held(service: Obj | None) -> tuple[list[str], list[int]]:
-    """The cluster IPs and node ports of a Service."""
+    """Return the cluster IPs and node ports of a Service."""
     spec: Obj = (service or {}).get("spec") or {}
     if spec.get("type") == "ExternalName":
         return [], []
@@ -109,7 +109,7 @@ def _allocate_ips(
 
 
 def _ranges(call: Call) -> dict[str, list[Network]]:
-    """The ranges of cluster IPs by family, in the cluster's order."""
+    """Return the ranges of cluster IPs by family, in the cluster's order."""
     own = [ipaddress.ip_network(each) for each in call.context.config.service_cidrs]
     cidrs = [
         entry.parsed() for entry in call.context.watch_cache.cache(SERVICE_CIDRS).entries.values()
@@ -120,15 +120,16 @@ def _ranges(call: Call) -> dict[str, list[Network]]:
 
 
 def _is_ready(cidr: Obj) -> bool:
-    """Whether it is ready. Without a condition from the controller it counts as ready."""
+    """Return whether it is ready. Without a condition from the controller it counts as ready."""
     conditions = (cidr.get("status") or {}).get("conditions") or ()
     readiness = [c["status"] == "True" for c in conditions if c["type"] == "Ready"]
     return all(readiness) and not deleting(cidr)
 
 
 def _usable(network: Network) -> tuple[int, int]:
-    """The first usable address, and the one after the last. Excludes the network address, and the
-    broadcast address of IPv4.
+    """Return the first usable address, and the one after the last.
+
+    Excludes the network address, and the broadcast address of IPv4.
     """
     first = int(network.network_address)
     return first + 1, first + network.num_addresses - (network.version == 4)
@@ -166,7 +167,7 @@ def _pick_ip(call: Call, networks: Sequence[Network]) -> str:
 
 
 def _free_ip(call: Call, network: Network) -> str:
-    """A random free address of the range; "" if there is none."""
+    """Return a random free address of the range, or "" if there is none."""
     taken = call.context.watch_cache.cache(IP_ADDRESSES).entries
     rng = call.context.host.rng
     first, end = _usable(network)

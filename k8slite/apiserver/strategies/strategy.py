@@ -69,22 +69,26 @@ class Strategy:
         prepare_for_status_update(call.kind, new, old)
 
     async def extra_writes(self, call: Call, new: Obj | None, old: Obj | None) -> Sequence[Write]:
-        """Other keys that must change in the same commit. This may set fields of `new`.
+        """Return the other keys that must change in the same commit.
+
+        This may set fields of `new`.
 
         After a conflict it is called again, with a fresh copy of `new`.
         """
         return ()
 
     def grace_seconds(self, obj: Obj, asked: int | None) -> int:
-        """How long a deletion waits for confirmation; 0: it does not wait."""
+        """Return how long a deletion waits for confirmation; 0: it does not wait."""
         return 0
 
     def is_finished(self, obj: Obj) -> bool:
-        """Whether an object that is being deleted may disappear once it has no finalizers."""
+        """Return whether an object that is being deleted may disappear once it has no
+        finalizers.
+        """
         return True
 
     def check_delete(self, call: Call, obj: Obj) -> ApiError | None:
-        """Why the object may not be deleted, or None."""
+        """Return why the object may not be deleted, or None."""
         return None
 
     def mark_deleted(self, obj: Obj) -> None:

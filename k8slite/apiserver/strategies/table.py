@@ -41,7 +41,7 @@ _STRATEGIES: dict[str, Strategy] = {
 
 
 def strategy_of(kind: Kind) -> Strategy:
-    """The strategy of a kind."""
+    """Return the strategy of a kind."""
     found = _STRATEGIES.get(kind.resource)
     if found is not None:
         return found

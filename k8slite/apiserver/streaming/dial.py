@@ -35,7 +35,7 @@ async def open_kubelet(call: Call, address: Address) -> Backend:
 async def open_pod(
     call: Call, pod: PodOnNode, address: Address, tls: ssl.SSLContext | None
 ) -> Backend:
-    """Connect to a pod through its node's kubelet. Raises ApiError 404, 500, 503."""
+    """Connect to a pod through its node's kubelet. Raises ApiError 404, 500 or 503."""
     kubelet = await open_kubelet(call, kubelet_address(call, pod.node))
     try:
         # The laboratory asks so whether a pod leads, also while that pod is cut off.

@@ -72,7 +72,7 @@ class LinkRewriter:
         self._lost = False
 
     def feed(self, data: bytes) -> bytes:
-        """Add a chunk; return the part of the page that can be sent."""
+        """Add a chunk, and return the part of the page that can be sent."""
         if self._lost:
             return data
         data, at, out = self._rest + data, 0, []
@@ -113,7 +113,7 @@ class LinkRewriter:
         return b"".join(out)
 
     def end(self) -> bytes:
-        """The rest of the page."""
+        """Return the rest of the page."""
         rest, self._rest = self._rest, b""
         return rest
 

@@ -20,7 +20,7 @@ PROTOCOLS = ("binary.k8s.io", "base64.binary.k8s.io", "")
 
 
 def choose(headers: Mapping[bytes, bytes]) -> tuple[str, tuple[tuple[bytes, bytes], ...]]:
-    """The protocol and the response headers. Raises ApiError 400 or 403."""
+    """Return the protocol and the response headers. Raises ApiError 400 or 403."""
     try:
         return choose_websocket(headers, PROTOCOLS)
     except UpgradeRefused as refused:

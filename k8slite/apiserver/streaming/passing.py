@@ -37,7 +37,7 @@ Answer = Response | StreamResponse | UpgradeResponse
 
 
 def upgrade_headers(headers: Mapping[bytes, bytes]) -> list[Header]:
-    """The headers that request the same upgrade from the backend."""
+    """Return the headers that request the same upgrade from the backend."""
     passed: list[Header] = [(b"Connection", b"Upgrade")]
     for name, value in headers.items():
         if name == b"sec-websocket-protocol":

@@ -130,7 +130,7 @@ def _annotated(obj: Obj, added: dict[str, str]) -> Obj:
 
 
 def _read(annotations: Obj, name: str, type_: type) -> Any:
-    """The value of an annotation; an empty one of this type if it is invalid."""
+    """Return the value of an annotation; an empty one of this type if it is invalid."""
     try:
         value = orjson.loads(annotations.get(name) or "null")
     except orjson.JSONDecodeError:
@@ -141,7 +141,7 @@ def _read(annotations: Obj, name: str, type_: type) -> Any:
 
 
 def _is_cpu(metric: Obj) -> bool:
-    """Whether this is the metric that v1 has a field for."""
+    """Return whether this is the metric that v1 has a field for."""
     resource = metric.get("resource") or {}
     target = resource.get("target") or {}
     return resource.get("name") == "cpu" and target.get("averageUtilization") is not None

@@ -18,7 +18,7 @@ _Convert = Callable[[Obj], Obj]
 
 
 def is_stored_version(kind: Kind) -> bool:
-    """Whether the stored JSON can be served in this version without conversion."""
+    """Return whether the stored JSON can be served in this version without conversion."""
     return not kind.stored_as and (kind.resource, kind.version) not in _CONVERSIONS
 
 

@@ -28,7 +28,7 @@ OLDER_LISTS_MAX = 2
 
 
 def _end(prefix: str) -> str | None:
-    """The first key after all of a namespace, as "0" follows "/". None: there is no end."""
+    """Return the first key after all of a namespace, as "0" follows "/". None: there is no end."""
     return prefix[:-1] + "0" if prefix else None
 
 
@@ -64,7 +64,10 @@ class KindCache:
     # --- reading --------------------------------------------------------------------------------
 
     def get(self, namespace: str, name: str) -> Entry | None:
-        """The current state of an object. Raises ApiError 500 if it could not be decrypted."""
+        """Return the current state of an object.
+
+        Raises ApiError 500 if it could not be decrypted.
+        """
         key = f"{namespace}/{name}" if namespace else name
         found: Entry | None = self.entries.get(key)
         if found is None and key in self.sealed:
@@ -72,7 +75,7 @@ class KindCache:
         return found
 
     def select(self, prefix: str, start: str = "") -> Iterator[Entry]:
-        """Entries in key order with this key prefix, from `start` on."""
+        """Return the entries in key order with this key prefix, from `start` on."""
         if not self.entries:
             return iter(())
         if not prefix and not start:
@@ -82,13 +85,13 @@ class KindCache:
         return map(entries.__getitem__, keys)
 
     def count(self, prefix: str, start: str) -> int:
-        """The number of entries that `select` returns."""
+        """Return the number of entries that `select` returns."""
         entries, end = self.entries, _end(prefix)
         after = len(entries) if end is None else entries.bisect_left(end)
         return max(0, after - entries.bisect_left(max(prefix, start)))
 
     def having(self, path: str, value: str) -> list[Entry]:
-        """Entries in key order with this value in a field, by an index.
+        """Return the entries in key order with this value in a field, by an index.
 
         Not for custom resources, whose fields can change with their schema.
         """
@@ -97,7 +100,9 @@ class KindCache:
         return [self.entries[key] for key in self._indexes[path].get(value)]
 
     def history(self, revision: int) -> Iterator[Event] | None:
-        """Events after `revision`, oldest first; None if some are no longer in the history."""
+        """Return the events after `revision`, oldest first, or None if some are no longer in the
+        history.
+        """
         if revision < self.floor:
             return None
         found: list[Event] = []

@@ -33,7 +33,7 @@ class Dispatchable(Protocol):
     """An item in the Dispatcher's queue."""
 
     rests_until: float
-    """Set by the Waker, which serves the item no sooner."""
+    """Set by the Dispatcher, which serves the item no sooner."""
 
     def tell(self) -> Iterable[None]:
         """Send the new events. Yields after each watcher."""

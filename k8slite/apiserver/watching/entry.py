@@ -20,7 +20,7 @@ _NOTHING: dict[str, Any] = {}
 
 
 class Entry:
-    """One object at one revision. `version`: the apiVersion stored with it, if any."""
+    """One object at one revision. `version` is the apiVersion stored with it, if any."""
 
     __slots__ = (
         "_obj",
@@ -63,7 +63,7 @@ class Entry:
         return cls(key, revision, body_of(value, revision), version_of(value))
 
     def at(self, revision: int) -> Entry:
-        """The same object with another resourceVersion."""
+        """Return the same object with another resourceVersion."""
         moved = Entry(self.key, revision, body_at(self.body, revision), self.version)
         for version, (kind, obj) in self.converted.items():
             metadata = {**obj["metadata"], "resourceVersion": str(revision)}
@@ -95,7 +95,7 @@ class Entry:
         self._obj, self.message = None, b""
 
     def parsed(self) -> dict[str, Any]:
-        """The decoded object without apiVersion and kind. It is shared: never change it."""
+        """Return the decoded object without apiVersion and kind. It is shared: never change it."""
         obj = self._obj
         if obj is None:
             obj = self._obj = _decoded(self.body)
@@ -109,7 +109,7 @@ class Entry:
         return self._obj or _decoded(self.body)
 
     def labels(self) -> dict[str, str]:
-        """The object's labels. They are shared: never change them."""
+        """Return the object's labels. They are shared: never change them."""
         found: dict[str, str] | None = self._selected.get("metadata.labels")
         if found is None:
             found = self.peek()["metadata"].get("labels") or _NOTHING
@@ -117,7 +117,7 @@ class Entry:
         return found
 
     def field(self, path: str) -> str:
-        """The value of a selectable field; see `field_value`."""
+        """Return the value of a selectable field; see `field_value`."""
         found: str | None = self._selected.get(path)
         if found is None:
             found = field_value(self.peek(), path)

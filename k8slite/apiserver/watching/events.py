@@ -35,10 +35,11 @@ class Written:
 
 
 class Event:
-    """One change. `previous` is the object before it, for watchers whose selector no longer
-    matches.
+    """One change.
 
-    `encoded` caches the event's encodings by form; None: no caching. `at`: the total bytes of
+    `previous` is the object before it, for watchers whose selector no longer matches.
+
+    `encoded` caches the event's encodings by form; None: no caching. `at` gives the total bytes of
     events up to this one.
     """
 
@@ -73,12 +74,14 @@ class Filter(Hashable, Protocol):
     def matches(self, entry: Entry) -> bool: ...
 
     def required(self) -> Iterable[tuple[Attribute, str]]:
-        """Values that every matching object has."""
+        """Return the values that every matching object has."""
         ...
 
 
 def seen_as(chosen: Filter | None, event: Event) -> str | None:
-    """The event's type for a watcher with this filter; None if it does not see the event."""
+    """Return the event's type for a watcher with this filter, or None if it does not
+    see the event.
+    """
     if chosen is None:
         return event.type
     previous = event.previous
@@ -99,7 +102,7 @@ class Interest(NamedTuple):
     form: Hashable = None
 
     def select(self, events: Iterable[Event]) -> list[Pair]:
-        """The events that the watcher sees."""
+        """Return the events that the watcher sees."""
         return [
             (seen, event)
             for event in events

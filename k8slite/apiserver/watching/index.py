@@ -43,7 +43,7 @@ class Index(Generic[Term, Value]):
         return term in self._found
 
     def get(self, term: Term) -> list[Value]:
-        """The values of all objects with this term, in the order of their keys."""
+        """Return the values of all objects with this term, in the order of their keys."""
         self._catch_up()
         found = self._found.get(term, {})
         return [found[key] for key in sorted(found)]

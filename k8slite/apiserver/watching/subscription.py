@@ -104,7 +104,9 @@ class Subscription:
         return queue
 
     def take_bookmark(self) -> int:
-        """The revision of a due bookmark; 0 if there is none or events must be sent first."""
+        """Return the revision of a due bookmark, or 0 if there is none or events must be sent
+        first.
+        """
         if self._queue or self.closed:
             return 0
         revision, self._bookmark_due = self._bookmark_due, 0

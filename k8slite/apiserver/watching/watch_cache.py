@@ -77,7 +77,7 @@ class WatchCache:
     # --- the caches -----------------------------------------------------------------------------
 
     def cache(self, kind: Kind) -> KindCache:
-        """The cache of a kind; all versions share it."""
+        """Return the cache of a kind; all versions share it."""
         cache = self._by_resource.get(kind.resource)
         if cache is None:
             stored = storage_kind(kind)
@@ -85,7 +85,7 @@ class WatchCache:
         return cache
 
     def raw_cache(self, group: str, plural: str) -> KindCache:
-        """The cache for a group and a plural, even if no such kind exists."""
+        """Return the cache for a group and a plural, even if no such kind exists."""
         cache = self._caches.get((group, plural))
         if cache is None:
             cache = KindCache(
@@ -95,7 +95,7 @@ class WatchCache:
         return cache
 
     def caches(self) -> list[KindCache]:
-        """All caches that have or had objects."""
+        """Return all caches that have or had objects."""
         return list(self._caches.values())
 
     def forget_until(self, revision: int) -> None:
@@ -209,8 +209,8 @@ class WatchCache:
             raise too_large_resource_version(revision, self.revision)
 
     async def wait_fresh(self) -> int:
-        """Wait until the cache has every commit that was acknowledged before this call; return its
-        revision.
+        """Wait until the cache has every commit that was acknowledged before this call, and return
+        its revision.
 
         Raises ApiError 503 if the store does not answer in time.
         """

@@ -2,7 +2,7 @@
 
 An event is matched and encoded once for each group, however many members that has. Audiences are
 indexed by what their selectors require, so the pod of one node costs nothing for the kubelets of
-the others. The Waker decides when they are served. Nothing here waits for a client.
+the others. The Dispatcher decides when they are served. Nothing here waits for a client.
 """
 
 from __future__ import annotations
@@ -77,7 +77,7 @@ class WatcherGroup:
         self._dispatcher.add(self)
 
     def tell(self) -> Iterator[None]:
-        """Deliver pending events to each watcher in the group. See `waker.Told`."""
+        """Deliver pending events to each watcher in the group. See `Dispatchable`."""
         members, known_to_all = self.members, self._count
         parcel, numbers = _Parcel([]), (0, 0)
         for member in list(members):

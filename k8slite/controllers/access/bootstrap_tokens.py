@@ -19,7 +19,9 @@ NAMESPACE = "kube-system"
 
 
 def expires_in(secret: Obj, now: float) -> float | None:
-    """Seconds until the token expires (0: now, or the time is invalid); None: never (pure)."""
+    """Return the seconds until the token expires (0: now, or the time is invalid); None: never
+    (pure).
+    """
     if secret.get("type") != TYPE or namespace(secret) != NAMESPACE or deleting(secret):
         return None
     encoded = (secret.get("data") or {}).get("expiration")

@@ -49,7 +49,7 @@ KEY_USAGES = frozenset(("digital signature", "key encipherment"))
 
 
 def problem_of(request: Obj) -> str:
-    """Why the signer must not sign the request; "" if it may (pure)."""
+    """Return why the signer must not sign the request, or "" if it may (pure)."""
     spec = request["spec"]
     csr = parsed(request)
     if csr is None or not csr.is_signature_valid:
@@ -188,7 +188,7 @@ def sign(request: Obj, signing: Signing, now: float, serial: int) -> bytes:
 def _identifier_of(
     authority: x509.Certificate, key: ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 ) -> x509.AuthorityKeyIdentifier:
-    """The authority key identifier, as Go adds it. Python clients since 3.13 require it."""
+    """Return the authority key identifier, as Go adds it. Python clients since 3.13 require it."""
     try:
         own = authority.extensions.get_extension_for_class(x509.SubjectKeyIdentifier)
     except x509.ExtensionNotFound:
@@ -231,7 +231,9 @@ def _is(request: Obj, kind: str) -> bool:
 
 
 def approvals(request: Obj) -> list[tuple[str, str]]:
-    """The permissions that the requester needs for automatic approval, as (subresource, message).
+    """Return the permissions that the requester needs for automatic approval, as (subresource,
+    message).
+
     Returns [] if automatic approval is not possible (pure).
     """
     if request["spec"]["signerName"] != KUBELET_CLIENT or problem_of(request):
@@ -249,7 +251,7 @@ def approvals(request: Obj) -> list[tuple[str, str]]:
 
 
 def expires_in(request: Obj, now: float) -> float:
-    """Seconds until the request is to be deleted; 0: now (pure)."""
+    """Return the seconds until the request is to be deleted; 0: now (pure)."""
     status, created = request.get("status") or {}, request["metadata"]["creationTimestamp"]
     certificate = status.get("certificate")
     stay = {"Approved": HOUR if certificate else DAY, "Denied": HOUR, "Failed": HOUR}
@@ -264,7 +266,7 @@ def expires_in(request: Obj, now: float) -> float:
 
 
 def _end_of(certificate: str) -> float:
-    """When the certificate expires; infinity if it is invalid."""
+    """Return when the certificate expires, or infinity if it is invalid."""
     try:
         read = x509.load_pem_x509_certificate(base64.b64decode(certificate))
     except ValueError:

@@ -27,7 +27,7 @@ TRACKING = "kube-apiserver-legacy-service-account-token-tracking"
 
 
 def day_of(text: str | None) -> float | None:
-    """The time of a date label such as 2026-01-31; None if it is invalid."""
+    """Return the time of a date label such as 2026-01-31, or None if it is invalid."""
     try:
         return parse_time(f"{text}T00:00:00Z")
     except ValueError:
@@ -60,14 +60,14 @@ def plan(
 
 
 def without_data(secret: Obj) -> Obj:
-    """A Secret for the cache, without its contents."""
+    """Return a Secret for the cache, without its contents."""
     kept: Obj = {k: secret[k] for k in ("apiVersion", "kind", "metadata", "type") if k in secret}
     kept["metadata"].pop("managedFields", None)
     return kept
 
 
 def mounted_secrets(pods: Iterable[Obj]) -> dict[str, None]:
-    """Keys of the Secrets that pods mount."""
+    """Return the keys of the Secrets that pods mount."""
     found: dict[str, None] = {}
     for pod in pods:
         for volume in pod["spec"].get("volumes") or ():

@@ -110,7 +110,7 @@ def _written(autoscaler: Obj, status: Obj) -> list[Update]:
 
 
 async def _scale_of(context: Context, kinds: CustomKinds, autoscaler: Obj) -> tuple[Kind, Obj]:
-    """The kind and the Scale of the target. Raises ApiError."""
+    """Return the kind and the Scale of the target. Raises ApiError."""
     reference = autoscaler["spec"]["scaleTargetRef"]
     kind = _kind_of(kinds, reference)
     space = namespace(autoscaler)
@@ -227,7 +227,10 @@ async def _custom(
 
 
 def pod_readings(items: list[Obj], resource: str, container: str) -> dict[str, Reading]:
-    """Values by pod from PodMetrics (pure). Pods with an unknown container are omitted."""
+    """Return the values by pod from PodMetrics (pure).
+
+    Pods with an unknown container are omitted.
+    """
     readings = {}
     for item in items:
         parts = [c for c in item.get("containers") or () if container in ("", c["name"])]
@@ -240,7 +243,7 @@ def pod_readings(items: list[Obj], resource: str, container: str) -> dict[str, R
 
 
 def custom_readings(items: list[Obj]) -> dict[str, Reading]:
-    """Values by pod from MetricValues (pure)."""
+    """Return the values by pod from MetricValues (pure)."""
     return {
         item["describedObject"]["name"]: Reading(quantity.milli_value(str(item["value"])))
         for item in items

@@ -46,7 +46,7 @@ class Memory:
         self.changes.append((now, change))
 
     def within(self, now: float, seconds: float, sign: int) -> int:
-        """Replicas added (sign 1) or removed (-1) in the last `seconds`."""
+        """Return the replicas added (sign 1) or removed (-1) in the last `seconds`."""
         return sum(
             abs(change)
             for time, change in self.changes
@@ -116,7 +116,7 @@ def _stabilized(
 
 
 def _fastest(rules: Obj, memory: Memory, current: int, now: float) -> int:
-    """The highest size that the policies allow now."""
+    """Return the highest size that the policies allow now."""
     select = rules.get("selectPolicy", "Max")
     if select == "Disabled":
         return current
@@ -131,7 +131,7 @@ def _fastest(rules: Obj, memory: Memory, current: int, now: float) -> int:
 
 
 def _slowest(rules: Obj, memory: Memory, current: int, now: float) -> int:
-    """The lowest size that the policies allow now."""
+    """Return the lowest size that the policies allow now."""
     select = rules.get("selectPolicy", "Max")
     if select == "Disabled":
         return current
@@ -146,7 +146,7 @@ def _slowest(rules: Obj, memory: Memory, current: int, now: float) -> int:
 
 
 def _start(memory: Memory, current: int, now: float, period: float) -> int:
-    """The number of replicas at the beginning of the period."""
+    """Return the number of replicas at the beginning of the period."""
     added, removed = memory.within(now, period, 1), memory.within(now, period, -1)
     return current - added + removed
 

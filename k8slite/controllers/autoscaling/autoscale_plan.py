@@ -183,7 +183,10 @@ def _recommend(
     decision: Decision,
     say: _Say,
 ) -> tuple[int, str]:
-    """The highest replica count of all metrics, and that metric's name. Raises MetricsMissing."""
+    """Return the highest replica count of all metrics, and that metric's name.
+
+    Raises MetricsMissing.
+    """
     spec, tolerance = autoscaler["spec"], tolerance_of(autoscaler["spec"])
     metrics = spec.get("metrics") or ()
     best: tuple[int, str] | None = None

@@ -105,7 +105,7 @@ def ready_count(pods: Sequence[Obj]) -> int:
 
 
 def pod_request(pod: Obj, resource: str, container: str = "") -> int:
-    """The request in thousandths, of the pod or of one container. Raises MetricsMissing."""
+    """Return the request in thousandths, of the pod or of one container. Raises MetricsMissing."""
     total = 0
     whole = ((pod["spec"].get("resources") or {}).get("requests") or {}).get(resource)
     if whole and not container:

@@ -62,14 +62,14 @@ def ambiguous(selector: str, autoscalers: Iterable[str]) -> SelectorProblem:
 
 
 def source_of(metric: Obj) -> Obj:
-    """The field of a metric that is specific to its type."""
+    """Return the field of a metric that is specific to its type."""
     kind = metric["type"]
     found: Obj = metric[kind[0].lower() + kind[1:]]
     return found
 
 
 def failure_of(autoscaler: Obj, metric: Obj, error: str, *, unread: bool) -> Failure:
-    """Why a metric gives no recommendation. `unread`: the metrics API failed."""
+    """Return why a metric gives no recommendation. `unread` means that the metrics API failed."""
     kind, source = metric["type"], source_of(metric)
     reason = f"FailedGet{kind}Metric"
     if kind in ("Resource", "ContainerResource"):
@@ -97,7 +97,7 @@ def failure_of(autoscaler: Obj, metric: Obj, error: str, *, unread: bool) -> Fai
 
 
 def name_of(metric: Obj) -> str:
-    """The metric's name in the reason for a new size."""
+    """Return the metric's name in the reason for a new size."""
     kind, source = metric["type"], source_of(metric)
     per_pod = source["target"].get("averageValue") is not None
     if kind in ("Resource", "ContainerResource"):

@@ -33,7 +33,7 @@ WORDS = {
 
 
 class CronError(ValueError):
-    """The schedule is invalid."""
+    """Raised when the schedule is invalid."""
 
 
 @frozen
@@ -52,7 +52,9 @@ class Cron:
     any_weekday: bool
 
     def next_after(self, now: float, zone: tzinfo) -> float | None:
-        """The first due time after `now` (both in seconds since 1970); None if there is none."""
+        """Return the first due time after `now` (both in seconds since 1970), or None if there is
+        none.
+        """
         day = datetime.fromtimestamp(now, zone).date()
         for _ in range(DAYS_MAX):
             if self._on(day):
@@ -160,7 +162,7 @@ def _duration(text: str) -> float:
 def latest_due(
     schedule: Schedule, since: float, now: float, zone: tzinfo = UTC
 ) -> tuple[float | None, int]:
-    """The last due time in (since, now], and approximately how many there were."""
+    """Return the last due time in (since, now], and approximately how many there were."""
     # `since` is from a status, and may be at either end of the calendar.
     first = schedule.next_after(max(since, 0), zone) if since < now else None
     if first is None or first > now:

@@ -118,14 +118,15 @@ def _start(cron_job: Obj, jobs: Sequence[Obj], due: float, zone: tzinfo) -> list
 
 
 def _is_scheduled(job: Obj) -> bool:
-    """Whether the schedule created the Job. Others, created by hand from the template, do not count
-    for the concurrency policy.
+    """Return whether the schedule created the Job.
+
+    Others, created by hand from the template, do not count for the concurrency policy.
     """
     return DUE in meta.annotations(job)
 
 
 def job_of(cron_job: Obj, due: float, zone: tzinfo) -> Obj:
-    """The Job for a due time."""
+    """Return the Job for a due time."""
     template = cron_job["spec"]["jobTemplate"]
     given = copy(template.get("metadata") or {})
     local = datetime.fromtimestamp(due, zone)
@@ -145,7 +146,7 @@ def job_of(cron_job: Obj, due: float, zone: tzinfo) -> Obj:
 
 
 def _status(cron_job: Obj, jobs: Sequence[Obj]) -> tuple[Obj, list[Action]]:
-    """The status derived from the Jobs, and events for those that have finished."""
+    """Return the status derived from the Jobs, and events for those that have finished."""
     status = copy(cron_job.get("status") or {})
     known = {reference.get("uid"): reference for reference in status.get("active") or ()}
     active: list[Obj] = []
@@ -224,7 +225,7 @@ def _deletion(cron_job: Obj, job: Obj) -> list[Action]:
 
 
 def zone_of(cron_job: Obj) -> tzinfo | None:
-    """The time zone of the schedule; None if the system does not know it."""
+    """Return the time zone of the schedule, or None if the system does not know it."""
     wanted = cron_job["spec"].get("timeZone")
     if not wanted:
         return UTC

@@ -54,7 +54,7 @@ class Backoff:
 
 
 def remaining(failures: int, last: float, now: float, seconds: float) -> float:
-    """How many seconds a new pod must still wait. `last`: the time of the last failure."""
+    """Return how many seconds a new pod must still wait. `last` is the time of the last failure."""
     if not failures:
         return 0.0
     delay: float = min(seconds * 2.0 ** min(failures - 1, 20), SECONDS_MAX)
@@ -62,7 +62,7 @@ def remaining(failures: int, last: float, now: float, seconds: float) -> float:
 
 
 def finished_at(pod: Obj) -> float:
-    """When the last container ended, or the best available estimate."""
+    """Return when the last container ended, or the best available estimate."""
     status = pod.get("status") or {}
     ends = [
         ((container.get("state") or {}).get("terminated") or {}).get("finishedAt")

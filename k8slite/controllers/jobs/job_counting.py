@@ -81,14 +81,15 @@ def release_tracking(pod: Obj) -> Patch:
 
 
 def replaces_failed_only(job: Obj) -> bool:
-    """Whether a pod is replaced only after it has terminated."""
+    """Return whether a pod is replaced only after it has terminated."""
     spec = job["spec"]
     return spec.get("podReplacementPolicy") == "Failed" or bool(spec.get("podFailurePolicy"))
 
 
 def has_failed(job: Obj, pod: Obj) -> bool:
-    """Whether the pod failed. A terminating pod counts as failed, however it ends, unless the Job
-    waits for its termination.
+    """Return whether the pod failed.
+
+    A terminating pod counts as failed, however it ends, unless the Job waits for its termination.
     """
     if phase(pod) in ("Succeeded", "Failed"):
         return phase(pod) == "Failed"

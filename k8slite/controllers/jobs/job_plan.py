@@ -68,7 +68,7 @@ def is_finished(job: Obj) -> bool:
 def plan(
     job: Obj, pods: Sequence[Obj], now: float, backoff: Backoff, backoff_seconds: float
 ) -> JobPlan:
-    """Decide the next step. `pods`: all of the Job's, including finished ones."""
+    """Decide a Job's next step, given all of its pods, including finished ones."""
     old = job.get("status") or {}
     status = copy(old)
     tally = count(job, pods)
@@ -108,7 +108,7 @@ def plan(
 
 
 def _written(status: Obj) -> list[str]:
-    """Uids in the stored status. Only these pods may lose their finalizer."""
+    """Return the uids in the stored status. Only these pods may lose their finalizer."""
     waiting = status.get("uncountedTerminatedPods") or {}
     return [*(waiting.get("succeeded") or ()), *(waiting.get("failed") or ())]
 
@@ -147,7 +147,10 @@ def _fill_counts(
 def _ending(
     job: Obj, status: Obj, tally: Tally, active: Sequence[Obj], pods: Sequence[Obj], now: float
 ) -> End | None:
-    """The Job's result, if it is decided. As in Kubernetes, failures are checked before success."""
+    """Return the Job's result, if it is decided.
+
+    As in Kubernetes, failures are checked before success.
+    """
     decided = {c["type"]: c for c in status.get("conditions") or () if c["status"] == "True"}
     for kind, success in (("SuccessCriteriaMet", True), ("FailureTarget", False)):
         if kind in decided:

@@ -165,7 +165,9 @@ def _indexed_pod(job: Obj, index: int, before: Sequence[Obj]) -> Obj:
 
 
 def awaiting_successors(job: Obj, tally: Tally, pods: Sequence[Obj]) -> list[Obj]:
-    """Failed pods to keep until another pod has their index, as they carry its failure count."""
+    """Return the failed pods to keep until another pod has their index, as they carry its failure
+    count.
+    """
     if job["spec"].get("backoffLimitPerIndex") is None or deleting(job):
         return []
     over = tally.indexes | tally.failed_indexes

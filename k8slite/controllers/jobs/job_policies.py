@@ -39,12 +39,12 @@ class Verdict(NamedTuple):
 
 
 def is_ours(job: Obj) -> bool:
-    """Whether this controller manages the Job, and not an external one (`managedBy`)."""
+    """Return whether this controller manages the Job, and not an external one (`managedBy`)."""
     return job["spec"].get("managedBy") in (None, MANAGED_BY_US)
 
 
 def verdict(job: Obj, pod: Obj) -> Verdict | None:
-    """The first rule of the pod failure policy that matches a failed pod, or None."""
+    """Return the first rule of the pod failure policy that matches a failed pod, or None."""
     rules = (job["spec"].get("podFailurePolicy") or {}).get("rules") or ()
     for number, rule in enumerate(rules):
         action = rule["action"]
@@ -91,13 +91,13 @@ def _by_condition(patterns: Sequence[Obj], pod: Obj) -> str:
 
 
 def failures_of(pod: Obj) -> int:
-    """The number of failures of the pod's index before this pod."""
+    """Return the number of failures of the pod's index before this pod."""
     text = meta.annotations(pod).get(FAILURES, "0")
     return int(text) if is_count(text) else 0
 
 
 def fails_index(job: Obj, pod: Obj) -> bool:
-    """Whether this failure makes the pod's index fail."""
+    """Return whether this failure makes the pod's index fail."""
     limit = job["spec"].get("backoffLimitPerIndex")
     if limit is None:
         return False
@@ -108,7 +108,7 @@ def fails_index(job: Obj, pod: Obj) -> bool:
 
 
 def next_failures(job: Obj, failed: Sequence[Obj]) -> dict[str, str]:
-    """Annotations for the successor of these failed pods, which have the same index."""
+    """Return the annotations for the successor of these failed pods, which have the same index."""
     if job["spec"].get("backoffLimitPerIndex") is None:
         return {}
     failures = ignored = 0
@@ -122,7 +122,7 @@ def next_failures(job: Obj, failed: Sequence[Obj]) -> dict[str, str]:
 
 
 def success_rule(job: Obj, completed: Indexes) -> str:
-    """The rule of the success policy that the completed indexes satisfy; "" if none."""
+    """Return the rule of the success policy that the completed indexes satisfy, or "" if none."""
     rules = (job["spec"].get("successPolicy") or {}).get("rules") or ()
     for number, rule in enumerate(rules):
         done = len(completed)

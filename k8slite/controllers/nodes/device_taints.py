@@ -41,7 +41,9 @@ def results_of(claim: Obj) -> Iterator[Obj]:
 
 
 def eviction_due(claim: Obj, taints: Taints) -> float:
-    """When the pods using the claim must be evicted (seconds since 1970); infinity: never."""
+    """Return when the pods using the claim must be evicted (seconds since 1970);
+    infinity: never.
+    """
     due = NEVER
     for result in results_of(claim):
         where = result["driver"], result["pool"], result["device"]

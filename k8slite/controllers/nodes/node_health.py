@@ -67,7 +67,7 @@ def is_ready(node: Obj) -> bool:
 
 
 def silenced_status(node: Obj, now: str) -> Obj | None:
-    """The status with all conditions Unknown; None if they already are."""
+    """Return the status with all conditions Unknown, or None if they already are."""
     status = copy(node.get("status") or {})
     conditions = status.setdefault("conditions", [])
     changed = False
@@ -87,7 +87,7 @@ def silenced_status(node: Obj, now: str) -> Obj | None:
 
 
 def plan_taints(node: Obj, now: str, *, may_evict: bool) -> NodePlan:
-    """The taints for the node's conditions.
+    """Return the taints for the node's conditions.
 
     With `may_evict` False, because the rate limit is reached, no NoExecute taint is added. An
     existing one stays until the condition changes.
@@ -114,5 +114,5 @@ def plan_taints(node: Obj, now: str, *, may_evict: bool) -> NodePlan:
 
 
 def without_eviction(node: Obj, now: str) -> list[Obj]:
-    """The taints without NoExecute, for when all nodes are unreachable."""
+    """Return the taints without NoExecute, for when all nodes are unreachable."""
     return replace_taints(plan_taints(node, now, may_evict=False).taints, MANAGED_EXECUTE, [])

@@ -147,7 +147,7 @@ class _Controller:
             self.queue.add(name(node))
 
     async def _find_silent(self, nodes: Sequence[Obj]) -> list[Obj]:
-        """The nodes without a sign of life. Raises REQUEST_ERRORS."""
+        """Return the nodes without a sign of life. Raises REQUEST_ERRORS."""
         silent = [node for node in nodes if self._is_silent(node)]
         if any(silenced_status(node, "") is not None for node in silent):
             leases = await self._context.api.list(LEASES, LEASE_NAMESPACE)

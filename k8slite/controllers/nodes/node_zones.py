@@ -49,14 +49,14 @@ class EvictionRate:
 
 
 def zone_of(node: Obj) -> str:
-    """The zone as "region:zone"; "" if the node has neither label."""
+    """Return the zone as "region:zone", or "" if the node has neither label."""
     region, zone = labels(node).get(REGION, ""), labels(node).get(ZONE, "")
     return f"{region}:{zone}" if region or zone else ""
 
 
 @define
 class Zones:
-    """States and rates of all zones. `all_dark`: whether no node is ready in any zone."""
+    """States and rates of all zones. `all_dark` says whether no node is ready in any zone."""
 
     per_second: float
     per_second_secondary: float

@@ -44,7 +44,7 @@ def plan(
     terminated_max: int,
     now: float,
 ) -> list[list[Action]]:
-    """The pods to delete, with a list of actions for each (pure).
+    """Return the pods to delete, with a list of actions for each (pure).
 
     `gone_nodes`: names of nodes that certainly do not exist.
     """
@@ -103,7 +103,7 @@ async def run_pod_gc_controller(context: Context) -> None:
 
 
 async def _gone_nodes(context: Context, missing_since: dict[str, float]) -> list[str]:
-    """Names of nodes that have pods but do not exist, after a waiting period.
+    """Return the names of nodes that have pods but do not exist, after a waiting period.
 
     A pod may be seen before its node, so the API server is asked before a node counts as deleted.
     """

@@ -36,7 +36,7 @@ STEPS: Final = (
 
 
 def next_step(step: int, nodes: int) -> int:
-    """The step for this number of nodes, given the previous `step` (pure)."""
+    """Return the step for this number of nodes, given the previous `step` (pure)."""
     while nodes > STEPS[step].nodes_max:
         step += 1
     while nodes < STEPS[step].nodes_min:

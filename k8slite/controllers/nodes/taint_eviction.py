@@ -40,7 +40,10 @@ NEVER = float("inf")
 
 
 def evicting(taints: Sequence[Obj], before: Sequence[Obj], now: float) -> list[Obj]:
-    """The NoExecute taints of a node, each with a time. `before`: the previous result."""
+    """Return the NoExecute taints of a node, each with a time.
+
+    `before` gives the previous result.
+    """
     seen = {(t["key"], t.get("value")): t["timeAdded"] for t in before}
     stamp = format_micro_time(now)
     return [
@@ -53,8 +56,10 @@ def evicting(taints: Sequence[Obj], before: Sequence[Obj], now: float) -> list[O
 def eviction_time(
     tolerations: Sequence[Obj], taints: Sequence[Obj], now: float, placed: float = 0.0
 ) -> float:
-    """When the pod must be evicted (wall clock); infinity: never. `taints` come from `evicting`. If
-    several tolerations match a taint, the first one applies. `placed`: when the pod was bound.
+    """Return when the pod must be evicted (wall clock); infinity: never.
+
+    `taints` come from `evicting`. If several tolerations match a taint, the first one applies.
+    `placed` is when the pod was bound.
     """
     due = NEVER
     for one in taints:
@@ -68,7 +73,9 @@ def eviction_time(
 
 
 def plan(pod: Obj, taints: Sequence[Obj], now: float) -> tuple[list[Action], float | None]:
-    """Actions for a pod on a node with these taints, or after how many seconds to check again."""
+    """Return the actions for a pod on a node with these taints, or after how many seconds to check
+    again.
+    """
     if not taints or deleting(pod) or is_terminal(pod):
         return [], None
     placed = time_of(get_condition(pod, "PodScheduled") or {})

@@ -117,7 +117,7 @@ def _conditions(remaining: Sequence[Remaining], failures: Sequence[str]) -> list
 
 
 def _condition(of_type: str, trouble: str, fine: tuple[str, str], reason: str = "") -> Obj:
-    """A condition that is True with a reason if there is a problem."""
+    """Return a condition that is True with a reason if there is a problem."""
     told, message = (reason, trouble) if trouble else fine
     return {"type": of_type, "status": str(bool(trouble)), "reason": told, "message": message}
 

@@ -72,7 +72,7 @@ def node_of(obj: Obj) -> Node:
 
 
 def is_elsewhere(owner: Node, dependent: Node) -> bool:
-    """Whether the owner is in another namespace, which makes the reference invalid."""
+    """Return whether the owner is in another namespace, which makes the reference invalid."""
     return owner.identity.namespace not in ("", dependent.identity.namespace)
 
 

@@ -53,7 +53,7 @@ def _same(a: Amounts, b: Amounts) -> bool:
 
 
 def counted_kinds(quota: Obj, custom: Iterable[Kind] = ()) -> list[Kind]:
-    """The existing kinds that a quota limits."""
+    """Return the existing kinds that a quota limits."""
     kinds = {kind.resource: kind for kind in custom} | KIND
     names = dict.fromkeys(plain_kind(r) for r in quota["spec"].get("hard") or {})
     return [kinds[name] for name in names if name in kinds and kinds[name].namespaced]
@@ -96,7 +96,7 @@ class _Counting:
         return min(self._context.timings.quota_resync, soon + 1)
 
     async def _objects(self, kind: Kind, quota: Obj) -> Sequence[Obj]:
-        """The namespace's objects, at least as new as the quota."""
+        """Return the namespace's objects, at least as new as the quota."""
         if kind.resource in KIND:
             informer = self._informer(kind)
             await informer.wait_synced()
@@ -140,7 +140,7 @@ class _Counting:
 
 
 def _frees(old: Obj, new: Obj) -> bool:
-    """Whether the change may reduce the object's usage."""
+    """Return whether the change may reduce the object's usage."""
     if new.get("kind") == PODS.kind:
         ends = given_up_at(new) != given_up_at(old)
         return ends or is_terminal(new) != is_terminal(old) or new["spec"] != old["spec"]

@@ -39,7 +39,7 @@ def addresses_of(service: Obj) -> list[str]:
 
 
 def allocation(address: str, service: Obj) -> Obj:
-    """The IPAddress for a Service's cluster IP."""
+    """Return the IPAddress for a Service's cluster IP."""
     wanted_labels = {FAMILY: family_of(address), MANAGED_BY: ALLOCATOR}
     parent = {"group": "", "resource": "services"}
     parent |= {"namespace": namespace(service), "name": name(service)}

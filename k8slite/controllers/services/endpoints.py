@@ -35,8 +35,9 @@ MANAGED_BY = "endpoints.kubernetes.io/managed-by"
 
 
 def subsets_of(service: Obj, pods: Iterable[Obj]) -> tuple[list[Obj], bool]:
-    """The subsets (pure): addresses grouped by ports, sorted. Also returns whether addresses were
-    omitted because there are too many.
+    """Return the subsets (pure): addresses grouped by ports, sorted.
+
+    Also returns whether addresses were omitted because there are too many.
     """
     groups: dict[tuple[Port, ...], tuple[list[Obj], list[Obj]]] = {}
     published = publishes_not_ready(service)

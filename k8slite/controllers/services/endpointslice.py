@@ -51,7 +51,7 @@ CHANGED = "endpoints.kubernetes.io/last-change-trigger-time"
 
 
 def endpoint_of(service: Obj, pod: Obj, family: str = "IPv4", zone: str = "") -> Obj:
-    """A pod as an endpoint. A terminating pod is never `ready`, but it may be `serving`."""
+    """Convert a pod to an endpoint. A terminating pod is never `ready`, but may be `serving`."""
     terminating = deleting(pod)
     serving = is_ready(pod)
     ready = publishes_not_ready(service) or (serving and not terminating)
@@ -74,7 +74,7 @@ def endpoint_of(service: Obj, pod: Obj, family: str = "IPv4", zone: str = "") ->
 
 
 def hints_of(service: Obj, endpoint: Obj) -> Obj:
-    """Hints for clients near the endpoint, if `trafficDistribution` is set.
+    """Return the hints for clients near the endpoint, if `trafficDistribution` is set.
 
     Hints for the annotation topology-mode depend on all endpoints: see `topology.add_hints`.
     """
@@ -90,7 +90,7 @@ def hints_of(service: Obj, endpoint: Obj) -> Obj:
 
 
 def families_of(service: Obj, pods: Sequence[Obj]) -> list[str]:
-    """The Service's IP families, or those of its pods if it does not specify any."""
+    """Return the Service's IP families, or those of its pods if it does not specify any."""
     declared = service["spec"].get("ipFamilies")
     if declared:
         return [*declared]
@@ -108,8 +108,8 @@ def plan(
 ) -> list[Action]:
     """Create, update and delete the Service's slices. Each IP family has its own.
 
-    `slices`: those managed by this controller. `zone_of`: the zone of a node. `processors`: the CPU
-    of each zone (see `topology`).
+    `slices` holds those managed by this controller. `zone_of` returns the zone of a node.
+    `processors` is the CPU of each zone (see `topology`).
     """
     chosen = pods_of(service, pods)
     families = families_of(service, chosen)

@@ -38,7 +38,7 @@ LAST_CHANGE = "endpoints.kubernetes.io/last-change-trigger-time"
 
 
 def is_mirrored(endpoints: Obj | None, service: Obj | None) -> bool:
-    """Whether these Endpoints are mirrored (pure)."""
+    """Return whether these Endpoints are mirrored (pure)."""
     if endpoints is None or service is None or deleting(endpoints):
         return False
     if service["spec"].get("selector"):  # of any type: they are another controller's Endpoints

@@ -42,7 +42,7 @@ def networks(cidr: Obj) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network]:
 
 
 def is_needed(cidr: Obj, others: Iterable[Obj], addresses: Iterable[Obj]) -> bool:
-    """Whether there is an IPAddress in this range that is in no other range."""
+    """Return whether there is an IPAddress in this range that is in no other range."""
     own = networks(cidr)
     rest = [net for other in others if not deleting(other) for net in networks(other)]
     for each in addresses:

@@ -24,7 +24,7 @@ class ServiceLoop:
     def __init__(self, context: Context, written: Kind, service_label: str = "") -> None:
         """Set up the work queue and the informers.
 
-        `written`: the kind that the controller writes. Changes of such objects enqueue their
+        `written` is the kind that the controller writes. Changes of such objects enqueue their
         Service, which is named by the label `service_label`, or else has the same name.
         """
         self.queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)

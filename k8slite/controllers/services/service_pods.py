@@ -46,14 +46,14 @@ def pod_address(pod: Obj) -> str:
 
 
 def addresses_of(pod: Obj) -> list[str]:
-    """All addresses of a pod, the primary one first."""
+    """Return all addresses of a pod, the primary one first."""
     status = pod.get("status") or {}
     found = [each["ip"] for each in status.get("podIPs") or () if each.get("ip")]
     return found or ([status["podIP"]] if status.get("podIP") else [])
 
 
 def address_of(pod: Obj, family: str) -> str:
-    """The pod's address of a family (IPv4 or IPv6), "" if it has none."""
+    """Return the pod's address of a family (IPv4 or IPv6), "" if it has none."""
     return next((each for each in addresses_of(pod) if family_of(each) == family), "")
 
 
@@ -62,7 +62,9 @@ def family_of(address: str) -> str:
 
 
 def pods_of(service: Obj, pods: Iterable[Obj]) -> list[Obj]:
-    """The pods of the service's namespace that it selects and that have an address, by name."""
+    """Return the pods of the service's namespace that it selects and that have an
+    address, by name.
+    """
     selector = from_map(service["spec"].get("selector"))
     chosen = [
         pod
@@ -76,7 +78,7 @@ def pods_of(service: Obj, pods: Iterable[Obj]) -> list[Obj]:
 
 
 def ports_of(service: Obj, pod: Obj) -> tuple[Port, ...]:
-    """The Service's target ports as numbers. Named ports that the pod lacks are omitted."""
+    """Return the Service's target ports as numbers. Named ports that the pod lacks are omitted."""
     ports: list[Port] = []
     for port in service["spec"].get("ports") or ():
         protocol = port.get("protocol", "TCP")
@@ -87,12 +89,12 @@ def ports_of(service: Obj, pod: Obj) -> tuple[Port, ...]:
 
 
 def target_reference(pod: Obj) -> Obj:
-    """The ObjectReference of an endpoint."""
+    """Return the ObjectReference of an endpoint."""
     return {"kind": "Pod", "namespace": namespace(pod), "name": name(pod), "uid": uid(pod)}
 
 
 def hostname_of(service: Obj, pod: Obj) -> str:
-    """The pod's DNS name within a headless Service; "" if it has none."""
+    """Return the pod's DNS name within a headless Service, or "" if it has none."""
     spec = pod["spec"]
     if spec.get("hostname") and spec.get("subdomain") == name(service):
         return str(spec["hostname"])
@@ -100,7 +102,7 @@ def hostname_of(service: Obj, pod: Obj) -> str:
 
 
 def services_of(services: Informer, pod: Obj) -> list[str]:
-    """The keys of the services that select the pod."""
+    """Return the keys of the services that select the pod."""
     return [
         key(service)
         for service in services.by_index("namespace", namespace(pod))
@@ -109,12 +111,12 @@ def services_of(services: Informer, pod: Obj) -> list[str]:
 
 
 def namespace_index(obj: Obj) -> list[str]:
-    """Index: objects by namespace."""
+    """Index objects by namespace."""
     return [namespace(obj)]
 
 
 def relevant(pod: Obj) -> tuple[Any, ...]:
-    """The fields of a pod that endpoints depend on. Other changes are ignored."""
+    """Return the fields of a pod that endpoints depend on. Other changes are ignored."""
     status = pod.get("status") or {}
     ready = [c.get("status") for c in status.get("conditions") or () if c.get("type") == "Ready"]
     metadata = pod["metadata"]

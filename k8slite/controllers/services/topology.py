@@ -40,7 +40,7 @@ OVERLOADED: Final = (
 
 
 class Unhinted(Exception):
-    """Hints are not possible; the text is for the event."""
+    """Raised when hints are not possible. The message is for the event."""
 
 
 class Share(NamedTuple):
@@ -52,13 +52,16 @@ class Share(NamedTuple):
 
 
 def is_auto(service: Obj) -> bool:
-    """Whether the annotation requests hints. It takes precedence over trafficDistribution."""
+    """Return whether the annotation requests hints.
+
+    It takes precedence over trafficDistribution.
+    """
     annotations = service["metadata"].get("annotations") or {}
     return annotations.get(OLD_ANNOTATION, annotations.get(ANNOTATION)) in ("Auto", "auto")
 
 
 def zone_share(node: Obj) -> tuple[str, int] | None:
-    """A node's zone and allocatable CPU (in millicores); None if it takes no pods."""
+    """Return a node's zone and allocatable CPU (in millicores), or None if it takes no pods."""
     labels = meta.labels(node)
     if not meta.condition_is(node, "Ready") or any(role in labels for role in NOT_FOR_PODS):
         return None
@@ -67,7 +70,7 @@ def zone_share(node: Obj) -> tuple[str, int] | None:
 
 
 def processors_by_zone(nodes: Iterable[Obj]) -> dict[str, int]:
-    """Allocatable CPU (in millicores) of each zone's ready nodes.
+    """Return the allocatable CPU (in millicores) of each zone's ready nodes.
 
     Returns {} if a node has no zone or no allocatable CPU, or if there are fewer than two zones.
     """
@@ -84,8 +87,8 @@ def allot(
 ) -> dict[str, str]:
     """Assign each ready endpoint to a zone. Raises Unhinted.
 
-    `zones`: the zone of each endpoint by uid ("": unknown). `before`: the present hints, which are
-    kept if possible, so that a change of one pod does not move the traffic of others.
+    `zones` is the zone of each endpoint by uid ("": unknown). `before` gives the present hints,
+    which are kept if possible, so that a change of one pod does not move the traffic of others.
     """
     shares = _shares(len(zones), processors)
     if not all(zones.values()):
@@ -126,7 +129,7 @@ def _shares(count: int, processors: Mapping[str, int]) -> dict[str, Share]:
 def _moves(
     shares: Mapping[str, Share], counts: Mapping[str, int]
 ) -> tuple[Counter[str], list[str]]:
-    """How many endpoints zones give away, and the zones that get them, one item for each."""
+    """Return how many endpoints zones give away, and the zones that get them, one item for each."""
     surplus = {zone: counts[zone] - share.desired for zone, share in shares.items()}
     giving: Counter[str] = Counter()
     receiving: list[str] = []
@@ -150,7 +153,9 @@ def add_hints(
     processors: Mapping[str, int],
 ) -> list[Note]:
     """Add hints to the endpoints of one IP family (by the uid of their pods), if the Service
-    requests them. Returns events. `slices`: the present ones.
+    requests them.
+
+    Returns events. `slices` gives the present ones.
     """
     before = _hinted(slices)
     if not is_auto(service):
@@ -179,7 +184,7 @@ def _note(service: Obj, reason: str, message: str, family: str) -> Note:
 
 
 def _hinted(slices: Sequence[Obj]) -> dict[str, str]:
-    """The hinted zone of endpoints, by the uid of their pods."""
+    """Return the hinted zone of endpoints, by the uid of their pods."""
     found = {}
     for one in slices:
         for endpoint in one.get("endpoints") or ():

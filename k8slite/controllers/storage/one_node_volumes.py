@@ -14,7 +14,10 @@ __all__ = ["OneNodeVolumes", "is_shared", "why_blocked"]
 
 
 def is_shared(volume: Obj) -> bool:
-    """Whether several nodes may attach it. Without access modes, this is left to the driver."""
+    """Return whether several nodes may attach it.
+
+    Without access modes, this is left to the driver.
+    """
     modes = volume["spec"].get("accessModes") or ("ReadWriteMany",)
     return "ReadOnlyMany" in modes or "ReadWriteMany" in modes
 
@@ -42,7 +45,7 @@ class OneNodeVolumes:
         return node in self._waiting.get(volume, ())
 
     def of(self, node: str) -> list[str]:
-        """Volumes reserved for the node."""
+        """Return the volumes reserved for the node."""
         return [volume for volume, at in self._promised.items() if at == node]
 
     def release(self, volume: str) -> list[str]:
@@ -52,7 +55,10 @@ class OneNodeVolumes:
 
 
 def why_blocked(volume: Obj, pod: Obj, users: list[Obj]) -> str:
-    """The event for a pod whose volume is attached elsewhere. `users`: the pods using it there."""
+    """Return the event for a pod whose volume is attached elsewhere.
+
+    `users` gives the pods using it there.
+    """
     here = [name(user) for user in users if namespace(user) == namespace(pod)]
     others = f"{len(users) - len(here)} pod(s) in different namespaces"
     what = "exclusively attached to one node and can't be attached to another"

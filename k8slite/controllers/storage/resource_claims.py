@@ -52,7 +52,7 @@ def claim_name(pod: Obj, own: str) -> str:
 
 
 def is_done(pod: Obj) -> bool:
-    """Whether the pod will not use its claims any more."""
+    """Return whether the pod will not use its claims any more."""
     return is_terminal(pod) or (deleting(pod) and not pod["spec"].get("nodeName"))
 
 
@@ -105,7 +105,7 @@ def new_claim(pod: Obj, wanted: str, own: str, template: Obj) -> Obj:
 def plan_claim(claim: Obj, is_using: Callable[[Obj], bool], owner: Obj | None) -> list[Action]:
     """Plan the cleanup of a ResourceClaim's stale reservations and allocation.
 
-    `is_using`: whether an entry in reservedFor is still valid. `owner`: the pod for which the
+    `is_using` says whether an entry in reservedFor is still valid. `owner` is the pod for which the
     claim was created, if it exists.
     """
     status = claim.get("status") or {}
@@ -209,7 +209,9 @@ class _Controller:
                     self._queue.add(("pod", key(pod)))
 
     async def _live_pod(self, where: str, wanted_uid: str) -> Obj | None:
-        """The pod with this uid, from the API server if it is not in the cache; None if deleted."""
+        """Return the pod with this uid, from the API server if it is not in the cache, or None if
+        deleted.
+        """
         pod = self._pods.get(where)
         if pod is None or uid(pod) != wanted_uid:
             pod = await find(self._context.api, PODS, *split_key(where))
@@ -253,7 +255,7 @@ class _Controller:
 
 
 def _named_claims(pod: Obj) -> list[str]:
-    """Index: pods by the existing claims that they refer to."""
+    """Index pods by the existing claims that they refer to."""
     wanted = (each.get("resourceClaimName") for each in pod["spec"].get("resourceClaims") or ())
     return [make_key(namespace(pod), own) for own in wanted if own]
 

@@ -55,25 +55,25 @@ _OWN_NAME = re.compile("csi-[0-9a-f]{64}")
 
 
 def attachment_name(volume: Obj, node: str) -> str:
-    """The name that all attachers expect: a hash of volume handle, driver and node."""
+    """Return the name that all attachers expect: a hash of volume handle, driver and node."""
     csi = volume["spec"]["csi"]
     text = f"{csi['volumeHandle']}{csi['driver']}{node}"
     return f"csi-{hashlib.sha256(text.encode()).hexdigest()}"
 
 
 def is_own(attachment: Obj) -> bool:
-    """Whether its name is one that an attach/detach controller generates."""
+    """Return whether its name is one that an attach/detach controller generates."""
     return _OWN_NAME.fullmatch(name(attachment)) is not None
 
 
 def unique_name(volume: Obj) -> str:
-    """The name of the volume in node statuses."""
+    """Return the name of the volume in node statuses."""
     csi = volume["spec"]["csi"]
     return f"kubernetes.io/csi/{csi['driver']}^{csi['volumeHandle']}"
 
 
 def wanted_volumes(pods: Iterable[Obj], claim: Lookup, volume: Lookup) -> list[Obj]:
-    """The CSI volumes that these pods use, without duplicates."""
+    """Return the CSI volumes that these pods use, without duplicates."""
     found: dict[str, Obj] = {}
     for pod in pods:
         if is_terminal(pod):
@@ -92,7 +92,7 @@ def missing_volumes(
     attachments: Sequence[Obj],
     attachable: Callable[[str], bool],
 ) -> list[Obj]:
-    """The wanted volumes that need an attachment to the node and have none."""
+    """Return the wanted volumes that need an attachment to the node and have none."""
     have = {attachment["spec"]["source"].get("persistentVolumeName") for attachment in attachments}
     return [
         volume
@@ -113,8 +113,8 @@ def plan_node(
 ) -> tuple[list[Action], float | None]:
     """Plan which volumes to attach to and detach from a node, and when to check again.
 
-    `attachments`: our own ones for the node. `attachable`: whether a driver needs attachments.
-    `is_elsewhere`: whether another node has exclusive use of a volume.
+    `attachments`: our own ones for the node. `attachable` says whether a driver needs attachments.
+    `is_elsewhere` says whether another node has exclusive use of a volume.
     """
     actions: list[Action] = [
         Create(ATTACHMENTS, new_attachment(each, node_name))
@@ -311,7 +311,9 @@ def _volume_of_attachment(attachment: Obj) -> list[str]:
 
 
 def _news(old: Obj | None, new: Obj | None) -> tuple[str, str, str] | None:
-    """The event for a change in the attachment's status, as (type, reason, message), or None."""
+    """Return the event for a change in the attachment's status, as (type, reason, message), or
+    None.
+    """
     if new is None:
         return None
     before, status = (old or {}).get("status") or {}, new.get("status") or {}

@@ -57,8 +57,8 @@ def plan_claim(
 ) -> list[Action]:
     """Plan the next step in binding a PersistentVolumeClaim.
 
-    `volumes`: all volumes. `storage_class`: the claim's class, if it exists. `default`: the
-    class for claims without one. `consumers`: unscheduled pods that use the claim.
+    `volumes` holds all volumes. `storage_class` is the claim's class, if it exists. `default` is
+    the class for claims without one. `consumers`: unscheduled pods that use the claim.
     """
     volumes = [*volumes]
     named = claim["spec"].get("volumeName")
@@ -117,7 +117,7 @@ def _bound_claim(claim: Obj, volume: Obj | None) -> list[Action]:
 
 
 def _bind(claim: Obj, volume: Obj) -> list[Action]:
-    """The remaining steps to bind the two to each other, in order."""
+    """Return the remaining steps to bind the two to each other, in order."""
     actions: list[Action] = []
     reference = volume["spec"].get("claimRef")
     if reference is None or reference.get("uid") != uid(claim):
@@ -248,7 +248,7 @@ def _status(claim: Obj, status: Obj) -> Patch:
 
 
 def free_index(volume: Obj) -> list[str]:
-    """Index: volumes by their claim as "ns/name", unclaimed ones by their class as "class/"."""
+    """Index volumes by their claim as "ns/name", unclaimed ones by their class as "class/"."""
     reference = volume["spec"].get("claimRef")
     if reference:
         return [make_key(reference.get("namespace"), reference.get("name", ""))]
@@ -347,7 +347,7 @@ class _Binder:
 
 
 async def _claim_of(context: Context, volume: Obj, claims: Informer) -> Obj | None:
-    """The volume's claim. The API server is asked before a claim counts as deleted."""
+    """Return the volume's claim. The API server is asked before a claim counts as deleted."""
     reference = volume["spec"].get("claimRef")
     if not reference or not reference.get("name"):
         return None

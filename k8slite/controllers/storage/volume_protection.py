@@ -46,7 +46,7 @@ def plan(kind: Kind, obj: Obj, finalizer: str, *, in_use: bool) -> list[Action]:
 
 
 def claims_of(pod: Obj) -> list[str]:
-    """The names of the pod's claims, including those of ephemeral volumes (pure)."""
+    """Return the names of the pod's claims, including those of ephemeral volumes (pure)."""
     names = []
     for volume in pod["spec"].get("volumes") or ():
         if volume.get("persistentVolumeClaim"):
@@ -57,12 +57,12 @@ def claims_of(pod: Obj) -> list[str]:
 
 
 def claim_index(pod: Obj) -> list[str]:
-    """Index: pods by the keys of their claims."""
+    """Index pods by the keys of their claims."""
     return [make_key(namespace(pod), claim) for claim in claims_of(pod)]
 
 
 def in_use(claim: Obj, pods: Iterable[Obj]) -> bool:
-    """Whether a scheduled pod uses the claim (pure)."""
+    """Return whether a scheduled pod uses the claim (pure)."""
     return any(
         pod["spec"].get("nodeName") and name(claim) in claims_of(pod)
         for pod in pods
@@ -120,12 +120,12 @@ async def run_volume_protection(context: Context) -> None:
 
 
 def attributes_index(obj: Obj) -> list[str]:
-    """Index: claims and volumes by their current and future VolumeAttributesClasses."""
+    """Index claims and volumes by their current and future VolumeAttributesClasses."""
     return attributes_classes(obj)
 
 
 async def run_attributes_protection(context: Context) -> None:
-    """Protect VolumeAttributesClasses that claims or volumes use. Run until cancelled."""
+    """Protect VolumeAttributesClasses that claims or volumes use. Runs until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("vac-protection-controller")
     classes = context.informer(ATTRIBUTES_CLASSES)

@@ -62,7 +62,7 @@ _OUR_VOLUME = re.compile(r"pvc-[0-9a-z-]+")
 
 
 class BadSource(Exception):
-    """A claim's data source cannot be copied, at least not yet."""
+    """Raised when a claim's data source cannot be copied, at least not yet."""
 
 
 def plan_provision(
@@ -70,7 +70,7 @@ def plan_provision(
 ) -> list[Action]:
     """Create the volume for a waiting claim.
 
-    `node`: the selected node, if it exists. `source`: see `VolumeProvider.source`.
+    `node` is the selected node, if it exists. `source`: see `VolumeProvider.source`.
     """
     data = claim["spec"].get("dataSourceRef")
     if (
@@ -237,7 +237,10 @@ async def _create_once(context: Context, action: Create) -> bool:
 
 
 async def _original(api: Api, claim: Obj) -> str:
-    """The provider's volume that a claim wants a copy of; "" if none. Raises BadSource."""
+    """Return the provider's volume that a claim wants a copy of, or "" if none.
+
+    Raises BadSource.
+    """
     data = claim["spec"].get("dataSourceRef")
     if not data:
         return ""

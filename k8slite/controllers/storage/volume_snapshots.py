@@ -54,7 +54,7 @@ HANDLE_PREFIX: Final = "snapshot-"
 
 
 def is_ours(volume: Obj) -> bool:
-    """Whether the built-in provisioner has made this PersistentVolume."""
+    """Return whether the built-in provisioner has made this PersistentVolume."""
     return meta.annotations(volume).get(PROVISIONED_BY) == NAME
 
 
@@ -89,7 +89,7 @@ def plan_content(snapshot: Obj, volume: Obj, classes: Sequence[Obj]) -> list[Act
 
 
 def plan_binding(snapshot: Obj, content: Obj | None) -> list[Action]:
-    """The next step for a snapshot and the content that `content_of` has found for it."""
+    """Return the next step for a snapshot and the content that `content_of` has found for it."""
     if deleting(snapshot):
         release = _protect(SNAPSHOTS, snapshot)
         if content is not None and content["spec"]["deletionPolicy"] == "Delete":
@@ -146,7 +146,7 @@ def _snapshot_key(content: Obj) -> str:
 
 
 def _handle(content: Obj) -> str:
-    """The provider's name of the copy."""
+    """Return the provider's name of the copy."""
     given: str = content["spec"]["source"].get("snapshotHandle", "")
     return given or HANDLE_PREFIX + uid(content)
 
@@ -172,7 +172,7 @@ def _failed(kind: Kind, obj: Obj, message: str) -> list[Action]:
 
 
 async def volume_of(api: Api, claim_key: str) -> Obj | None:
-    """The volume of a claim, if it is bound. Raises REQUEST_ERRORS."""
+    """Return the volume of a claim, if it is bound. Raises REQUEST_ERRORS."""
     claim = await find(api, PERSISTENT_VOLUME_CLAIMS, *meta.split_key(claim_key))
     if claim is None or (claim.get("status") or {}).get("phase") != "Bound":
         return None
@@ -182,7 +182,7 @@ async def volume_of(api: Api, claim_key: str) -> Obj | None:
 
 
 async def content_of(api: Api, snapshot: Obj) -> Obj | None:
-    """The content of a snapshot, if it has one of our driver. Raises REQUEST_ERRORS."""
+    """Return the content of a snapshot, if it has one of our driver. Raises REQUEST_ERRORS."""
     content = await find(api, CONTENTS, None, _content_name(snapshot))
     ours = content is not None and content["spec"]["driver"] == NAME and _belongs(content, snapshot)
     return content if ours else None
@@ -229,7 +229,7 @@ class _Snapshotter:
         return RETRY_SECONDS if waits else None
 
     async def _snapshot(self, snapshot: Obj) -> tuple[list[Action], bool]:
-        """The next step, and whether it waits for something that is not watched."""
+        """Return the next step, and whether it waits for something that is not watched."""
         content = await content_of(self._api, snapshot)
         claim = snapshot["spec"]["source"].get("persistentVolumeClaimName")
         was_taken = "boundVolumeSnapshotContentName" in (snapshot.get("status") or {})

@@ -16,7 +16,7 @@ __all__ = ["leavers", "max_surge", "nodes_to_surge", "surplus"]
 
 
 def max_surge(daemon_set: Obj, desired: int) -> int:
-    """The limit as a number of nodes; 0: no surge. Percentages are rounded up."""
+    """Return the limit as a number of nodes; 0: no surge. Percentages are rounded up."""
     strategy = daemon_set["spec"].get("updateStrategy") or {}
     if strategy.get("type", "RollingUpdate") != "RollingUpdate":
         return 0
@@ -35,8 +35,8 @@ def split(daemon_set: Obj, living: Sequence[Obj]) -> tuple[list[Obj], list[Obj]]
 
 
 def surplus(daemon_set: Obj, living: Sequence[Obj], now: float) -> list[Obj]:
-    """The pods to delete on one node: all but one new and one old pod, and the old one too if the
-    new one is available or the old one is not ready.
+    """Return the pods to delete on one node: all but one new and one old pod, and the old one too
+    if the new one is available or the old one is not ready.
     """
     new, old = split(daemon_set, [pod for pod in living if not deleting(pod)])
     gone = [*new[1:], *old[1:]]
@@ -48,7 +48,10 @@ def surplus(daemon_set: Obj, living: Sequence[Obj], now: float) -> list[Obj]:
 def nodes_to_surge(
     daemon_set: Obj, by_node: Mapping[str, Sequence[Obj]], desired: int, now: float
 ) -> list[str]:
-    """Nodes with an old pod that get a new one now. `by_node`: pods on suitable nodes."""
+    """Return the nodes with an old pod that get a new one now.
+
+    `by_node`: pods on suitable nodes.
+    """
     coming = 0
     at_once: list[str] = []
     candidates: list[str] = []
@@ -73,7 +76,8 @@ def leavers(
     desired: int,
     now: float,
 ) -> list[Obj]:
-    """Old pods to delete without replacement, since their nodes (`unwanted`) accept no new pods.
+    """Return the old pods to delete without replacement, since their nodes (`unwanted`) accept no
+    new pods.
 
     Unavailable ones are deleted at once, others when enough pods are available elsewhere.
     """

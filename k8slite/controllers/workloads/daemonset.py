@@ -82,7 +82,7 @@ class Plan:
 
 
 def node_of(pod: Obj) -> str:
-    """The node that the pod is bound to, or was created for."""
+    """Return the node that the pod is bound to, or was created for."""
     bound: str = pod["spec"].get("nodeName") or ""
     if bound:
         return bound
@@ -101,7 +101,7 @@ def tolerations_of(daemon_set: Obj) -> list[Obj]:
 
 
 def fits(daemon_set: Obj, node: Obj) -> tuple[bool, bool]:
-    """Whether a pod should be created on the node, and whether an existing one may stay."""
+    """Return whether a pod should be created on the node, and whether an existing one may stay."""
     spec = daemon_set["spec"]["template"]["spec"]
     elsewhere = spec.get("nodeName") not in (None, "", name(node))
     if elsewhere or not allows(spec, labels(node), name(node)):
@@ -138,10 +138,11 @@ def plan(
     now: float,
     patience: Callable[[str], float] = lambda node: 0.0,
 ) -> Plan:
-    """Decide which pods to delete and create. `pods`: all of the DaemonSet's, including finished
-    ones.
+    """Decide which pods to delete and create.
 
-    `patience`: how many seconds to keep a pod that failed on this node, to avoid a loop with a
+    `pods` holds all of the DaemonSet's pods, including finished ones.
+
+    `patience` says how many seconds to keep a pod that failed on this node, to avoid a loop with a
     kubelet that rejects it.
     """
     result = Plan()
@@ -223,7 +224,7 @@ def _oldest_first(pod: Obj) -> tuple[bool, bool, str, str]:
 
 
 def _replacements(daemon_set: Obj, pods: Sequence[Obj], allowed: int, now: float) -> list[Action]:
-    """Old pods to delete now: unavailable ones, and others within maxUnavailable."""
+    """Return the old pods to delete now: unavailable ones, and others within maxUnavailable."""
     strategy = daemon_set["spec"].get("updateStrategy") or {}
     if strategy.get("type", "RollingUpdate") != "RollingUpdate":
         return []
@@ -248,7 +249,7 @@ def max_unavailable(daemon_set: Obj, desired: int) -> int:
 
 
 def status_of(daemon_set: Obj, pods: Sequence[Obj], nodes: Sequence[Obj], now: float) -> Obj:
-    """The status. It counts nodes, judged by their oldest pod."""
+    """Return the status. It counts nodes, judged by their oldest pod."""
     digest = revision_hash(daemon_set)
     min_ready = daemon_set["spec"].get("minReadySeconds", 0)
     by_node: dict[str, list[Obj]] = {}
@@ -345,5 +346,7 @@ async def run_daemonset_controller(context: Context) -> None:
 
 
 def _view(node: Obj) -> tuple[object, ...]:
-    """The parts of a node that decide whether a daemon runs there; heartbeats do not matter."""
+    """Return the parts of a node that decide whether a daemon runs there; heartbeats do
+    not matter.
+    """
     return labels(node), (node.get("spec") or {}).get("taints")

@@ -34,13 +34,15 @@ class _Rank:
 def deletion_order(
     pods: Sequence[Obj], related: Iterable[Obj] | None = None, now: float | None = None
 ) -> list[Obj]:
-    """Sort pods by deletion order. First: not scheduled, pending, not ready, low deletion cost,
-    many pods on the same node, and then recently ready, often restarted, or recently created.
+    """Sort pods by deletion order.
 
-    `related`: the pods of all ReplicaSets with the same owner, to count pods on a node. Without it,
-    deletion costs and nodes are ignored. With `now`, ages are compared by powers of two, and pods
-    of similar age have a random order. Otherwise the pods of one rollout or zone would be deleted
-    together.
+    First: not scheduled, pending, not ready, low deletion cost, many pods on the same node, and
+    then recently ready, often restarted, or recently created.
+
+    `related` gives the pods of all ReplicaSets with the same owner, to count pods on a node.
+    Without it, deletion costs and nodes are ignored. With `now`, ages are compared by powers of
+    two, and pods of similar age have a random order. Otherwise the pods of one rollout or zone
+    would be deleted together.
     """
     crowd: dict[str, int] = {}
     for pod in related or ():
@@ -98,7 +100,7 @@ def _deletion_cost(pod: Obj) -> int:
 
 
 def _restarts(pod: Obj) -> tuple[int, int]:
-    """The highest restart counts of the containers and of the sidecars."""
+    """Return the highest restart counts of the containers and of the sidecars."""
     status = pod.get("status") or {}
     containers = pod["spec"].get("initContainers") or ()
     sidecars = [c["name"] for c in containers if c.get("restartPolicy") == "Always"]

@@ -69,8 +69,10 @@ class Plan(NamedTuple):
 
 
 def plan(deployment: Obj, replica_sets: Sequence[Obj], old_pods_running: bool, now: float) -> Plan:
-    """Plan the next step. `replica_sets`: all that the Deployment owns. `old_pods_running`: whether
-    pods of older ReplicaSets still run, which delays a Recreate.
+    """Plan the next step.
+
+    `replica_sets` holds all that the Deployment owns. `old_pods_running` says whether pods of older
+    ReplicaSets still run, which delays a Recreate.
     """
     undo = not deleting(deployment) and not deployment["spec"].get("paused")
     if undo and wanted_revision(deployment) is not None:

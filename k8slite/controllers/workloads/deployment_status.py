@@ -26,8 +26,8 @@ def deadline_seconds(deployment: Obj) -> int:
 
 
 def is_complete(deployment: Obj, status: Obj) -> bool:
-    """Whether all requested pods belong to the newest ReplicaSet and are available, and no others
-    exist.
+    """Return whether all requested pods belong to the newest ReplicaSet and are available, and no
+    others exist.
     """
     wanted = replicas(deployment)
     return bool(
@@ -41,7 +41,10 @@ def is_complete(deployment: Obj, status: Obj) -> bool:
 def status_of(
     deployment: Obj, replica_sets: Sequence[Obj], new: Obj | None, now: float, *, progress: bool
 ) -> Obj:
-    """The complete status. `progress`: also update the condition Progressing (not while paused)."""
+    """Return the complete status.
+
+    `progress`: also update the condition Progressing (not while paused).
+    """
     status = _counts(deployment, replica_sets, new)
     _note_availability(deployment, status, now)
     if not has_deadline(deployment):
@@ -76,7 +79,7 @@ def pause_conditions(deployment: Obj, status: Obj, now: float) -> bool:
 
 
 def next_check(deployment: Obj, status: Obj, now: float) -> float | None:
-    """Seconds until the progress deadline; None if it does not apply now."""
+    """Return the seconds until the progress deadline, or None if it does not apply now."""
     condition = get_condition({"status": status}, PROGRESSING)
     if condition is None or not has_deadline(deployment) or is_complete(deployment, status):
         return None

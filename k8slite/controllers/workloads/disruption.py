@@ -63,15 +63,15 @@ Scale = Callable[[Obj], tuple[str, int]]
 
 
 class NoSize(Exception):
-    """The desired number of pods of a workload is unknown."""
+    """Raised when the desired number of pods of a workload is unknown."""
 
 
 def plan(
     budget: Obj, chosen: Sequence[Obj], scale_of: Scale, now: float
 ) -> tuple[list[Action], float | None]:
-    """The new status, and after how many seconds an entry in disruptedPods expires.
+    """Return the new status, and after how many seconds an entry in disruptedPods expires.
 
-    `chosen`: the selected pods, including finished ones.
+    `chosen` gives the selected pods, including finished ones.
     """
     notes: list[Action] = []
     if not chosen:
@@ -110,7 +110,9 @@ def plan(
 
 
 def needs_sizes(budget: Obj) -> bool:
-    """Whether the budget depends on the desired number of pods instead of the existing ones."""
+    """Return whether the budget depends on the desired number of pods instead of the
+    existing ones.
+    """
     spec = budget["spec"]
     return spec.get("maxUnavailable") is not None or isinstance(spec.get("minAvailable"), str)
 
@@ -153,7 +155,7 @@ def _still_noted(
 
 
 def _spared(budget: Obj, pods: Sequence[Obj], now: float) -> list[Action]:
-    """Events for pods that were to be evicted, but were not deleted."""
+    """Return the events for pods that were to be evicted, but were not deleted."""
     evictions = (budget.get("status") or {}).get("disruptedPods") or {}
     message = f"Pod was expected by PDB {key(budget)} to be deleted but it wasn't"
     return [
@@ -208,7 +210,7 @@ class _Controller:
             )
 
     def _cached_workload(self, pod: Obj) -> Obj | None:
-        """The topmost workload that controls the pod, if its kind has an informer."""
+        """Return the topmost workload that controls the pod, if its kind has an informer."""
         for kind in SIZED[1:]:
             own = controller_key(pod, kind)
             obj = self._sized[kind].get(own) if own is not None else None
@@ -218,7 +220,7 @@ class _Controller:
         return None
 
     async def _scale_from_api(self, pod: Obj) -> tuple[str, int] | str:
-        """The size of another kind of workload, or the reason why it is unknown."""
+        """Return the size of another kind of workload, or the reason why it is unknown."""
         reference = controller_of(pod)
         assert reference is not None
         kind = self._kinds.find(reference["apiVersion"], reference["kind"])

@@ -23,7 +23,7 @@ HISTORY_LIMIT = 10
 
 
 def revision_hash(owner: Obj) -> str:
-    """The hash of the current template, which is in the labels of its pods."""
+    """Return the hash of the current template, which is in the labels of its pods."""
     collisions = (owner.get("status") or {}).get("collisionCount") or 0
     return template_hash(owner["spec"]["template"], collisions)
 
@@ -33,7 +33,7 @@ def plan_history(
 ) -> list[Action]:
     """Make the current template the newest revision, and delete old ones beyond the history limit.
 
-    `revisions`: those of the owner. `live`: hashes that are still in labels of pods.
+    `revisions` holds those of the owner. `live`: hashes that are still in labels of pods.
     """
     digest = revision_hash(owner)
     newest = max((r.get("revision", 0) for r in revisions), default=0)

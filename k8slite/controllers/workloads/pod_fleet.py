@@ -36,7 +36,7 @@ __all__ = ["PodFleet", "selector_of"]
 
 
 def selector_of(kind: Kind, owner: Obj) -> LabelSelector:
-    """The owner's pod selector. In a ReplicationController it is a plain map."""
+    """Return the owner's pod selector. In a ReplicationController it is a plain map."""
     selector = owner["spec"].get("selector")
     return from_map(selector) if kind is REPLICATION_CONTROLLERS else from_object(selector)
 
@@ -83,8 +83,8 @@ class PodFleet:
         self._doubtful.pop(where, None)
 
     async def claimed(self, where: str, owner: Obj, *, finished: bool = False) -> list[Obj]:
-        """The owner's pods, after adopting matching orphans and releasing pods that no longer
-        match.
+        """Return the owner's pods, after adopting matching orphans and releasing pods that no
+        longer match.
 
         Finished pods are only included if `finished`.
         """
@@ -102,7 +102,7 @@ class PodFleet:
         return [*claims.owned, *claims.adopt]
 
     def refreshed(self, where: str, pods: Sequence[Obj]) -> list[Obj]:
-        """The pods, updated by what `change` has done."""
+        """Return the pods, updated by what `change` has done."""
         return self._expectations.applied(where, pods)
 
     async def change(self, where: str, owner: Obj, actions: Sequence[Action]) -> None:

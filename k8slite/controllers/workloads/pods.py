@@ -35,12 +35,12 @@ def phase(pod: Obj) -> str:
 
 
 def is_terminal(pod: Obj) -> bool:
-    """Whether it has finished and will not run again."""
+    """Return whether it has finished and will not run again."""
     return phase(pod) in ("Succeeded", "Failed")
 
 
 def is_active(pod: Obj) -> bool:
-    """Whether it counts as a replica: neither finished nor terminating."""
+    """Return whether it counts as a replica: neither finished nor terminating."""
     return not is_terminal(pod) and not deleting(pod)
 
 
@@ -49,7 +49,9 @@ def is_ready(pod: Obj) -> bool:
 
 
 def available_in(pod: Obj, min_ready_seconds: int, now: float) -> float:
-    """Seconds until a ready pod is available (0 or less: it is); infinity if it is not ready."""
+    """Return the seconds until a ready pod is available (0 or less: it is), or infinity if it is
+    not ready.
+    """
     condition = get_condition(pod, "Ready")
     if condition is None or condition.get("status") != "True":
         return float("inf")
@@ -60,19 +62,19 @@ def available_in(pod: Obj, min_ready_seconds: int, now: float) -> float:
 
 
 def kept_status(owner: Obj) -> Obj:
-    """The conditions in the status, which other components may have written."""
+    """Return the conditions in the status, which other components may have written."""
     conditions = (owner.get("status") or {}).get("conditions")
     return {"conditions": conditions} if conditions else {}
 
 
 def node_index(pod: Obj) -> list[str]:
-    """Index: pods by node."""
+    """Index pods by node."""
     node = pod["spec"].get("nodeName")
     return [node] if node else []
 
 
 def pod_from_template(template: Obj, owner_kind: Kind, owner: Obj) -> Obj:
-    """A new pod from a template, with its owner. The API server completes its name."""
+    """Return a new pod from a template, with its owner. The API server completes its name."""
     given = template.get("metadata") or {}
     metadata: Obj = {
         "generateName": f"{name(owner)}-",
@@ -91,7 +93,7 @@ def pod_from_template(template: Obj, owner_kind: Kind, owner: Obj) -> Obj:
 
 
 def restarts_of(pods: Iterable[Obj]) -> int:
-    """Container restarts in unfinished pods with restartPolicy OnFailure."""
+    """Return the container restarts in unfinished pods with restartPolicy OnFailure."""
     return sum(
         container.get("restartCount", 0)
         for pod in pods

@@ -66,7 +66,8 @@ def plan(
 ) -> Plan:
     """Plan which pods to create or delete to reach the desired replica count.
 
-    `pods`: those of this set. `related`: also those of its siblings. `now`: wall-clock seconds.
+    `pods` holds those of this set. `related`: also those of its siblings. `now`: wall-clock
+    seconds.
     """
     wanted = replica_set["spec"].get("replicas", 1)
     active = [pod for pod in pods if is_active(pod)]
@@ -86,7 +87,7 @@ def plan(
 
 
 def status_of(replica_set: Obj, pods: Sequence[Obj], failure: Obj | None, now: float) -> Obj:
-    """The new status. `failure`: the ReplicaFailure condition, or None."""
+    """Return the new status. `failure` is the ReplicaFailure condition, or None."""
     active = [pod for pod in pods if is_active(pod)]
     template = replica_set["spec"]["template"].get("metadata", {}).get("labels") or {}
     counts = {
@@ -174,7 +175,7 @@ async def _run(context: Context, kind: Kind, component: str) -> None:
 
 
 def _related(fleet: PodFleet, replica_set: Obj, pods: Sequence[Obj]) -> Sequence[Obj]:
-    """The pods of all sets with the same controller, to spread deletions over nodes."""
+    """Return the pods of all sets with the same controller, to spread deletions over nodes."""
     owners = controller_uid_index(replica_set)
     if owners[0].startswith("orphan/"):
         return pods

@@ -42,7 +42,10 @@ FNV_OFFSET, FNV_PRIME = 0x811C9DC5, 0x01000193
 
 
 def template_hash(template: Obj, collision_count: int) -> str:
-    """The pod-template-hash. Another collision count gives another hash for the same template."""
+    """Return the pod-template-hash.
+
+    Another collision count gives another hash for the same template.
+    """
     data = orjson.dumps(template, option=orjson.OPT_SORT_KEYS)
     if collision_count:
         data += collision_count.to_bytes(4, "little")
@@ -53,7 +56,7 @@ def template_hash(template: Obj, collision_count: int) -> str:
 
 
 def without_hash(template: Obj) -> Obj:
-    """The template without the hash label, as it is in the Deployment."""
+    """Return the template without the hash label, as it is in the Deployment."""
     labels = (template.get("metadata") or {}).get("labels") or {}
     if HASH_LABEL not in labels:
         return template
@@ -62,7 +65,7 @@ def without_hash(template: Obj) -> Obj:
 
 
 def find_new(deployment: Obj, replica_sets: Sequence[Obj]) -> Obj | None:
-    """The oldest ReplicaSet with the Deployment's current template, or None."""
+    """Return the oldest ReplicaSet with the Deployment's current template, or None."""
     template = _bare(deployment["spec"]["template"])
     for replica_set in sorted(replica_sets, key=_age):
         if _bare(without_hash(replica_set["spec"]["template"])) == template:
@@ -75,12 +78,15 @@ def revision_of(obj: Obj) -> int:
 
 
 def carried_annotations(deployment: Obj) -> dict[str, str]:
-    """The Deployment's annotations that are copied to its ReplicaSets."""
+    """Return the Deployment's annotations that are copied to its ReplicaSets."""
     return {k: v for k, v in meta.annotations(deployment).items() if k not in NOT_CARRIED}
 
 
 def with_revision(annotations: dict[str, str], revision: int) -> dict[str, str]:
-    """Annotations for a ReplicaSet that gets this revision. Earlier ones go to its history."""
+    """Return the annotations for a ReplicaSet that gets this revision.
+
+    Earlier ones go to its history.
+    """
     old = annotations.get(REVISION, "")
     if is_count(old) and int(old) >= revision:
         return annotations
@@ -94,7 +100,9 @@ def with_revision(annotations: dict[str, str], revision: int) -> dict[str, str]:
 
 
 def with_replicas(annotations: dict[str, str], desired: int, most: int) -> dict[str, str]:
-    """Annotations with the size of the Deployment for which the ReplicaSet was scaled."""
+    """Return the annotations with the size of the Deployment for which the ReplicaSet
+    was scaled.
+    """
     return {**annotations, DESIRED: str(desired), MAX: str(most)}
 
 
@@ -107,7 +115,7 @@ def max_replicas(replica_set: Obj) -> int | None:
 
 
 def new_replica_set(deployment: Obj, collision_count: int) -> Obj:
-    """A ReplicaSet for the current template, without replicas, revision and owner."""
+    """Return a ReplicaSet for the current template, without replicas, revision and owner."""
     spec = deployment["spec"]
     template = copy(spec["template"])
     digest = template_hash(template, collision_count)

@@ -26,7 +26,7 @@ __all__ = ["roll_back", "wanted_revision"]
 
 
 def wanted_revision(deployment: Obj) -> int | None:
-    """The requested revision; None if there is none or it is invalid."""
+    """Return the requested revision, or None if there is none or it is invalid."""
     return int_or_none(meta.annotations(deployment).get(ROLLBACK_TO, ""))
 
 

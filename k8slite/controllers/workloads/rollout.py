@@ -30,7 +30,7 @@ Sizes = list[tuple[Obj, int]]
 
 
 def replicas(obj: Obj) -> int:
-    """The requested size of a Deployment or ReplicaSet."""
+    """Return the requested size of a Deployment or ReplicaSet."""
     size: int = obj["spec"].get("replicas", 1)
     return size
 
@@ -86,7 +86,7 @@ def pod_count(value: int | str, size: int, rounding: type[int] | object = math.c
 
 
 def new_size(deployment: Obj, replica_sets: Sequence[Obj], new: Obj) -> int:
-    """The next size of the newest ReplicaSet. `replica_sets`: all, including the newest."""
+    """Return the next size of the newest ReplicaSet. `replica_sets`: all, including the newest."""
     wanted = replicas(deployment)
     if replicas(new) >= wanted or not is_rolling(deployment):
         return wanted
@@ -95,7 +95,7 @@ def new_size(deployment: Obj, replica_sets: Sequence[Obj], new: Obj) -> int:
 
 
 def old_sizes(deployment: Obj, old: Sequence[Obj], new: Obj | None) -> Sizes:
-    """The next sizes of the old ReplicaSets in a rolling update; only those that change.
+    """Return the next sizes of the old ReplicaSets in a rolling update; only those that change.
 
     Unavailable pods are removed first, then others as far as maxUnavailable allows.
     """
@@ -126,7 +126,7 @@ def old_sizes(deployment: Obj, old: Sequence[Obj], new: Obj | None) -> Sizes:
 
 
 def is_scaling(deployment: Obj, replica_sets: Iterable[Obj]) -> bool:
-    """Whether the Deployment's size changed since its sets were last scaled."""
+    """Return whether the Deployment's size changed since its sets were last scaled."""
     return any(
         replicas(o) > 0 and desired_replicas(o) not in (None, replicas(deployment))
         for o in replica_sets
@@ -134,7 +134,7 @@ def is_scaling(deployment: Obj, replica_sets: Iterable[Obj]) -> bool:
 
 
 def proportional_sizes(deployment: Obj, new: Obj | None, old: Sequence[Obj]) -> Sizes:
-    """The sizes after the Deployment was scaled, possibly during a rollout or while paused.
+    """Return the sizes after the Deployment was scaled, possibly during a rollout or while paused.
 
     If only one ReplicaSet has pods, it gets the whole size. After a complete rollout, the others
     become empty. Otherwise all are scaled in proportion, and the largest one gets the rounding

@@ -66,7 +66,7 @@ def claims_of(stateful_set: Obj, number: int) -> list[Action]:
 
 
 def is_claim_of(stateful_set: Obj, claim: Obj) -> bool:
-    """Whether the claim belongs to a pod of the StatefulSet, by its name."""
+    """Return whether the claim belongs to a pod of the StatefulSet, by its name."""
     stem, _, number = name(claim).rpartition("-")
     templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
     return (
@@ -77,7 +77,7 @@ def is_claim_of(stateful_set: Obj, claim: Obj) -> bool:
 
 
 def hindered(pod: Obj, claim_named: Callable[[str], Obj | None]) -> str:
-    """The name of a claim whose deletion a new pod must wait for; "" if there is none."""
+    """Return the name of a claim whose deletion a new pod must wait for, or "" if there is none."""
     for volume in pod["spec"].get("volumes") or ():
         own = (volume.get("persistentVolumeClaim") or {}).get("claimName")
         claim = claim_named(make_key(namespace(pod), own)) if own else None
@@ -92,8 +92,10 @@ def plan_owners(
     numbers: range,
     claim_named: Callable[[str], Obj | None],
 ) -> list[Action]:
-    """Set the owners of claims according to the policy. `pods`: by ordinal. `numbers`: the desired
-    ordinals. Claims with another controller get none of ours.
+    """Set the owners of claims according to the policy.
+
+    `pods` is keyed by ordinal. `numbers` gives the desired ordinals. Claims with another controller
+    get none of ours.
     """
     actions: list[Action] = []
     for number, pod in pods:
@@ -111,7 +113,7 @@ def plan_owners(
 
 
 def owners_of(claim: Obj, stateful_set: Obj, pod: Obj, *, scaled_down: bool) -> list[Obj] | None:
-    """The new ownerReferences of the claim; None if they are correct."""
+    """Return the new ownerReferences of the claim, or None if they are correct."""
     now = claim["metadata"].get("ownerReferences") or []
     ours = (uid(stateful_set), uid(pod))
     controller = controller_of(claim)
@@ -128,10 +130,10 @@ def owners_of(claim: Obj, stateful_set: Obj, pod: Obj, *, scaled_down: bool) -> 
 
 
 def _roles(references: list[Obj]) -> dict[str, bool]:
-    """Whether each owner is the controller, by uid."""
+    """Return whether each owner is the controller, by uid."""
     return {each["uid"]: bool(each.get("controller")) for each in references}
 
 
 def _refers_to_former_pod(reference: Obj, pod: Obj) -> bool:
-    """Whether it refers to an earlier pod with the same name."""
+    """Return whether it refers to an earlier pod with the same name."""
     return bool(reference["kind"] == "Pod" and reference["name"] == name(pod))

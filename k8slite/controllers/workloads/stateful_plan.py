@@ -34,7 +34,7 @@ POD_INDEX = "apps.kubernetes.io/pod-index"
 
 
 def update_revision(stateful_set: Obj) -> str:
-    """The name of the current template's revision, which is in the labels of its pods."""
+    """Return the name of the current template's revision, which is in the labels of its pods."""
     return f"{name(stateful_set)}-{revision_hash(stateful_set)}"
 
 
@@ -44,13 +44,13 @@ def current_revision(stateful_set: Obj) -> str:
 
 
 def ordinal_of(stateful_set: Obj, pod: Obj) -> int | None:
-    """The pod's ordinal; None if its name does not match the StatefulSet."""
+    """Return the pod's ordinal, or None if its name does not match the StatefulSet."""
     owner, _, number = name(pod).rpartition("-")
     return int(number) if owner == name(stateful_set) and number.isdigit() else None
 
 
 def partition_of(stateful_set: Obj) -> int:
-    """The partition of a rolling update; 0 for OnDelete."""
+    """Return the partition of a rolling update, or 0 for OnDelete."""
     strategy = stateful_set["spec"].get("updateStrategy") or {}
     rolling = strategy.get("rollingUpdate") or {}
     partition: int = rolling.get("partition") or 0
@@ -63,13 +63,13 @@ def start_of(stateful_set: Obj) -> int:
 
 
 def numbers_of(stateful_set: Obj) -> range:
-    """The ordinals of the desired pods."""
+    """Return the ordinals of the desired pods."""
     start = start_of(stateful_set)
     return range(start, start + stateful_set["spec"].get("replicas", 1))
 
 
 def max_unavailable(stateful_set: Obj) -> int:
-    """The limit for rolling updates, at least 1. Percentages are rounded down."""
+    """Return the limit for rolling updates, at least 1. Percentages are rounded down."""
     rolling = (stateful_set["spec"].get("updateStrategy") or {}).get("rollingUpdate") or {}
     value = rolling.get("maxUnavailable")
     if value is None:
@@ -120,8 +120,10 @@ def plan(
 
 
 def _may_go(stateful_set: Obj, condemned: Sequence[Obj], now: float) -> bool:
-    """Whether the highest surplus pod may be deleted: it is available, or it is the only
-    unavailable one. So a scale-down does not make an outage worse.
+    """Return whether the highest surplus pod may be deleted: it is available, or it is the only
+    unavailable one.
+
+    So a scale-down does not make an outage worse.
     """
     min_ready = stateful_set["spec"].get("minReadySeconds", 0)
     lower = condemned[1:]
@@ -184,7 +186,7 @@ def _identity(own: str, number: int) -> dict[str, str]:
 
 
 def _recreation(stateful_set: Obj, pod: Obj) -> Note:
-    """The event for replacing a finished pod."""
+    """Return the event for replacing a finished pod."""
     failed = phase(pod) == "Failed"
     how, kind = ("failed", "Warning") if failed else ("terminated", "Normal")
     owner = f"{namespace(stateful_set)}/{name(stateful_set)}"
@@ -253,7 +255,7 @@ def _update_together(
 
 
 def _revision_for(stateful_set: Obj, number: int, templates: Mapping[str, Obj]) -> str:
-    """The revision for a new pod. Below the partition it is the old one."""
+    """Return the revision for a new pod. Below the partition it is the old one."""
     current = current_revision(stateful_set)
     keeps = number < start_of(stateful_set) + partition_of(stateful_set)
     return current if keeps and current in templates else update_revision(stateful_set)
@@ -284,7 +286,7 @@ def _new_pod(stateful_set: Obj, number: int, templates: Mapping[str, Obj]) -> Ob
 
 
 def status_of(stateful_set: Obj, pods: Sequence[Obj], now: float) -> Obj:
-    """The status. After a complete rollout, the new revision becomes the current one."""
+    """Return the status. After a complete rollout, the new revision becomes the current one."""
     current, update = current_revision(stateful_set), update_revision(stateful_set)
     min_ready = stateful_set["spec"].get("minReadySeconds", 0)
     numbered = [p for p in pods if ordinal_of(stateful_set, p) is not None]

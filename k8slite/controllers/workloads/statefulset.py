@@ -137,7 +137,7 @@ def _owners(claim: Obj) -> object:
 
 
 def _live_hashes(stateful_set: Obj, pods: Sequence[Obj]) -> list[str]:
-    """The hashes of revisions that pods or the status refer to."""
+    """Return the hashes of revisions that pods or the status refer to."""
     status = stateful_set.get("status") or {}
     names = [*(labels(p).get(HASH_LABEL, "") for p in pods), status.get("currentRevision", "")]
     return [revision.rpartition("-")[2] for revision in names]

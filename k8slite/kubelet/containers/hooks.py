@@ -16,7 +16,10 @@ HTTP_SECONDS = 30.0
 async def run_hook(
     host: Host, runtime: Runtime, container: Obj, container_id: str, hook: Obj, pod_ip: str
 ) -> str:
-    """Run the hook; return "" on success, else an error message. The caller sets the timeout."""
+    """Run the hook, and return "" on success, else an error message.
+
+    The caller sets the timeout.
+    """
     if hook.get("exec"):
         command = tuple(hook["exec"].get("command") or ())
         try:

@@ -60,7 +60,7 @@ PROPAGATION = {"HostToContainer": "slave", "Bidirectional": "shared"}
 
 
 class VolumeFailure(ConfigFailure):
-    """A volume could not be set up; the text is the event's message."""
+    """Raised when a volume could not be set up. The message is the event's message."""
 
 
 class PodVolumes:
@@ -79,7 +79,7 @@ class PodVolumes:
         self.made_at = min(self.made_at, 1.0)
 
     def are_due(self) -> bool:
-        """Whether changed ConfigMaps and expiring tokens should be looked for."""
+        """Return whether changed ConfigMaps and expiring tokens should be looked for."""
         interval = 0.8 * self._context.config.timings.resync  # at each resync
         return self._context.host.now() >= self.made_at + interval
 
@@ -99,7 +99,7 @@ class PodVolumes:
     async def make(self, pod: Obj, pod_ip: str) -> None:
         """Create or update all volumes except images (see `unpack_images`).
 
-        Raises VolumeFailure, ApiError, ClientError.
+        Raises VolumeFailure, ApiError or ClientError.
         """
         contents = await self._contents(pod, pod_ip)
         self._read_only = frozenset(
@@ -149,7 +149,7 @@ class PodVolumes:
                 raise _failure(name, error) from None
 
     def _on_machine(self, path: str) -> tuple[str, bool]:
-        """Where a path of the node is, and whether it is read-only."""
+        """Return where a path of the node is, and whether it is read-only."""
         plain = os.path.normpath(path)
         for inner, outer, read_only in self._context.config.host_paths:
             if f"{plain}/".startswith(f"{inner}/"):
@@ -231,9 +231,9 @@ class PodVolumes:
         return contents
 
     def variable_files(self, container: Obj) -> dict[tuple[str, str], str | None]:
-        """The environment files (`fileKeyRef`) for the container; None for missing files.
+        """Return the environment files (`fileKeyRef`) for the container, or None for missing files.
 
-        Blocking file access, for a thread. Raises ConfigFailure, OSError.
+        Blocking file access, for a thread. Raises ConfigFailure or OSError.
         """
         found: dict[tuple[str, str], str | None] = {}
         for name, file in file_references(container):
@@ -251,9 +251,9 @@ class PodVolumes:
     def mounts(
         self, pod: Obj, container: Obj, env: dict[str, str], pod_ip: str, attempt: int
     ) -> tuple[tuple[Mount, ...], str]:
-        """The container's mounts, and the path of its termination message.
+        """Return the container's mounts, and the path of its termination message.
 
-        Blocking file access, for a thread. Raises ConfigFailure, OSError.
+        Blocking file access, for a thread. Raises ConfigFailure or OSError.
         """
         mounts = [self._mount(entry, env) for entry in container.get("volumeMounts") or ()]
         mounts += [_with_pods(m, self._context.paths) for m in mounts if self._is_log(m)]
@@ -279,7 +279,7 @@ class PodVolumes:
         return tuple(mounts), str(message)
 
     def devices(self, container: Obj) -> tuple[Device, ...]:
-        """The block devices for the container. Raises ConfigFailure."""
+        """Return the block devices for the container. Raises ConfigFailure."""
         found = []
         for entry in container.get("volumeDevices") or ():
             device = self._devices.get(entry["name"])
@@ -290,8 +290,8 @@ class PodVolumes:
         return tuple(found)
 
     def _shared_memory(self, pod: Obj) -> str:
-        """The host path of the pod's shared /dev/shm; "" if the runtime provides it, or if there is
-        only one container.
+        """Return the host path of the pod's shared /dev/shm, or "" if the runtime provides it, or
+        if there is only one container.
         """
         if self._context.runtime.features.shared_memory:
             return ""
@@ -365,8 +365,10 @@ def _with_pods(logs: Mount, paths: Paths) -> Mount:
 
 
 def below(path: Path, sub: str) -> Path:
-    """The path of a `subPath` in the volume. Missing directories are created with the volume's
-    mode. Symbolic links must not lead out of the volume. Raises ConfigFailure, OSError.
+    """Return the path of a `subPath` in the volume.
+
+    Missing directories are created with the volume's mode. Symbolic links must not lead out of the
+    volume. Raises ConfigFailure or OSError.
     """
     target = path / sub
     if ".." in Path(sub).parts or Path(sub).is_absolute():

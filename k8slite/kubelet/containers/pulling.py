@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 async def ensure_image(context: Context, pod: Obj, image: str, policy: str, name: str) -> None:
     """Make a container's image available, pulling it if the pull policy requires that.
 
-    `policy`: Always, IfNotPresent or Never. `name`: the container's name, for events.
+    `policy`: Always, IfNotPresent or Never. `name` is the container's name, for events.
 
     Raises StartProblem.
     """
@@ -81,7 +81,7 @@ def _with_substitute(image: Image, text: str) -> str:
 
 
 async def _credentials(context: Context, pod: Obj, reference: Reference) -> tuple[Credential, ...]:
-    """Credentials from the pod's pull secrets, then from the node's configuration."""
+    """Return the credentials from the pod's pull secrets, then from the node's configuration."""
     keyring, missing = Keyring(), []
     for entry in pod["spec"].get("imagePullSecrets") or ():
         secret = entry.get("name")
@@ -105,7 +105,7 @@ async def _credentials(context: Context, pod: Obj, reference: Reference) -> tupl
 
 
 def _of_node(path: str, repository: str) -> list[Credential]:
-    """Credentials from docker's configuration file, or from its credential helper."""
+    """Return the credentials from docker's configuration file, or from its credential helper."""
     keyring = Keyring()
     try:
         config = Path(path).read_bytes()

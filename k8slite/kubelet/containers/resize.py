@@ -39,7 +39,7 @@ Allocated = Mapping[str, Obj]
 class Resize:
     """The decision about an in-place pod resize.
 
-    `refused`: reason (Deferred, Infeasible) and message if nothing changes. `changed`: the
+    `refused`: reason (Deferred, Infeasible) and message if nothing changes. `changed` gives the
     containers with changed resources, and whether each must be restarted.
     """
 
@@ -52,14 +52,14 @@ def _resizable(pod: Obj) -> list[Obj]:
 
 
 def _resources(container: Obj) -> Obj:
-    """The resizable part of a container's resources."""
+    """Return the resizable part of a container's resources."""
     given = container.get("resources") or {}
     return {part: dict(given[part]) for part in ("requests", "limits") if given.get(part)}
 
 
 def first_allocated(pod: Obj) -> dict[str, Obj]:
-    """The initially allocated resources of a pod: from its status for running containers, else from
-    its spec.
+    """Return the initially allocated resources of a pod: from its status for running containers,
+    else from its spec.
     """
     status = pod.get("status") or {}
     told = [*(status.get("containerStatuses") or ()), *(status.get("initContainerStatuses") or ())]
@@ -77,7 +77,7 @@ def first_allocated(pod: Obj) -> dict[str, Obj]:
 
 
 def with_allocated(pod: Obj, allocated: Allocated) -> Obj:
-    """The pod with its allocated resources."""
+    """Return the pod with its allocated resources."""
     spec = dict(pod["spec"])
     for field in ("containers", "initContainers"):
         if field in spec:
@@ -99,8 +99,8 @@ def _parts(granted: Obj) -> Obj:
 
 
 def differs(pod: Obj, allocated: Allocated) -> dict[str, Obj]:
-    """The containers whose desired resources differ from the allocated ones, by name; POD for
-    pod-level resources.
+    """Return the containers whose desired resources differ from the allocated ones, by name; POD
+    for pod-level resources.
     """
     found = {each["name"]: each for each in _resizable(pod) if each["name"] in allocated}
     if POD in allocated or pod["spec"].get("resources"):
@@ -133,7 +133,7 @@ def plan_resize(
 
 
 def _restarts(container: Obj, allocated: Obj) -> bool:
-    """Whether the change requires a restart according to `resizePolicy`."""
+    """Return whether the change requires a restart according to `resizePolicy`."""
     policies = {
         each["resourceName"]: each["restartPolicy"] for each in container.get("resizePolicy") or ()
     }

@@ -37,7 +37,7 @@ class Resizer:
     _allocated: dict[str, Obj] | None = None
 
     def granted(self, pod: Obj) -> Obj:
-        """The pod with its allocated resources."""
+        """Return the pod with its allocated resources."""
         if self._allocated is None:
             self._allocated = first_allocated(pod)
         return with_allocated(pod, self._allocated)

@@ -40,12 +40,12 @@ def resources_of(pod: Obj, container: Obj, *, pids_max: int, memory_total: int) 
 
 
 def memory_of(capacity: Mapping[str, str]) -> int:
-    """The node's memory capacity in bytes."""
+    """Return the node's memory capacity in bytes."""
     return value(str(capacity["memory"]))
 
 
 def _burstable(memory: int, total: int) -> int:
-    """The oom_score_adj of a Burstable pod: the larger its memory request, the lower."""
+    """Return the oom_score_adj of a Burstable pod: the larger its memory request, the lower."""
     share = 1000 - 1000 * memory // max(total, 1)
     return max(3, min(999, share))
 
@@ -57,8 +57,10 @@ def security_of(
     *,
     groups: Iterable[int] = (),
 ) -> Security:
-    """The container's security context, with the pod's as default. `profiles`: the directory of
-    local seccomp profiles. `groups`: additional groups for the container's devices.
+    """Return the container's security context, with the pod's as default.
+
+    `profiles` is the directory of local seccomp profiles. `groups`: additional groups for the
+    container's devices.
     """
     of_pod = pod["spec"].get("securityContext") or {}
     own = container.get("securityContext") or {}

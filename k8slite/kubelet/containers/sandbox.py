@@ -46,7 +46,7 @@ async def sandbox_config(context: Context, pod: Obj, attempt: int) -> SandboxCon
 
 
 async def _handler(context: Context, pod: Obj) -> str:
-    """The handler of the pod's RuntimeClass; "" for the default."""
+    """Return the handler of the pod's RuntimeClass, or "" for the default."""
     name = pod["spec"].get("runtimeClassName")
     if not name:
         return ""
@@ -55,7 +55,7 @@ async def _handler(context: Context, pod: Obj) -> str:
 
 
 def _resources(context: Context, pod: Obj) -> Resources:
-    """Pod-level limits, if there are any."""
+    """Return the pod-level limits, if there are any."""
     given = pod["spec"].get("resources") or {}
     if not given.get("limits"):
         return Resources()

@@ -55,7 +55,10 @@ class PodSetup:
         return SANDBOX in self._failures
 
     def failures(self, pod: Obj) -> Mapping[str, Failure]:
-        """The last failures by container name. A container with a new image starts afresh."""
+        """Return the last failures by container name.
+
+        A container with a new image starts afresh.
+        """
         for container in all_containers(pod):
             if self._images.get(container["name"]) != container["image"]:
                 self._failures.pop(container["name"], None)

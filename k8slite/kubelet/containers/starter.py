@@ -57,9 +57,10 @@ class Starter:
     volumes: PodVolumes
 
     async def first_attempt(self, pod: Obj, container: Obj) -> int:
-        """The attempt number for a container that the runtime does not know. It is counted from the
-        log files and the pod's status: a host crash loses the runtime's state, and a restored
-        cluster has no logs either.
+        """Return the attempt number for a container that the runtime does not know.
+
+        It is counted from the log files and the pod's status: a host crash loses the runtime's
+        state, and a restored cluster has no logs either.
         """
         if not self.context.on_disk:
             return 0
@@ -195,7 +196,7 @@ class Starter:
         )
 
     async def _target(self, pod: Obj, container: Obj) -> str:
-        """The target container of an ephemeral container. Raises ConfigFailure."""
+        """Return the target container of an ephemeral container. Raises ConfigFailure."""
         name = container.get("targetContainerName")
         if not name:
             return ""
@@ -237,7 +238,7 @@ def link_log(paths: Paths, pod: Obj, config: ContainerConfig, container_id: str)
 
 
 def _count_runs(logs: Path) -> int:
-    """The number of runs according to the log files: `N.log`, and rotated ones."""
+    """Return the number of runs according to the log files: `N.log`, and rotated ones."""
     names = os.listdir(logs) if logs.is_dir() else []
     numbers = [name.partition(".")[0] for name in names]
     return max((int(number) + 1 for number in numbers if number.isdecimal()), default=0)

@@ -27,8 +27,9 @@ SUFFIXES: Final = (".json", ".yaml")
 
 
 def read_specs(directories: Iterable[Path] = DIRECTORIES) -> list[Obj]:
-    """All specifications, highest precedence last. Invalid files are ignored, as they may belong to
-    others.
+    """Return all specifications, highest precedence last.
+
+    Invalid files are ignored, as they may belong to others.
     """
     found = []
     for directory in directories:
@@ -45,7 +46,9 @@ def read_specs(directories: Iterable[Path] = DIRECTORIES) -> list[Obj]:
 
 
 def grant_of(names: Sequence[str], specs: Sequence[Obj]) -> Grant:
-    """The container edits for these devices, with each specification's common edits once. Pure.
+    """Return the container edits for these devices, with each specification's common edits once.
+
+    Pure.
 
     Raises ConfigFailure for unknown devices.
     """

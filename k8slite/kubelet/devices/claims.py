@@ -52,8 +52,10 @@ class Share:
     device: str = ""
 
     def serves(self, request: str) -> bool:
-        """Whether a container that uses this request of the claim ("" for all) gets the device. For
-        a chosen subrequest the name is `REQUEST/SUBREQUEST`.
+        """Return whether a container that uses this request of the claim ("" for all) gets the
+        device.
+
+        For a chosen subrequest the name is `REQUEST/SUBREQUEST`.
         """
         named = {name.partition("/")[0] for name in self.requests} | {*self.requests}
         return not request or not self.requests or request in named
@@ -61,8 +63,9 @@ class Share:
 
 @attrs.define
 class Prepared:
-    """A claim in use on this node. `drivers`: the devices each has prepared; None if it has not
-    yet.
+    """A claim in use on this node.
+
+    `drivers` gives the devices each has prepared; None if it has not yet.
     """
 
     namespace: str
@@ -73,8 +76,10 @@ class Prepared:
 
 
 def claims_of(pod: Obj) -> dict[str, tuple[str, bool]]:
-    """The pod's claims by their names in the pod: the ResourceClaim's name, and whether it was
-    generated for the pod. Pure. Raises ConfigFailure if one does not exist yet.
+    """Return the pod's claims by their names in the pod: the ResourceClaim's name, and whether it
+    was generated for the pod.
+
+    Pure. Raises ConfigFailure if one does not exist yet.
     """
     status = pod.get("status") or {}
     made = {
@@ -95,7 +100,7 @@ def claims_of(pod: Obj) -> dict[str, tuple[str, bool]]:
 
 
 def requests_of(pod: Obj, container: Obj) -> list[tuple[str, str]]:
-    """A container's claims by their names in the pod, each with a request or "". Pure."""
+    """Return a container's claims by their names in the pod, each with a request or "". Pure."""
     wanted = [
         (each["name"], each.get("request") or "")
         for each in (container.get("resources") or {}).get("claims") or ()
@@ -108,13 +113,13 @@ def requests_of(pod: Obj, container: Obj) -> list[tuple[str, str]]:
 
 
 def devices_for(prepared: Prepared, request: str) -> list[str]:
-    """The CDI names of a claim's devices for a request. Pure."""
+    """Return the CDI names of a claim's devices for a request. Pure."""
     shares = [share for each in prepared.drivers.values() for share in each or ()]
     return [name for share in shares if share.serves(request) for name in share.cdi]
 
 
 def check_driver(plugin: Plugin) -> str:
-    """Why the driver cannot be registered; "" if it can. Pure."""
+    """Return why the driver cannot be registered, or "" if it can. Pure."""
     from k8slite.kubelet.devices.claim_messages import VERSIONS
 
     if any(version in VERSIONS for version in plugin.versions):
@@ -170,7 +175,7 @@ class ClaimManager:
     # ------------------------------------------------------------ prepare
 
     async def prepare(self, pod: Obj) -> None:
-        """Prepare all claims of the pod. Raises ConfigFailure, OSError."""
+        """Prepare all claims of the pod. Raises ConfigFailure or OSError."""
         claims = claims_of(pod)
         if not claims:
             return
@@ -231,7 +236,7 @@ class ClaimManager:
     # ------------------------------------------------------------ containers
 
     async def grant(self, pod: Obj, container: Obj) -> Grant:
-        """What a container needs for its claims. Raises ConfigFailure."""
+        """Return what a container needs for its claims. Raises ConfigFailure."""
         wanted = requests_of(pod, container)
         if not wanted:
             return Grant()
@@ -248,7 +253,7 @@ class ClaimManager:
         return grant_of(names, await trio.to_thread.run_sync(read_specs, self.cdi))
 
     def health(self, pod: Obj, container: Obj) -> list[Obj]:
-        """The health of the container's devices from claims."""
+        """Return the health of the container's devices from claims."""
         found = []
         for each in (container.get("resources") or {}).get("claims") or ():
             try:
@@ -271,7 +276,7 @@ class ClaimManager:
         return found
 
     def used(self, pod: Obj, container: Obj) -> Iterator[tuple[Prepared, str, Share]]:
-        """The devices of a running container, each with its claim and driver."""
+        """Yield the devices of a running container, each with its claim and driver."""
         claims, namespace = claims_of(pod), pod["metadata"]["namespace"]
         for name, request in requests_of(pod, container):
             known = self._known.get((namespace, claims[name][0])) if name in claims else None
@@ -283,7 +288,7 @@ class ClaimManager:
     # ------------------------------------------------------------ unprepare
 
     async def unprepare(self, pod_uid: str) -> None:
-        """Unprepare the pod's claims. Idempotent. Raises ConfigFailure, OSError."""
+        """Unprepare the pod's claims. Idempotent. Raises ConfigFailure or OSError."""
         own = [each for each in self._known.values() if pod_uid in each.pods]
         for each in own:
             if each.pods == {pod_uid}:
@@ -313,7 +318,7 @@ class ClaimManager:
         return plugin
 
     async def _ask(self, driver: str, name: str, claim: Prepared) -> Any:
-        """The driver's response for one claim. Raises ConfigFailure."""
+        """Return the driver's response for one claim. Raises ConfigFailure."""
         from k8slite.kubelet.devices.claim_messages import MESSAGES, VERSIONS, method
 
         plugin = self._plugin(driver)

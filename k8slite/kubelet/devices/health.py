@@ -30,7 +30,10 @@ MESSAGE_MAX: Final = 1024
 
 
 def health_service(plugin: Plugin) -> str:
-    """The newest health service that both the driver and we support; "" if there is none. Pure."""
+    """Return the newest health service that both the driver and we support, or "" if there is none.
+
+    Pure.
+    """
     return next((each for each in SERVICES if each in plugin.versions), "")
 
 
@@ -43,7 +46,7 @@ class DeviceHealth:
     """By driver, pool and device: the health value, a message, and the time of expiry."""
 
     def of(self, driver: str, pool: str, device: str) -> Obj:
-        """The device's health in the format of the pod's status."""
+        """Return the device's health in the format of the pod's status."""
         word, message, until = self._known.get((driver, pool, device), (0, "", 0.0))
         if until < trio.current_time():
             return {"health": WORDS[0]}

@@ -20,15 +20,15 @@ __all__ = ["Ledger", "NoDevices"]
 
 
 class NoDevices(Exception):
-    """There are not enough free devices; the text is Kubernetes'."""
+    """Raised when there are not enough free devices, with the same message as in Kubernetes."""
 
 
 @attrs.define
 class Ledger:
     """Tracks a node's devices and the containers that they are allocated to.
 
-    `devices`: by resource, device ID to whether it is healthy. `sick`: devices reported as
-    unhealthy by their plugin, also while it is disconnected.
+    `devices` maps each resource and device ID to its health. `sick`: devices reported as unhealthy
+    by their plugin, also while it is disconnected.
     """
 
     devices: dict[str, dict[str, bool]] = attrs.field(factory=dict)
@@ -37,7 +37,7 @@ class Ledger:
     """Device IDs by pod uid, container and resource."""
 
     def counts(self) -> dict[str, tuple[int, int]]:
-        """Total and healthy number of devices, by resource."""
+        """Return the total and healthy number of devices, by resource."""
         return {
             resource: (len(found), sum(found.values())) for resource, found in self.devices.items()
         }
@@ -47,7 +47,7 @@ class Ledger:
         self.devices[resource] = dict.fromkeys(self.devices.get(resource, ()), False)
 
     def health(self, pod: str, container: str) -> list[Obj]:
-        """The health of a container's devices, in the format of its status."""
+        """Return the health of a container's devices, in the format of its status."""
         return [
             {
                 "name": resource,
@@ -64,11 +64,11 @@ class Ledger:
         ]
 
     def all_held(self, pod: str, container: str) -> dict[str, tuple[str, ...]]:
-        """A container's devices, by resource."""
+        """Return a container's devices, by resource."""
         return {own[2]: ids for own, ids in self._taken.items() if own[:2] == (pod, container)}
 
     def healthy(self) -> dict[str, list[str]]:
-        """Healthy devices by resource, free or allocated."""
+        """Return the healthy devices by resource, free or allocated."""
         return {
             resource: sorted(each for each, well in known.items() if well)
             for resource, known in self.devices.items()
@@ -81,7 +81,7 @@ class Ledger:
         return self._taken.get((pod, container, resource), ())
 
     def free(self, resource: str) -> list[str]:
-        """Devices that can be allocated, sorted."""
+        """Return the devices that can be allocated, sorted."""
         taken, known = self.taken(resource), self.devices.get(resource, {})
         return sorted(each for each, healthy in known.items() if healthy and each not in taken)
 
@@ -110,14 +110,14 @@ class Ledger:
         return self._taken[key]
 
     def keep_only(self, pods: Container[str]) -> bool:
-        """Release the devices of all other pods; return whether there were any."""
+        """Release the devices of all other pods, and return whether there were any."""
         gone = [key for key in self._taken if key[0] not in pods]
         for key in gone:
             del self._taken[key]
         return bool(gone)
 
     def release(self, pod: str) -> bool:
-        """Release the devices of a completed pod; return whether it had any."""
+        """Release the devices of a completed pod, and return whether it had any."""
         held = [key for key in self._taken if key[0] == pod]
         for key in held:
             del self._taken[key]

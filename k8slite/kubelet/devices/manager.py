@@ -77,7 +77,7 @@ class DeviceManager:
         self.changed: Callable[[], None] = lambda: None
 
     def counts(self) -> dict[str, tuple[int, int]]:
-        """Total and healthy number of devices, by resource."""
+        """Return the total and healthy number of devices, by resource."""
         return self.ledger.counts()
 
     def keep_only(self, pods: Container[str]) -> None:
@@ -91,7 +91,7 @@ class DeviceManager:
             self.ledger.save(self._directory / CHECKPOINT)
 
     def health(self, pod: Obj, container: Obj) -> list[Obj]:
-        """The health of the container's devices."""
+        """Return the health of the container's devices."""
         return self.ledger.health(pod["metadata"]["uid"], container["name"])
 
     async def allocate(self, pod: Obj, container: Obj) -> Grant:
@@ -166,8 +166,8 @@ class DeviceManager:
         return grant
 
     async def _preferred(self, plugin: _Plugin, free: list[str], amount: int) -> list[str]:
-        """The free devices that the plugin prefers (GetPreferredAllocation), such as neighbouring
-        ones; empty if it has no preference.
+        """Return the free devices that the plugin prefers (GetPreferredAllocation), such as
+        neighbouring ones; empty if it has no preference.
         """
         from k8slite.kubelet.devices.messages import MESSAGES, PREFER
         from raftkv.base.grpc.channel import open_channel, unix

@@ -42,7 +42,7 @@ class Gpus:
     isolated: bool
 
     def find(self) -> dict[str, str]:
-        """The name of each usable GPU's device file, by the GPU's UUID."""
+        """Return the name of each usable GPU's device file, by the GPU's UUID."""
         found = {}
         for path in sorted(self.root.glob(f"{DRIVER}/gpus/*/information")):
             facts = dict(re.findall(r"^(.+?):[ \t]+(.+)$", _text(path), re.MULTILINE))
@@ -53,7 +53,7 @@ class Gpus:
         return found
 
     def grant(self, uuids: Sequence[str], specs: Sequence[Obj]) -> Grant:
-        """What a container needs for these GPUs. `specs`: of CDI. Raises ConfigFailure."""
+        """Return what a container needs for these GPUs. `specs`: of CDI. Raises ConfigFailure."""
         visible = Grant(env=(("CUDA_VISIBLE_DEVICES", ",".join(uuids)),))
         if not self.isolated:
             return visible

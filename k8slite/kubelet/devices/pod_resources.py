@@ -57,7 +57,7 @@ class PodResources:
     async def run(
         self, root: Path, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
-        """Serve below the kubelet's directory. Run forever. Raises OSError."""
+        """Serve below the kubelet's directory. Runs until cancelled. Raises OSError."""
         async with listen_in(root / DIRECTORY) as (_, listener):
             task_status.started()
             await trio.serve_listeners(self.serve, [listener])
@@ -101,7 +101,7 @@ class PodResources:
                 yield pod
 
     def _pod(self, pod: Obj) -> Obj:
-        """The pod as fields of the message."""
+        """Return the pod as fields of the message."""
         meta, spec = pod["metadata"], pod["spec"]
         sidecars = [c for c in spec.get("initContainers") or () if c.get("restartPolicy")]
         return {

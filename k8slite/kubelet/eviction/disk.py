@@ -25,7 +25,7 @@ def with_disk(
     containers: Iterable[ContainerStatus],
     written: Mapping[str, DiskUsage],
 ) -> Using:
-    """`using` with the pod's disk usage added. `written`: by container ID."""
+    """Return `using` with the pod's disk usage added. `written` is keyed by container ID."""
     meta = pod["metadata"]
     logs = paths.pod_logs(meta["namespace"], meta["name"], meta["uid"])
     disk: dict[str, int] = {}

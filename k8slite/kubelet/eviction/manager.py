@@ -44,8 +44,8 @@ DISK = "DiskPressure"
 class EvictionManager:
     """Evicts pods when the node runs low on resources.
 
-    `machine`: measures the host. `evict`: stops a pod, and returns when its containers have
-    exited. `tell`: records an event for the node, with reason and message.
+    `machine` measures the host. `evict` stops a pod, and returns when its containers have exited.
+    `tell` records an event for the node, with reason and message.
     """
 
     config: KubeletConfig
@@ -64,7 +64,7 @@ class EvictionManager:
         return Pressure(self.config.timings.pressure_transition)
 
     def conditions(self) -> frozenset[str]:
-        """The current pressure conditions, such as MemoryPressure."""
+        """Return the current pressure conditions, such as MemoryPressure."""
         return self._pressure.conditions(self.host.now())
 
     async def run(self) -> None:
@@ -94,7 +94,7 @@ class EvictionManager:
         return met(self.config.eviction, observations, before=before)
 
     async def _freed(self, threshold: Threshold) -> bool:
-        """Remove unused images; return whether that was sufficient."""
+        """Remove unused images, and return whether that was sufficient."""
         try:
             await self.runtime.collect_images(ALL_UNUSED)
         except OSError as error:
@@ -132,7 +132,7 @@ class EvictionManager:
         ]
 
     async def _using(self, pods: Sequence[Obj], *, disk: bool) -> dict[str, Using]:
-        """Usage by pod uid."""
+        """Return the usage by pod uid."""
         statuses: dict[str, list[ContainerStatus]] = {}
         for status in await self.runtime.list_containers():
             statuses.setdefault(status.pod_uid, []).append(status)

@@ -63,7 +63,7 @@ def _request(pod: Obj, resource: str) -> int:
 
 
 def rank(pods: Sequence[Obj], using: Mapping[str, Using], resource: str) -> list[Obj]:
-    """The pods that may be evicted, in order of eviction. `using`: by pod uid."""
+    """Return the pods that may be evicted, in order of eviction. `using` is keyed by pod uid."""
 
     def order(pod: Obj) -> tuple[Any, ...]:
         used = using.get(pod["metadata"]["uid"], Using()).of(resource)
@@ -76,7 +76,7 @@ def rank(pods: Sequence[Obj], using: Mapping[str, Using], resource: str) -> list
 
 
 def verdict(pod: Obj, used: Using, threshold: Threshold, seen: Observation) -> Verdict:
-    """The reason and message for the eviction of this pod."""
+    """Return the reason and message for the eviction of this pod."""
     resource = RESOURCE_OF[threshold.signal]
     least, left = (
         _text(resource, threshold.bytes_of(seen.capacity)),
@@ -106,8 +106,8 @@ def _text(resource: str, amount: int) -> str:
 
 
 def over_limits(pod: Obj, used: Using) -> Verdict | None:
-    """The verdict if the pod exceeds its own local storage limits, regardless of the node's free
-    space.
+    """Return the verdict if the pod exceeds its own local storage limits, regardless of the node's
+    free space.
     """
     for volume in pod["spec"].get("volumes") or ():
         limit = (volume.get("emptyDir") or {}).get("sizeLimit")

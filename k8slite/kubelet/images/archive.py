@@ -63,9 +63,9 @@ class LayerSource:
 class ImageSource:
     """An image of an archive.
 
-    `config`: the parsed configuration. `id`: its digest. `digests`: those of the indexes and
-    manifests that lead to the image; `digest` is one of them. `tags`: tags without a repository,
-    by which an OCI layout may tell its images apart.
+    `config` is the parsed configuration. `id` is its digest. `digests` holds those of the indexes
+    and manifests that lead to the image; `digest` is one of them. `tags`: tags without a
+    repository, by which an OCI layout may tell its images apart.
     """
 
     id: str
@@ -143,7 +143,7 @@ class Archive:
         return _distinct(linux)
 
     def image_of(self, digest: str) -> ImageSource:
-        """The image of the manifest or index with this digest among the archive's blobs."""
+        """Return the image of the manifest or index with this digest among the archive's blobs."""
         try:
             image = self._choose([{"digest": digest}], ())
         except MALFORMED as error:
@@ -190,7 +190,10 @@ class Archive:
         )
 
     def _oci_images(self) -> list[ImageSource]:
-        """The images of `index.json`. Entries with the same name are platforms of one image."""
+        """Return the images of `index.json`.
+
+        Entries with the same name are platforms of one image.
+        """
         groups: dict[tuple[str, str], list[dict[str, Any]]] = {}
         for entry in self.json("index.json")["manifests"]:
             name, tag = _name_and_tag(entry.get("annotations") or {})
@@ -205,8 +208,9 @@ class Archive:
         return found
 
     def _choose(self, entries: list[dict[str, Any]], above: tuple[str, ...]) -> ImageSource | None:
-        """The image among an index's entries that suits this host best. `above`: the digests of
-        the indexes that lead here.
+        """Return the image among an index's entries that suits this host best.
+
+        `above` gives the digests of the indexes that lead here.
         """
         if len(above) > INDEXES_MAX:
             raise BadArchive(f"{self._path}: indexes are nested more than {INDEXES_MAX} deep")
@@ -300,7 +304,7 @@ class HashingReader(io.RawIOBase):
 
 
 def _name_and_tag(annotations: dict[str, str]) -> tuple[str, str]:
-    """The image's name, or else its tag. The standard annotation may hold either."""
+    """Return the image's name, or else its tag. The standard annotation may hold either."""
     name, reference = str(annotations.get(IMAGE_NAME, "")), str(annotations.get(REF_NAME, ""))
     if name or not TAG.fullmatch(reference):
         return name or reference, ""
@@ -313,7 +317,7 @@ def _preference(entry: dict[str, Any]) -> tuple[float, str]:
 
 
 def _distinct(images: list[ImageSource]) -> list[ImageSource]:
-    """One entry for each image, with all its names and digests."""
+    """Return one entry for each image, with all its names and digests."""
     found: dict[str, ImageSource] = {}
     for image in images:
         first = found.get(image.id, image)
@@ -338,20 +342,20 @@ def _normal(path: PurePosixPath) -> str:
 
 
 def architecture() -> str:
-    """The host's architecture, as named in images."""
+    """Return the host's architecture, as named in images."""
     machine = platform.machine()
     return ARCHITECTURES.get(machine, machine)
 
 
 def is_for_us(entry: dict[str, Any]) -> bool:
-    """Whether a manifest in an index is for this host; manifests without a platform are for all
-    hosts.
+    """Return whether a manifest in an index is for this host; manifests without a platform are for
+    all hosts.
     """
     return platform_rank(entry) < math.inf
 
 
 def platform_rank(entry: dict[str, Any]) -> float:
-    """How well a manifest in an index fits this host: 0 is best, and inf is not at all."""
+    """Return how well a manifest in an index fits this host: 0 is best, and inf is not at all."""
     where, own = entry.get("platform") or {}, architecture()
     variants = VARIANTS.get(own, ("",))
     named, variant = where.get("architecture"), where.get("variant") or ""
@@ -364,7 +368,10 @@ def platform_rank(entry: dict[str, Any]) -> float:
 
 
 def blob_path(digest: str) -> str:
-    """The path of a blob in an OCI layout. Raises BadArchive unless it is a SHA-256 digest."""
+    """Return the path of a blob in an OCI layout.
+
+    Raises BadArchive unless it is a SHA-256 digest.
+    """
     algorithm, _, value = digest.partition(":")
     if algorithm != "sha256" or not HEX.fullmatch(value):
         raise BadArchive(f"{digest!r} is not a sha256 digest")
@@ -378,7 +385,7 @@ def check_digest(where: str, hexdigest: str, expected: str) -> None:
 
 @contextmanager
 def open_archive(source: str | Path | IO[bytes], spool: Path | None = None) -> Iterator[Archive]:
-    """Open a directory, a file or a stream as an image archive. Raises OSError, BadArchive.
+    """Open a directory, a file or a stream as an image archive. Raises OSError or BadArchive.
 
     The files of a tar are read in any order. So one that is compressed or comes from a pipe is
     first copied to a nameless file in the directory `spool`.
@@ -412,7 +419,7 @@ def open_archive(source: str | Path | IO[bytes], spool: Path | None = None) -> I
 
 
 def _is_plain_file(file: IO[bytes]) -> bool:
-    """Whether the file is seekable, at its beginning, and not compressed."""
+    """Return whether the file is seekable, at its beginning, and not compressed."""
     if not file.seekable() or file.tell():
         return False
     head = file.read(MAGIC_BYTES)

@@ -52,10 +52,10 @@ LOADER_CACHE: Final = "/etc/ld.so.cache"
 class Recipe:
     """The contents and settings of an image to build.
 
-    `root`: a directory or a tar file (`docker export`); None: the built-in image. `files`:
-    files of this host, each with its absolute path in the image. `includes`: files and
-    directories that keep their paths. `packages`: the only Python packages to take, if any.
-    `uses`: what a Python program uses, which selects packages in addition to those.
+    `root` is a directory or a tar file (`docker export`); None: the built-in image. `files`: files
+    of this host, each with its absolute path in the image. `includes`: files and directories that
+    keep their paths. `packages` lists the only Python packages to take, if any. `uses` is what a
+    Python program uses, which selects packages in addition to those.
     """
 
     root: Path | None = None
@@ -101,7 +101,7 @@ def build(
     cache: BuildCache | None = None,
     note: Callable[[str], Any] = lambda sentence: None,
 ) -> StoredImage:
-    """Build and load the image. Raises CannotBuild, InvalidReference, BadArchive, OSError.
+    """Build and load the image. Raises CannotBuild, InvalidReference, BadArchive or OSError.
 
     `report` gets each slow step, and `note` each sentence about what the image lacks.
     """
@@ -262,7 +262,7 @@ def _interpreters_in(base: Path) -> list[str]:
 
 
 def _environment(given: tuple[str, ...], files: HostFiles) -> tuple[str, ...]:
-    """The user's variables, with the directories that the programs need."""
+    """Return the user's variables, with the directories that the programs need."""
     env = {**files.env, **{name: value for name, _, value in (e.partition("=") for e in given)}}
     if "PATH" in env:
         path = [*env["PATH"].split(":"), *files.path]
@@ -321,7 +321,7 @@ def _pack_root(root: Path, raw: Path) -> None:
 
 
 def _keep(layout: Path, raw: Path) -> tuple[str, int]:
-    """Move a layer into the layout; return its digest and size."""
+    """Move a layer into the layout, and return its digest and size."""
     with open(raw, "rb") as file:
         digest = "sha256:" + hashlib.file_digest(file, "sha256").hexdigest()
     size = raw.stat().st_size

@@ -79,7 +79,9 @@ class BuildCache:
             made.rename(self._entries / key)
 
     def entries(self) -> Iterator[tuple[float, int, Path]]:
-        """The time of last use, the size and the path of each entry, abandoned ones included."""
+        """Yield the time of last use, the size and the path of each entry, abandoned
+        ones included.
+        """
         for path in self._entries.glob("*"):
             used_at, size = 0.0, 0
             with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
@@ -112,7 +114,9 @@ class BuildCache:
 
 
 def _listing(top: Path) -> list[tuple[str, int, int, int, int, int]]:
-    """The path, mode, owner and group of all below a directory, and each file's size and time."""
+    """Return the path, mode, owner and group of all below a directory, and each file's size and
+    time.
+    """
     rows, unread = [], [str(top)]
     for directory in unread:  # the list grows to all directories
         for name in sorted(os.listdir(directory)):

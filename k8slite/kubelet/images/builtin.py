@@ -45,7 +45,7 @@ SHIMMED = ("httpd", "sleep", "wget", "true", "false", "hostname", "nc")
 class BuiltinLayer:
     """The layer of the built-in image.
 
-    `is_root`: whether it is a complete root file system, not only programs for processes.
+    `is_root` says whether it is a complete root file system, not only programs for processes.
     """
 
     path: Path
@@ -64,7 +64,7 @@ def find_busybox() -> Path | None:
 
 
 def is_static(program: Path) -> bool:
-    """Whether an ELF file is statically linked, and so runs without libraries."""
+    """Return whether an ELF file is statically linked, and so runs without libraries."""
     return is_elf(program) and not interpreter_of(program)
 
 
@@ -79,7 +79,7 @@ def make_builtin(layers: Path, temporary: Path, *, busybox: Path | None = None) 
 
 
 def make_base(layers: Path, temporary: Path) -> BuiltinLayer:
-    """A root file system with at least `sh` and `sleep`, for `pause` and for built images.
+    """Return a root file system with at least `sh` and `sleep`, for `pause` and for built images.
 
     That is the busybox layer, or else one with the host's own two programs.
     """

@@ -52,7 +52,7 @@ class Pruned(NamedTuple):
 class BlobCache:
     """An on-disk cache of image blobs.
 
-    `layout`: the directory that contains `blobs/sha256`, as an OCI layout does.
+    `layout` is the directory that contains `blobs/sha256`, as an OCI layout does.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -141,7 +141,9 @@ class BlobCache:
 
 
 def cache_directory() -> Path | None:
-    """Where the user's cache is configured to be; None for a user without a home directory."""
+    """Return where the user's cache is configured to be, or None for a user without a home
+    directory.
+    """
     if given := os.environ.get(VARIABLE):
         return Path(given).absolute()
     if os.path.isabs(given := os.environ.get("XDG_CACHE_HOME", "")):
@@ -156,7 +158,7 @@ def cache_directory() -> Path | None:
 
 
 def user_cache() -> BlobCache | None:
-    """The user's cache; None if it cannot be written, or belongs to another user."""
+    """Return the user's cache, or None if it cannot be written, or belongs to another user."""
     directory = cache_directory()
     if directory is None:
         return None
@@ -214,7 +216,7 @@ async def _hexdigest(file: BinaryIO) -> str:
 
 
 def _is_at(file: BinaryIO, path: Path) -> bool:
-    """Whether an open file still has this name."""
+    """Return whether an open file still has this name."""
     try:
         return os.path.samestat(os.fstat(file.fileno()), path.stat())
     except FileNotFoundError:

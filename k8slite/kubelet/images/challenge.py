@@ -21,7 +21,7 @@ class Challenge(NamedTuple):
 
 
 def parse_challenges(header: str) -> list[Challenge]:
-    """All challenges of a header, up to the first syntax error."""
+    """Return all challenges of a header, up to the first syntax error."""
     found: list[Challenge] = []
     at = 0
     while at < len(header):

@@ -24,7 +24,7 @@ ZSTD_WINDOW_MAX: Final = 1 << 31  # what `zstd --long=31` needs
 
 
 class Damaged(Exception):
-    """The compressed data is invalid or incomplete."""
+    """Raised when the compressed data is invalid or incomplete."""
 
 
 class Reader(Protocol):
@@ -32,12 +32,16 @@ class Reader(Protocol):
 
 
 def compression_of(head: bytes) -> str:
-    """The name of the compression of data that begins with these MAGIC_BYTES; "" for none."""
+    """Return the name of the compression of data that begins with these MAGIC_BYTES, or "" for
+    none.
+    """
     return next((name for name, magic in MAGICS.items() if magic.match(head)), "")
 
 
 def decompressed(stream: Reader) -> Reader:
-    """The stream's data, decompressed if it is compressed. The stream need not be seekable.
+    """Return the stream's data, decompressed if it is compressed.
+
+    The stream need not be seekable.
 
     Reading raises Damaged. A zstd stream that was cut off just ends early.
     """
@@ -80,7 +84,7 @@ class _Rejoined(io.RawIOBase):
 
 
 class _Checked:
-    """A decompressor whose errors are raised as Damaged. `error`: the class of its own errors."""
+    """A decompressor whose errors are raised as Damaged. `error` is the class of its own errors."""
 
     def __init__(self, stream: Reader, error: type[Exception]) -> None:
         self._stream = stream

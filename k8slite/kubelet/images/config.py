@@ -24,7 +24,7 @@ class ImageConfig:
     volumes: tuple[str, ...] = ()
 
     def document(self) -> dict[str, Any]:
-        """The value of the field `config` in an image's configuration."""
+        """Return the value of the field `config` in an image's configuration."""
         return {
             "Entrypoint": self.entrypoint,
             "Cmd": self.command,

@@ -58,7 +58,9 @@ class Keyring:
         self._entries.sort(key=lambda entry: entry[0], reverse=True)
 
     def lookup(self, repository: str) -> list[Credential]:
-        """The credentials for an image's `DOMAIN/PATH`, most specific first, without duplicates."""
+        """Return the credentials for an image's `DOMAIN/PATH`, most specific first, without
+        duplicates.
+        """
         return list(
             dict.fromkeys(
                 credential for key, credential in self._entries if _covers(key, repository)
@@ -66,7 +68,9 @@ class Keyring:
         )
 
     def others(self, repository: str) -> list[Credential]:
-        """The credentials for other registries than this image's, with their key in `only_for`."""
+        """Return the credentials for other registries than this image's, with their key in
+        `only_for`.
+        """
         return [
             attrs.evolve(credential, only_for=key)
             for key, credential in self._entries
@@ -104,7 +108,7 @@ def _covers(key: str, repository: str) -> bool:
 
 
 def read_secret(secret: Mapping[str, Any]) -> dict[str, Credential]:
-    """The credentials in a pull secret; empty for other types. Raises BadCredentials."""
+    """Return the credentials in a pull secret; empty for other types. Raises BadCredentials."""
     keys = {CONFIG_KIND: ".dockerconfigjson", OLD_KIND: ".dockercfg"}
     kind = secret.get("type", "")
     data = (secret.get("data") or {}).get(keys.get(kind, ""))
@@ -118,8 +122,9 @@ def read_secret(secret: Mapping[str, Any]) -> dict[str, Credential]:
 
 
 def read_config(raw: bytes) -> dict[str, Credential]:
-    """The `auths` of docker's `config.json`; credential helpers are not called. Raises
-    BadCredentials.
+    """Return the `auths` of docker's `config.json`; credential helpers are not called.
+
+    Raises BadCredentials.
     """
     auths = _parse(raw).get("auths", {})
     if not isinstance(auths, dict):

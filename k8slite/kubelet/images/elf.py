@@ -35,7 +35,7 @@ def is_elf(path: str | Path) -> bool:
 
 
 def interpreter_of(path: str | Path) -> str:
-    """The dynamic loader that a program names; "" for static programs and other files."""
+    """Return the dynamic loader that a program names, or "" for static programs and other files."""
     with open(path, "rb") as file:
         head = file.read(64)
         if len(head) < 64 or head[:4] != MAGIC:
@@ -57,7 +57,8 @@ def interpreter_of(path: str | Path) -> str:
 
 
 def libraries_of(path: str, loader: str) -> Libraries:
-    """All libraries that a program or library needs, by the paths at which the loader opens them.
+    """Return all libraries that a program or library needs, by the paths at which the loader opens
+    them.
 
     For a program, `path` must not be a symbolic link, since `$ORIGIN` is its real directory.
     """
@@ -76,7 +77,7 @@ def libraries_of(path: str, loader: str) -> Libraries:
 
 
 def _trace(command: list[str], library_path: str) -> tuple[dict[str, str], list[str]]:
-    """The paths of libraries by name, and the names of those that are missing."""
+    """Return the paths of libraries by name, and the names of those that are missing."""
     # With this variable, some versions of glibc go on after a missing library. Others name only
     # the first.
     env = {"LD_TRACE_LOADED_OBJECTS": "1", "LD_LIBRARY_PATH": library_path}

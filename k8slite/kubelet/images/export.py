@@ -28,7 +28,7 @@ __all__ = ["architecture", "write_archive"]
 
 
 def write_archive(image: StoredImage, names: Sequence[str], path: Path) -> None:
-    """Write the archive. `names`: the image's names in it. Raises OSError."""
+    """Write the archive. `names` gives the image's names in it. Raises OSError."""
     with tarfile.open(path, "w") as archive, tempfile.TemporaryDirectory(dir=path.parent) as work:
         digests: list[str] = []
         for layer in image.layers:
@@ -74,7 +74,7 @@ class _Digesting:
 
 
 def _write_layer(layer: Path, path: Path) -> str:
-    """Write a layer's directory as a tar; return its digest."""
+    """Write a layer's directory as a tar, and return its digest."""
     with path.open("wb") as file:
         out = _Digesting(file)
         with tarfile.open(fileobj=out, mode="w|", format=tarfile.PAX_FORMAT) as tar:  # type: ignore[call-overload]

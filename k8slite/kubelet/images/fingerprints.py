@@ -17,16 +17,17 @@ COARSE_TICK_NANOSECONDS: Final = 2 * 10**9
 
 
 def digest_of(*values: object) -> str:
-    """The SHA-256 digest of plain values, which must have no sets or objects among them."""
+    """Return the SHA-256 digest of plain values, which must have no sets or objects among them."""
     return hashlib.sha256(ascii(values).encode()).hexdigest()
 
 
 def fingerprint(paths: Iterable[str], since_ns: int, *, exact: bool = False) -> str:
-    """A digest that changes when a file does, appears or goes, or a directory gets other entries.
+    """Return a digest that changes when a file does, appears or goes, or a directory gets other
+    entries.
 
-    It is "" if a file has changed around or after the time `since_ns`, since a further change
-    might then leave the same status. Links are followed and Python's bytecode is ignored, which
-    Python checks by itself, unless `exact` is set.
+    It is "" if a file has changed around or after the time `since_ns`, since a further change might
+    then leave the same status. Links are followed and Python's bytecode is ignored, which Python
+    checks by itself, unless `exact` is set.
     """
     states: list[object] = []
     for path in paths:

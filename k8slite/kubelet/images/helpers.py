@@ -29,8 +29,8 @@ TOKEN: Final = "<token>"
 
 
 def ask_helper(config: bytes, repository: str) -> list[Credential]:
-    """The helper's credentials for an image's `DOMAIN/PATH`; empty if there is no helper or it
-    fails.
+    """Return the helper's credentials for an image's `DOMAIN/PATH`; empty if there is no helper or
+    it fails.
     """
     domain = repository.partition("/")[0]
     server = HUB if domain == "docker.io" else domain

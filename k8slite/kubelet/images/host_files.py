@@ -135,17 +135,17 @@ class HostFiles:
         return libraries.missing
 
     def _outer_links(self) -> Iterator[tuple[str, str]]:
-        """The links that are not below another link."""
+        """Yield the links that are not below another link."""
         for path, target in sorted(self._links.items()):
             if not any(str(parent) in self._links for parent in PurePosixPath(path).parents):
                 yield path, target
 
     def inputs(self) -> list[str]:
-        """All paths whose change could change the result of collecting again."""
+        """Return all paths whose change could change the result of collecting again."""
         return sorted({*self.consulted, *self._files, *self._directories})
 
     def fingerprint(self, since_ns: int) -> str:
-        """A digest of what `write` writes, or "" (see `fingerprints.fingerprint`)."""
+        """Return a digest of what `write` writes, or "" (see `fingerprints.fingerprint`)."""
         directories = sorted(each for each in self._directories if "/__pycache__" not in each)
         files = fingerprint(sorted(self._files), since_ns)
         return files and digest_of(files, directories, sorted(self._links.items()))
@@ -183,7 +183,7 @@ class HostFiles:
 
 
 def walk(top: str, skip: Callable[[str], bool]) -> Iterator[str]:
-    """The paths below a directory, in order, without following links. Raises OSError."""
+    """Yield the paths below a directory, in order, without following links. Raises OSError."""
     for name in sorted(os.listdir(top)):
         path = os.path.join(top, name)
         if not skip(path):

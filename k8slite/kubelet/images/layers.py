@@ -50,8 +50,10 @@ CHUNK_BYTES: Final = 1 << 20
 def unpack_layer(
     stream: Reader, directory: Path, *, owners: bool, below: Sequence[Path] = ()
 ) -> int:
-    """Unpack the layer into `directory`, which must be empty; return the total size of its files in
-    bytes. `below`: the image's layers below this one, uppermost first.
+    """Unpack the layer into `directory`, which must be empty, and return the total size of its
+    files in bytes.
+
+    `below` gives the image's layers below this one, uppermost first.
 
     `owners`: set owners and extended attributes as in the layer; requires root. Raises BadArchive,
     tarfile.TarError (damaged) and OSError (disk full).
@@ -75,7 +77,7 @@ def unpack_layer(
 
 
 def measure_layer(stream: Reader) -> int:
-    """The total size of the layer's files in bytes. Raises tarfile.TarError."""
+    """Return the total size of the layer's files in bytes. Raises tarfile.TarError."""
     return sum(member.size for _, member in _members(stream))
 
 
@@ -128,12 +130,12 @@ def _members(stream: Reader) -> Iterator[tuple[tarfile.TarFile, tarfile.TarInfo]
 
 
 def _raw(text: str) -> bytes:
-    """The bytes of a text in a tar."""
+    """Return the bytes of a text in a tar."""
     return text.encode("utf-8", "surrogateescape")
 
 
 def _split(name: str) -> tuple[str, str]:
-    """The directory and the last part of a name in a tar; both are empty for the root."""
+    """Return the directory and the last part of a name in a tar; both are empty for the root."""
     path = posixpath.normpath(os.fsdecode(_raw(name)).lstrip("/"))
     if path.partition("/")[0] == "..":
         raise BadArchive(f"the layer's entry {name!r} points outside the image")
@@ -186,7 +188,9 @@ class _Layer:
                 _set_time(self._find(member.name), member)
 
     def _is_impossible(self, member: tarfile.TarInfo) -> bool:
-        """Whether it is a device, or a hard link to one, and this process cannot make devices."""
+        """Return whether it is a device, or a hard link to one, and this process cannot make
+        devices.
+        """
         if member.islnk():
             return self._find(member.linkname) in self._left_out
         return (member.ischr() or member.isblk()) and not (self._owners and own_ids().is_whole)
@@ -199,7 +203,7 @@ class _Layer:
         self._left_out.add(path)
 
     def _find(self, name: str) -> str:
-        """Where an entry is on the host. If it is a link itself, that is not followed."""
+        """Return where an entry is on the host. If it is a link itself, that is not followed."""
         directory, last = _split(name)
         return posixpath.join(self._root, _resolve_in(self._root, directory), last)
 
@@ -283,7 +287,7 @@ class _Layer:
 
 
 def _mode_of(path: str) -> int:
-    """The type and mode of a file, or of a link itself; 0 if there is none."""
+    """Return the type and mode of a file, or of a link itself; 0 if there is none."""
     try:
         return os.lstat(path).st_mode
     except OSError as error:

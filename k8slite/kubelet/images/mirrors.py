@@ -39,14 +39,16 @@ FILE: Final = "hosts.toml"
 
 
 class BadHosts(Exception):
-    """An invalid file; the text is for users."""
+    """Raised for an invalid hosts.toml file. The message is shown to users."""
 
 
 @attrs.frozen
 class Host:
-    """A registry host to try. `root`: the base URL of its repositories, without a trailing slash;
-    "": the registry's default address. `stands_for`: the registry that it mirrors; "" for the
-    registry itself. Paths of certificates are absolute.
+    """A registry host to try.
+
+    `root` is the base URL of its repositories, without a trailing slash; "": the registry's default
+    address. `stands_for` is the registry that it mirrors; "" for the registry itself. Paths of
+    certificates are absolute.
     """
 
     root: str
@@ -59,7 +61,10 @@ class Host:
     """Whether it is trusted to say which digest a tag has: the capability `resolve`."""
 
     def context(self, *, verify: bool = True) -> ssl.SSLContext:
-        """The TLS context with the configured CAs and client certificates. Raises OSError."""
+        """Return the TLS context with the configured CAs and client certificates.
+
+        Raises OSError.
+        """
         context = verifying_context() if verify and not self.skip_verify else unverified_context()
         try:
             for path in self.authorities:
@@ -73,18 +78,23 @@ class Host:
 
 
 def _certificates_in(path: str) -> str | bytes:
-    """The content of a certificate file: text for PEM, bytes for DER."""
+    """Return the content of a certificate file: text for PEM, bytes for DER."""
     data = Path(path).read_bytes()
     return data.decode("ascii", "ignore") if b"-----BEGIN" in data else data
 
 
 def own_host(domain: str) -> Host | None:
-    """The settings for a host itself, without its mirrors; None if it has none. Raises BadHosts."""
+    """Return the settings for a host itself, without its mirrors, or None if it has none.
+
+    Raises BadHosts.
+    """
     return next((host for host in _read(domain, os.environ) if not host.stands_for), None)
 
 
 def ways_to(domain: str, environ: Mapping[str, str] = os.environ) -> list[Host | None]:
-    """The hosts to try for a registry's images, in order; None: the registry's default address.
+    """Return the hosts to try for a registry's images, in order; None: the registry's default
+    address.
+
     Raises BadHosts.
     """
     found = _read(domain, environ)
@@ -93,7 +103,7 @@ def ways_to(domain: str, environ: Mapping[str, str] = os.environ) -> list[Host |
 
 
 def hosts_directory(environ: Mapping[str, str] = os.environ) -> str:
-    """The directory of these files, also used by the node's containerd."""
+    """Return the directory of these files, also used by the node's containerd."""
     return environ.get(VARIABLE) or DIRECTORY
 
 
@@ -131,8 +141,9 @@ def _certificate_files(directory: Path) -> list[Host]:
 
 
 def parse_hosts(text: str, domain: str, directory: Path) -> list[Host]:
-    """The hosts in a file, in its order; `server` last, if present. Pure. Raises ValueError,
-    TypeError, AttributeError.
+    """Return the hosts in a file, in its order; `server` last, if present.
+
+    Pure. Raises ValueError, TypeError or AttributeError.
     """
     document = tomllib.loads(text)
     found = []

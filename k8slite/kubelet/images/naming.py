@@ -13,7 +13,7 @@ __all__ = ["name_images"]
 
 
 def name_images(images: Sequence[ImageSource], name: str) -> list[ImageSource]:
-    """The images to load, with their full names. Raises BadArchive, InvalidReference.
+    """Return the images to load, with their full names. Raises BadArchive or InvalidReference.
 
     `name`, unless empty, replaces the names of an archive's only image. Of several images it names
     the only one that has no name, or else selects the one with the same name or tag.

@@ -19,7 +19,7 @@ def is_offline() -> bool:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether a host name or address, without a port, means this machine."""
+    """Return whether a host name or address, without a port, means this machine."""
     if host.lower() == "localhost" or host.lower().endswith(".localhost"):
         return True
     try:
@@ -29,7 +29,7 @@ def is_loopback(host: str) -> bool:
 
 
 def may_contact(domain: str) -> bool:
-    """Whether the setting allows the registry itself or one of its mirrors."""
+    """Return whether the setting allows the registry itself or one of its mirrors."""
     if not is_offline():
         return True
     try:

@@ -71,7 +71,7 @@ print("\\n" + json.dumps({
 
 
 def find_program(name: str, beside: str = "") -> str:
-    """The absolute path of a program, by its path or on PATH. Raises CannotBuild."""
+    """Return the absolute path of a program, by its path or on PATH. Raises CannotBuild."""
     found = (beside and shutil.which(name, path=beside)) or shutil.which(os.path.expanduser(name))
     if found:
         return os.path.abspath(found)
@@ -81,7 +81,7 @@ def find_program(name: str, beside: str = "") -> str:
 
 
 def is_no_source(path: str) -> bool:
-    """Whether a path in a project's directory is hidden, bytecode, or an environment."""
+    """Return whether a path in a project's directory is hidden, bytecode, or an environment."""
     name = os.path.basename(path)
     marks = (os.path.join(path, mark) for mark in ("pyvenv.cfg", "conda-meta"))
     return name.startswith(".") or name == "__pycache__" or any(map(os.path.exists, marks))
@@ -108,7 +108,7 @@ class Programs:
     _loader: str = ""
 
     def add(self, path: str) -> None:
-        """Add a program, and its directory to PATH. Raises CannotBuild, OSError."""
+        """Add a program, and its directory to PATH. Raises CannotBuild or OSError."""
         self._add(path, 0)
         self._put_on_path(path)
 
@@ -229,7 +229,7 @@ class Programs:
             self.files.add_content(os.path.join(prefix, name), loader)
 
     def _choose(self, paths: list[str], stdlib: str) -> Choice | None:
-        """The packages that the program uses, or None if its imports do not decide."""
+        """Return the packages that the program uses, or None if its imports do not decide."""
         if self.uses is None:
             return None
         if self.uses.unseen and not self.packages:
@@ -289,20 +289,22 @@ def _left_out(names: Sequence[str]) -> str:
 
 
 def _java_home(program: Path) -> str:
-    """The JDK or JRE that has this program in its `bin`, or ""."""
+    """Return the JDK or JRE that has this program in its `bin`, or ""."""
     home = program.parent.parent
     is_java = program.parent.name == "bin" and (home / "bin/java").is_file()
     return str(home) if is_java and any(any(home.glob(each)) for each in JAVA_LIBRARIES) else ""
 
 
 def _command_of_env(words: list[str]) -> str:
-    """The program that `env` starts with these arguments."""
+    """Return the program that `env` starts with these arguments."""
     words = [word.removeprefix("-S") for word in words]
     return next((word for word in words if word and word[0] != "-" and "=" not in word), "")
 
 
 def _python_of_launcher(line: str) -> str:
-    """The interpreter in a line `'''exec' PYTHON "$0" "$@"`; if it is computed, only its name."""
+    """Return the interpreter in a line `'''exec' PYTHON "$0" "$@"`; if it is computed, only its
+    name.
+    """
     with contextlib.suppress(ValueError, IndexError):
         if os.path.isabs(path := shlex.split(line)[1]):
             return path
@@ -320,7 +322,7 @@ def _probe(python: str) -> dict[str, Any]:
 
 
 def _conda_prefix(path: str) -> str:
-    """The conda environment that contains a file, or ""."""
+    """Return the conda environment that contains a file, or ""."""
     return next((str(each) for each in Path(path).parents if (each / "conda-meta").is_dir()), "")
 
 
@@ -338,7 +340,9 @@ def _with_dependencies(names: Iterable[str], packages: dict[str, dict[str, Any]]
 def _used_conda_packages(
     prefix: str, packages: dict[str, dict[str, Any]], choice: Choice
 ) -> list[str]:
-    """The packages with chosen modules, and the programs and libraries that the user installed."""
+    """Return the packages with chosen modules, and the programs and libraries that the user
+    installed.
+    """
     required = {name for package in packages.values() for name in _dependencies(package)}
     names = []
     for name, package in packages.items():

@@ -69,9 +69,10 @@ QUICK: Final = Patience(contact_seconds=4.0, contact_attempts=1, wait_seconds=10
 
 
 class PullFailed(Exception):
-    """The image could not be pulled; the text is for users.
+    """Raised when the image could not be pulled. The message is shown to users.
 
-    `not_found`: its registry has no such image. `retry_after`: the seconds that it asks us to wait.
+    `not_found` means that its registry has no such image. `retry_after` gives the seconds that it
+    asks us to wait.
     """
 
     def __init__(self, text: str, *, not_found: bool = False, retry_after: float = 0.0) -> None:
@@ -135,7 +136,9 @@ async def pull(
 
 
 async def _ask_trusted(hosts: Sequence[Sequence[Registry]], tag: str) -> str:
-    """The digest of a tag, from the first host that may resolve tags; "" if none tells it."""
+    """Return the digest of a tag, from the first host that may resolve tags, or "" if none tells
+    it.
+    """
     for registry in (each for registries in hosts for each in registries if each.resolves):
         with contextlib.suppress(RegistryError):  # The pull from that host will report it.
             if digest := await registry.resolve(tag):
@@ -201,7 +204,7 @@ class _Pull:
         return await self._held.enter_async_context(self.cache.hold(digest, download))
 
     async def _get_manifest(self, wanted: str) -> str:
-        """Download a manifest by tag or digest into `_manifests`; return its digest."""
+        """Download a manifest by tag or digest into `_manifests`, and return its digest."""
         found = await self._retry(partial(self.registry.manifest, wanted))
         digest = f"sha256:{hashlib.sha256(found.body).hexdigest()}"
         expected = wanted if ":" in wanted else found.digest
@@ -229,7 +232,9 @@ class _Pull:
     async def _platform_manifest(
         self, reference: Reference, top: str
     ) -> tuple[str, dict[str, Any]]:
-        """The digest and content of the manifest for this machine, below any image indexes."""
+        """Return the digest and content of the manifest for this machine, below any
+        image indexes.
+        """
         digest = top
         for _ in range(INDEXES_MAX):
             tag = reference.tag if digest == top and not reference.digest else ""
@@ -306,7 +311,7 @@ class _Pull:
 
 
 def _pause(error: RegistryError, failures: int, patience: Patience) -> float | None:
-    """The seconds until the next attempt, after so many failures in a row; None: give up."""
+    """Return the seconds until the next attempt, after so many failures in a row; None: give up."""
     if not error.transient:
         return None
     if error.retry_after is not None:
@@ -332,7 +337,7 @@ def _parse(digest: str, body: bytes) -> dict[str, Any]:
 
 
 def _choose(reference: Reference, index: dict[str, Any]) -> str:
-    """The digest of the manifest for this host's platform."""
+    """Return the digest of the manifest for this host's platform."""
     try:
         if fitting := [entry for entry in index["manifests"] if is_for_us(entry)]:
             return str(min(fitting, key=platform_rank)["digest"])

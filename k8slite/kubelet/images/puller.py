@@ -37,7 +37,10 @@ like subprocess.Popen.
 
 
 class PullError(Exception):
-    """The image could not be pulled; the text is for users. `not_found`: its registry lacks it."""
+    """Raised when the image could not be pulled.
+
+    The message is shown to users. `not_found` means that its registry lacks it.
+    """
 
     def __init__(self, text: str, *, not_found: bool = False) -> None:
         super().__init__(text)
@@ -75,7 +78,8 @@ class Puller:
     ) -> StoredImage:
         """Pull the current version of the image. Raises PullError.
 
-        `quick`: the caller has a substitute, so give up within seconds if no registry answers.
+        `quick` means that the caller has a substitute, so give up within seconds if no registry
+        answers.
         """
         request, now = _Request(image, tuple(credentials), quick), trio.current_time()
         self._pulls = {key: each for key, each in self._pulls.items() if each.expires > now}
@@ -143,6 +147,6 @@ async def _run(way: Way, request: bytes) -> subprocess.CompletedProcess[bytes]:
 
 
 def docker_config_path() -> str:
-    """The path of the user's docker `config.json`, which may not exist."""
+    """Return the path of the user's docker `config.json`, which may not exist."""
     directory = os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker")
     return os.path.join(directory, "config.json")

@@ -26,10 +26,10 @@ SETTINGS_BYTES_MAX: Final = 1 << 20
 
 
 def find_python(given: str, source: Path | None) -> str:
-    """The interpreter to use. Raises CannotBuild.
+    """Return the interpreter to use. Raises CannotBuild.
 
-    `given` is an interpreter or an environment's directory. Without it: the active environment,
-    or one beside the source, or `python3` on PATH.
+    `given` is an interpreter or an environment's directory. Without it: the active environment, or
+    one beside the source, or `python3` on PATH.
     """
     if not given:
         home = Path() if source is None else source if source.is_dir() else source.parent
@@ -61,7 +61,7 @@ def python_recipe(
 ) -> Recipe:
     """Complete `settings` with a program: a script, or a directory, or an installed module.
 
-    The image gets the packages that the program uses, or `all_packages`. Raises CannotBuild,
+    The image gets the packages that the program uses, or `all_packages`. Raises CannotBuild or
     OSError.
     """
     script = None
@@ -100,7 +100,9 @@ def python_recipe(
 def _uses(
     settings: Recipe, python: str, files: dict[str, Path], script: Path | None, module: str
 ) -> Uses:
-    """What the source, the included files, the commands and the variables of an image use."""
+    """Return what the source, the included files, the commands and the variables of an
+    image use.
+    """
     command = [*settings.entrypoint, *settings.command, *settings.programs]
     uses = Uses(frozenset([module.partition(".")[0]]) - {""})
     uses |= uses_of_settings(" ".join(command), is_command=bool(command))
@@ -124,7 +126,7 @@ def _uses(
 
 
 def _starts_a_package(entrypoint: tuple[str, ...], python: str) -> bool:
-    """Whether a command runs a module, or a script that the environment has installed."""
+    """Return whether a command runs a module, or a script that the environment has installed."""
     name = os.path.basename(entrypoint[0]) if entrypoint else "python"
     is_script = os.path.isfile(os.path.join(os.path.dirname(python), name))
     is_general = name.startswith(("python", "pypy", "ipython", "jupyter")) or name.endswith("sh")
@@ -142,7 +144,10 @@ def _text_of(path: Path) -> str:
 
 
 def _files_below(directory: Path, top: Path, above: tuple[Path, ...] = ()) -> dict[str, Path]:
-    """The source files in a directory, by their paths relative to `top`. Links are followed."""
+    """Return the source files in a directory, by their paths relative to `top`.
+
+    Links are followed.
+    """
     files, above = {}, (*above, directory.resolve())
     for path in map(Path, walk(str(directory), is_no_source)):
         if path.is_file():
@@ -155,7 +160,7 @@ def _files_below(directory: Path, top: Path, above: tuple[Path, ...] = ()) -> di
 
 
 def _script_with_imports(script: Path) -> dict[str, Path]:
-    """A script, and the modules and packages beside it that it imports, directly or not."""
+    """Return a script, and the modules and packages beside it that it imports, directly or not."""
     home = script.parent
     files, unread = {script.name: script}, [script]
     while unread:

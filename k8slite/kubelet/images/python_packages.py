@@ -58,12 +58,12 @@ def select(wanted: Sequence[str], search_path: list[str]) -> Selection:
 
 
 def normal_name(name: str) -> str:
-    """The name of a package in the form in which pip compares it."""
+    """Return the name of a package in the form in which pip compares it."""
     return re.sub(r"[-_.]+", "-", name.strip()).lower()
 
 
 def needs_of(requirement: str) -> list[tuple[str, str]]:
-    """The package's name with each of its extras, and with "" for the package itself."""
+    """Return the package's name with each of its extras, and with "" for the package itself."""
     parts = REQUIREMENT.match(requirement)
     assert parts is not None
     return [

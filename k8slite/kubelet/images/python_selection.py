@@ -103,9 +103,10 @@ class _Package:
 
 
 def choose(uses: Uses, wanted: Sequence[str], sites: list[str], others: list[str]) -> Choice:
-    """What a program needs of the site-packages `sites`, and of the `others` on its search path.
+    """Return what a program needs of the site-packages `sites`, and of the `others` on its search
+    path.
 
-    `wanted`: more packages, perhaps with extras as for pip. Raises CannotBuild, OSError.
+    `wanted`: more packages, perhaps with extras as for pip. Raises CannotBuild or OSError.
     """
     packages = [package for site in sites for package in _packages_in(site)]
     loose = [each for each in packages if not each.info]
@@ -207,7 +208,10 @@ def _runs_code(path: str) -> bool:
 
 
 def _distribution(site: str, info: str, modules: dict[str, str]) -> _Package:
-    """The package with this directory of metadata. `modules` has the module of each entry."""
+    """Return the package with this directory of metadata.
+
+    `modules` has the module of each entry.
+    """
     package = _Package(normal_name(info.rpartition(".")[0].partition("-")[0]), f"{site}/{info}")
     files = [line.rsplit(",", 2)[0].strip('"') for line in package.read("RECORD").splitlines()]
     declared = package.read("top_level.txt").split()  # Debian's packages have no RECORD
@@ -259,7 +263,7 @@ def _editable_project(package: _Package) -> Path | None:
 
 
 def _module_of(path: str) -> str:
-    """The name by which an entry of the search path is imported, or ""."""
+    """Return the name by which an entry of the search path is imported, or ""."""
     name = os.path.basename(path)
     if found := MODULE.fullmatch(name):
         return found[1]

@@ -57,7 +57,9 @@ class Uses:
 
 
 def imports_in(source: str) -> set[str]:
-    """The top-level modules that source imports, by statements or by calls with a literal name."""
+    """Return the top-level modules that source imports, by statements or by calls with a literal
+    name.
+    """
     lines = [line for line in source.replace("\\\n", " ").split("\n") if "import" in line]
     names = {found[1] for found in IMPORT_CALL.finditer(source) if found[1]}
     for found in IMPORT.finditer("\n".join(lines)):
@@ -66,12 +68,14 @@ def imports_in(source: str) -> set[str]:
 
 
 def strings_in(source: str) -> frozenset[str]:
-    """Names of modules or commands at the start of strings, as in "pkg.mod:Class" or "tool -v"."""
+    """Return the names of modules or commands at the start of strings, as in "pkg.mod:Class" or
+    "tool -v".
+    """
     return _with_parts(name for found in STRING.findall(source) for name in found if name)
 
 
 def uses_of_source(source: str, place: str) -> Uses:
-    """What a Python file uses. `place` is its name for messages."""
+    """Return what a Python file uses. `place` is its name for messages."""
     computed = next((each for each in IMPORT_CALL.finditer(source) if each[1] is None), None)
     line = source.count("\n", 0, computed.start()) + 1 if computed else 0
     return Uses(
@@ -83,7 +87,7 @@ def uses_of_source(source: str, place: str) -> Uses:
 
 
 def uses_of_settings(text: str, *, is_command: bool = False) -> Uses:
-    """What a configuration, a variable or a command may use: any of its words."""
+    """Return what a configuration, a variable or a command may use: any of its words."""
     return Uses(frozenset(imports_in(text)), _with_parts(WORD.findall(text)), is_command)
 
 

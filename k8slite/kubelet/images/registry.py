@@ -74,11 +74,13 @@ def base_url(domain: str) -> tuple[str, bool]:
 
 
 class Registry:
-    """A repository in a registry, for one pull with one credential. All methods raise
-    RegistryError.
+    """A repository in a registry, for one pull with one credential.
 
-    `repository`: `DOMAIN/PATH`. `host`: the mirror or the settings to use, if any. `keyring`: the
-    credentials for mirrors and for the targets of redirects. The other arguments: see `Transport`.
+    All methods raise RegistryError.
+
+    `repository`: `DOMAIN/PATH`. `host` is the mirror or the settings to use, if any. `keyring`
+    gives the credentials for mirrors and for the targets of redirects. The other arguments: see
+    `Transport`.
     """
 
     def __init__(
@@ -111,7 +113,8 @@ class Registry:
         return self._host.resolves
 
     async def resolve(self, reference: str) -> str:
-        """The digest of a manifest, by a HEAD request, which registries do not count as a pull.
+        """Return the digest of a manifest, by a HEAD request, which registries do not count as a
+        pull.
 
         Returns "" if only a GET request can tell the digest, or the reason for a refusal.
         """
@@ -217,7 +220,7 @@ class Registry:
     # ------------------------------------------------------------ authentication
 
     async def _authorize(self, refusal: Response) -> str:
-        """The Authorization header that answers a 401 response; "" if there is none."""
+        """Return the Authorization header that answers a 401 response, or "" if there is none."""
         found = REPOSITORY.search(urlsplit(refusal.url).path)
         path = found[1] if found else self._path
         credential = self._credential_for(refusal.url, path)
@@ -234,7 +237,7 @@ class Registry:
         return ""
 
     def _credential_for(self, url: str, path: str) -> Credential:
-        """The credential for the host of a URL; an empty one for anonymous requests."""
+        """Return the credential for the host of a URL; an empty one for anonymous requests."""
         parts = urlsplit(url)
         is_downgrade = parts.scheme == "http" and self._root.startswith("https://")
         if is_downgrade and not _is_local(parts.netloc):
@@ -307,7 +310,7 @@ def _redirect_of(response: Response) -> str:
 
 
 def _first_byte(response: Response, requested: int) -> int:
-    """The position in the blob at which a response starts."""
+    """Return the position in the blob at which a response starts."""
     if response.status != 206:
         return 0
     found = re.match(r"bytes (\d{1,18})-", response.headers.get("content-range", ""))
@@ -322,7 +325,7 @@ def _is_transient(status: int) -> bool:
 
 
 async def _error_body(response: Response) -> bytes:
-    """The body of an error. If it cannot be read, the status is still worth reporting."""
+    """Return the body of an error. If it cannot be read, the status is still worth reporting."""
     try:
         return await response.read(TOKEN_BYTES_MAX)
     except RegistryError:
@@ -344,7 +347,7 @@ def _failure(response: Response, body: bytes, what: str) -> RegistryError:
 
 
 def _describe(status: int, body: bytes) -> str:
-    """The status, and the error messages in the JSON body."""
+    """Return the status, and the error messages in the JSON body."""
     phrase = http.client.responses.get(status, "")
     try:
         errors = orjson.loads(body)["errors"]
@@ -357,7 +360,7 @@ def _describe(status: int, body: bytes) -> str:
 
 
 def retry_after_of(headers: Mapping[str, str], now: float) -> float | None:
-    """The seconds that Retry-After asks for; None if it is missing or invalid.
+    """Return the seconds that Retry-After asks for, or None if it is missing or invalid.
 
     A date is compared with the server's own clock if possible, as ours may be wrong.
     """

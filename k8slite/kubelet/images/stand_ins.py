@@ -137,9 +137,10 @@ ADDED: Final[Mapping[str, str]] = {
 
 
 def rename(program: bytes, applets: Sequence[str], hidden: Collection[str]) -> bytes | None:
-    """The program with these applets renamed; None if its applet table is not found.
+    """Return the program with these applets renamed, or None if its applet table is not found.
 
-    `applets`: all applets, in order. Busybox uses binary search, so the order must be preserved.
+    `applets` holds all applets, in order. Busybox uses binary search, so the order must be
+    preserved.
     """
     names = [_hidden(name) if name in hidden else name for name in applets]
     old, new = (b"\0" + "\0".join(each).encode() + b"\0" for each in (applets, names))

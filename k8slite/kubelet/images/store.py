@@ -70,9 +70,9 @@ class StoredImage:
     """An unpacked image in the local image store.
 
     `layers`: directories, lowest first. `programs`: prepended to PATH for processes that run
-    without the image's root (built-in image only). `pulled`: whether it came from a registry, where
-    it has `digest`. `digests`: those of all indexes and manifests that led to it. `architecture`:
-    "" if unknown.
+    without the image's root (built-in image only). `pulled` says whether it came from a registry,
+    where it has `digest`. `digests` holds those of all indexes and manifests that led to it.
+    `architecture`: "" if unknown.
     """
 
     id: str
@@ -89,7 +89,9 @@ class StoredImage:
     """Its layers in format 1, if it was loaded again since. Containers may still use them."""
 
     def reference_of(self, name: str) -> str:
-        """The name for container statuses: with digest if it was pulled, else the image's ID."""
+        """Return the name for container statuses: with digest if it was pulled, else the image's
+        ID.
+        """
         if not self.pulled:
             return self.id
         reference = parse_reference(name)
@@ -97,7 +99,7 @@ class StoredImage:
         return f"{reference.repository}@{digest}"
 
     def is_meant_by(self, reference: str) -> bool:
-        """Whether `reference_of` may have returned this, now or under an earlier digest."""
+        """Return whether `reference_of` may have returned this, now or under an earlier digest."""
         return reference.rpartition("@")[2] in (self.id, *self.digests)
 
 
@@ -132,7 +134,7 @@ class ImageStore:
     # ------------------------------------------------------------ reading
 
     def images(self) -> list[StoredImage]:
-        """Loaded images, by name."""
+        """Return the loaded images, by name."""
         # Files are replaced by rename, so inode and mtime together detect a change.
         stamp = []
         for path in sorted(self._images.glob("*.json")):
@@ -182,26 +184,28 @@ class ImageStore:
         return None
 
     def by_digest(self, digest: str) -> StoredImage | None:
-        """The pulled image that has this digest among its own, or None."""
+        """Return the pulled image that has this digest among its own, or None."""
         return next((i for i in self.images() if i.pulled and digest in i.digests), None)
 
     def missing_layers(self, diff_ids: Sequence[str]) -> list[int]:
-        """The positions of the layers that `load` would read, of an image with these layers."""
+        """Return the positions of the layers that `load` would read, of an image with
+        these layers.
+        """
         return [n for n, path in enumerate(self._directories(diff_ids)) if not path.is_dir()]
 
     def has_layer(self, diff_id: str) -> bool:
-        """Whether the layer is unpacked as the lowest one of an image."""
+        """Return whether the layer is unpacked as the lowest one of an image."""
         return not self.missing_layers([diff_id])
 
     def _directories(self, diff_ids: Iterable[str]) -> list[Path]:
         return [self._chains / each.removeprefix("sha256:")[:32] for each in chain_ids(diff_ids)]
 
     def is_whole(self, image: StoredImage) -> bool:
-        """Whether all its layers exist."""
+        """Return whether all its layers exist."""
         return all(layer.is_dir() for layer in image.layers)
 
     def here_since(self, image: StoredImage) -> float:
-        """When the image was loaded, in wall-clock seconds; 0.0 if it was removed."""
+        """Return when the image was loaded, in wall-clock seconds, or 0.0 if it was removed."""
         try:
             return self._path(image.id).stat().st_mtime
         except FileNotFoundError:
@@ -211,7 +215,7 @@ class ImageStore:
         return self._images / f"{image_id.removeprefix('sha256:')}.json"
 
     def builtin(self, reference: Reference) -> StoredImage | None:
-        """The image made from the host's busybox; it matches any tag of BUILTINS."""
+        """Return the image made from the host's busybox; it matches any tag of BUILTINS."""
         command = BUILTINS.get(reference.repository, BUILTINS[BUILTIN])
         make = make_base if reference.repository.endswith("/pause") else make_builtin
         if make not in self._builtin:
@@ -229,7 +233,9 @@ class ImageStore:
         )
 
     def builtin_programs(self) -> str:
-        """The directory of the built-in image's programs, for processes without an image root."""
+        """Return the directory of the built-in image's programs, for processes without an image
+        root.
+        """
         found = self.resolve(f"{BUILTIN}:{UNTAKEN}")
         return "" if found is None else found.programs
 
@@ -243,11 +249,13 @@ class ImageStore:
         pulled: str = "",
         report: Report = lambda number, count: None,
     ) -> list[StoredImage]:
-        """Load the images of an archive, which may be a stream. `name`: replaces the archive's
-        names (see `name_images`). `pulled`: the image's digest in its registry.
+        """Load the images of an archive, which may be a stream.
 
-        Existing layers are not read. Raises OSError, BadArchive, InvalidReference; then no image
-        is added or changed.
+        `name` replaces the archive's names (see `name_images`). `pulled` is the image's digest in
+        its registry.
+
+        Existing layers are not read. Raises OSError, BadArchive, InvalidReference; then no image is
+        added or changed.
         """
         with open_archive(path, self.temporary) as archive:
             return self._load(archive, name_images(archive.images(), name), pulled, report)
@@ -307,7 +315,7 @@ class ImageStore:
     def _unpack_all(
         self, archive: Archive, sources: Sequence[ImageSource], report: Report
     ) -> list[tuple[Path, ...]]:
-        """Unpack the missing layers; return the directories of each image's layers.
+        """Unpack the missing layers, and return the directories of each image's layers.
 
         The new layers are put in place only when all are complete, so a failure leaves none.
         """
@@ -432,7 +440,7 @@ class ImageStore:
                 layer.with_suffix(".size").unlink(missing_ok=True)
 
     def is_named(self, image: StoredImage, text: str) -> bool:
-        """Whether `text` is its ID or one of its names. Raises InvalidReference."""
+        """Return whether `text` is its ID or one of its names. Raises InvalidReference."""
         if text in (image.id, image.id.removeprefix("sha256:")):
             return True
         return str(parse_reference(text)) in image.names
@@ -444,7 +452,7 @@ def _union(*groups: Iterable[str]) -> tuple[str, ...]:
 
 
 def size_of_layer(layer: Path) -> int:
-    """The bytes in the files of a stored layer."""
+    """Return the bytes in the files of a stored layer."""
     try:
         return int(layer.with_suffix(".size").read_text())
     except (FileNotFoundError, ValueError):

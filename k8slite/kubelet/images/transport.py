@@ -35,10 +35,13 @@ USER_AGENT: Final = "k8slite"
 
 
 class RegistryError(Exception):
-    """The registry returned an error or could not be reached; the text is for users.
+    """Raised when the registry returned an error or could not be reached.
 
-    `transient`: a retry may succeed. `status`: the HTTP status; 0: no response. `retry_after`: the
-    seconds that the server asks us to wait. `unreachable`: the host has never responded.
+    The message is shown to users.
+
+    `transient` means that a retry may succeed. `status` gives the HTTP status; 0: no response.
+    `retry_after` gives the seconds that the server asks us to wait. `unreachable` means that the
+    host has never responded.
     """
 
     def __init__(
@@ -58,7 +61,7 @@ class RegistryError(Exception):
 
 
 class NoTls(RegistryError):
-    """The TLS handshake failed, for another reason than the server's certificate."""
+    """Raised when the TLS handshake failed, for another reason than the server's certificate."""
 
 
 class Response(NamedTuple):
@@ -70,7 +73,7 @@ class Response(NamedTuple):
     connection: Connection
 
     async def receive(self) -> bytes:
-        """The next part of the body; b"" at its end. Raises RegistryError."""
+        """Return the next part of the body, or b"" at its end. Raises RegistryError."""
         with _exchange(self.connection.address):
             return await self.connection.receive()
 
@@ -89,8 +92,9 @@ class Response(NamedTuple):
 class Transport:
     """Sends the requests of one pull.
 
-    `context_for`: the TLS context for a `HOST[:PORT]`. `offline`: refuse all hosts but loopback
-    addresses. `contact_seconds`: the timeout for a host's first response, including DNS and TLS.
+    `context_for` returns the TLS context for a `HOST[:PORT]`. `offline`: refuse all hosts but
+    loopback addresses. `contact_seconds` is the timeout for a host's first response, including DNS
+    and TLS.
     """
 
     net: Net
@@ -171,7 +175,7 @@ class Transport:
 
 
 def origin_of(url: str) -> str:
-    """The scheme, host and port of a URL."""
+    """Return the scheme, host and port of a URL."""
     parts = urlsplit(url)
     return f"{parts.scheme}://{parts.netloc}"
 

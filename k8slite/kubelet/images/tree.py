@@ -36,8 +36,9 @@ OVERLAY_ATTRIBUTES: Final = ("trusted.", "user.overlay.")
 
 
 def opaque_attribute() -> str:
-    """The attribute with which overlayfs marks opaque directories. In user namespaces it is one
-    that needs no privileges (mount option userxattr).
+    """Return the attribute with which overlayfs marks opaque directories.
+
+    In user namespaces it is one that needs no privileges (mount option userxattr).
     """
     return f"{'trusted' if own_ids().is_whole else 'user'}.overlay.opaque"
 
@@ -54,7 +55,7 @@ def is_whiteout(info: os.stat_result) -> bool:
 
 
 def attributes_of(path: str | Path) -> dict[str, bytes]:
-    """The extended attributes of a file that belong to the image, not to the host."""
+    """Return the extended attributes of a file that belong to the image, not to the host."""
     try:
         names = os.listxattr(path, follow_symlinks=False)
     except OSError as error:
@@ -69,7 +70,7 @@ def attributes_of(path: str | Path) -> dict[str, bytes]:
 
 
 def resolve(path: str, read_link: Callable[[str], str | None]) -> str:
-    """The path without symbolic links and `..`, relative to the root, which it never leaves.
+    """Return the path without symbolic links and `..`, relative to the root, which it never leaves.
 
     `read_link` gives the target of the link at such a path, or None if there is no link. Raises
     OSError if the links form a circle.
@@ -89,8 +90,10 @@ def resolve(path: str, read_link: Callable[[str], str | None]) -> str:
 
 @attrs.frozen
 class Entry:
-    """A file of an image. `paths`: where it is on the host; for a directory, in each layer that
-    contributes to it, uppermost first. `info`: the status of the first.
+    """A file of an image.
+
+    `paths` is where it is on the host; for a directory, in each layer that contributes to it,
+    uppermost first. `info` gives the status of the first.
     """
 
     paths: tuple[str, ...]
@@ -101,7 +104,7 @@ class Entry:
         return stat.S_ISDIR(self.info.st_mode)
 
     def child(self, name: str) -> Entry | None:
-        """The entry with this name in this directory."""
+        """Return the entry with this name in this directory."""
         if not self.is_directory:
             return None
         found: list[tuple[str, os.stat_result]] = []
@@ -120,13 +123,16 @@ class Entry:
         return Entry(tuple(path for path, _ in found), found[0][1]) if found else None
 
     def children(self) -> Iterator[tuple[str, Entry]]:
-        """The entries of this directory, with their names."""
+        """Yield the entries of this directory, with their names."""
         for name in sorted({name for path in self.paths for name in os.listdir(path)}):
             if (entry := self.child(name)) is not None:
                 yield name, entry
 
     def find(self, path: str) -> Entry | None:
-        """The entry at `path`, with this directory as the root. Follows links. Raises OSError."""
+        """Return the entry at `path`, with this directory as the root.
+
+        Follows links. Raises OSError.
+        """
         return self._walk(resolve(path, self._read_link))
 
     def _walk(self, path: str) -> Entry | None:
@@ -143,7 +149,7 @@ class Entry:
 
 
 def root_of(layers: Iterable[Path]) -> Entry:
-    """The root directory of an image with these layers (at least one), lowest first."""
+    """Return the root directory of an image with these layers (at least one), lowest first."""
     # overlayfs refuses a directory that is given twice, as in stores of format 1. Only the
     # uppermost occurrence has an effect.
     paths = tuple(dict.fromkeys(str(layer) for layer in reversed(list(layers))))

@@ -54,11 +54,11 @@ class Uses:
             return _Used()
 
     def in_use(self) -> frozenset[str]:
-        """The images used by any node."""
+        """Return the images used by any node."""
         return frozenset().union(*(used.in_use for used in self._all()))
 
     def last_used(self) -> dict[str, float]:
-        """When each image was last used by any node; wall-clock seconds."""
+        """Return when each image was last used by any node; wall-clock seconds."""
         latest: dict[str, float] = {}
         for used in self._all():
             for image, at in used.last_used.items():

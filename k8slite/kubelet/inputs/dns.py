@@ -25,7 +25,7 @@ def hostname_of(pod: Obj, node_name: str) -> str:
 
 
 def domain_of(pod: Obj, cluster_domain: str) -> str:
-    """The pod's domain if it has a subdomain: `SUB.NAMESPACE.svc.DOMAIN`; else ""."""
+    """Return the pod's domain if it has a subdomain: `SUB.NAMESPACE.svc.DOMAIN`; else ""."""
     subdomain = pod["spec"].get("subdomain")
     if not subdomain or pod["spec"].get("hostnameOverride"):
         return ""
@@ -33,7 +33,10 @@ def domain_of(pod: Obj, cluster_domain: str) -> str:
 
 
 def kernel_hostname(pod: Obj, node_name: str, cluster_domain: str) -> str:
-    """The hostname set in the pod's UTS namespace. Raises ConfigFailure if it is too long."""
+    """Return the hostname set in the pod's UTS namespace.
+
+    Raises ConfigFailure if it is too long.
+    """
     hostname, domain = hostname_of(pod, node_name), domain_of(pod, cluster_domain)
     if not pod["spec"].get("setHostnameAsFQDN") or not domain or pod["spec"].get("hostNetwork"):
         return hostname
@@ -80,8 +83,10 @@ def resolv_conf(pod: Obj, *, cluster_dns: Sequence[str], cluster_domain: str, ma
 
 
 def _is_reached(server: str) -> bool:
-    """Whether pods can reach a name server of the machine. They have a loopback interface of their
-    own, where no stub such as systemd-resolved's listens, and leave the cluster only by IPv4.
+    """Return whether pods can reach a name server of the machine.
+
+    They have a loopback interface of their own, where no stub such as systemd-resolved's listens,
+    and leave the cluster only by IPv4.
     """
     try:
         address = ipaddress.IPv4Address(server)

@@ -42,7 +42,7 @@ class Sources:
 
 
 def references(container: Obj) -> list[tuple[str, str]]:
-    """The (kind, name) of all objects that the container's environment refers to."""
+    """Return the (kind, name) of all objects that the container's environment refers to."""
     found = []
     for source in container.get("envFrom") or ():
         for kind in KINDS:
@@ -57,7 +57,7 @@ def references(container: Obj) -> list[tuple[str, str]]:
 
 
 def file_references(container: Obj) -> list[tuple[str, str]]:
-    """Volume and path of each environment file of the container."""
+    """Return the volume and path of each environment file of the container."""
     found = [
         (reference["volumeName"], reference["path"])
         for entry in container.get("env") or ()
@@ -67,7 +67,7 @@ def file_references(container: Obj) -> list[tuple[str, str]]:
 
 
 def data_of(kind: str, obj: Obj) -> dict[str, bytes]:
-    """The decoded data of a ConfigMap or Secret."""
+    """Return the decoded data of a ConfigMap or Secret."""
     if kind == "configMap":
         plain = {key: text.encode() for key, text in (obj.get("data") or {}).items()}
         coded = obj.get("binaryData") or {}
@@ -83,7 +83,9 @@ def data_of(kind: str, obj: Obj) -> dict[str, bytes]:
 
 
 def service_variables(services: Iterable[Obj], namespace: str, *, links: bool) -> dict[str, str]:
-    """Variables for the Service default/kubernetes, and with `links` for all of the namespace."""
+    """Return the variables for the Service default/kubernetes, and with `links` for all of the
+    namespace.
+    """
     env: dict[str, str] = {}
     for service in services:
         meta = service["metadata"]
@@ -127,7 +129,7 @@ def make_environment(
     node: NodeFacts,
     pod_ip: str,
 ) -> dict[str, str]:
-    """All variables, in order. Raises ConfigFailure with the kubelet's message."""
+    """Return all variables, in order. Raises ConfigFailure with the kubelet's message."""
     namespace = pod["metadata"]["namespace"]
     env: dict[str, str] = {}
     take = Allowance("environment variables").take
@@ -209,7 +211,7 @@ def _from_file(reference: Obj, sources: Sources) -> str | None:
 
 
 def _texts(kind: str, obj: Obj) -> dict[str, str]:
-    """Values that can be variables: all but `binaryData`."""
+    """Return the values that can be variables: all but `binaryData`."""
     if kind == "configMap":
         return dict(obj.get("data") or {})
     return {

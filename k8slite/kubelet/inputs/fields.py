@@ -59,8 +59,9 @@ def _quote(text: str) -> str:
 
 
 def resource_value(pod: Obj, container_name: str, reference: Obj, node: NodeFacts) -> str:
-    """A limit or request in units of the divisor, rounded up. Without a limit, the node's
-    allocatable value is used.
+    """Return a limit or request in units of the divisor, rounded up.
+
+    Without a limit, the node's allocatable value is used.
     """
     name = reference.get("containerName") or container_name
     container = next((c for c in all_containers(pod) if c["name"] == name), None)
@@ -78,5 +79,5 @@ def resource_value(pod: Obj, container_name: str, reference: Obj, node: NodeFact
 
 
 def cpu_shares(milli: int) -> int:
-    """The kernel's CPU shares for a request in millicores."""
+    """Return the kernel's CPU shares for a request in millicores."""
     return max(2, min(262144, milli * 1024 // 1000)) if milli else 2

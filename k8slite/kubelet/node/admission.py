@@ -104,7 +104,7 @@ def unfit(pod: Obj, others: Iterable[Obj], node: Obj | None) -> Rejection | None
 
 
 def depends_on_node(rejection: Rejection) -> bool:
-    """Whether a newer version of the Node could change the result."""
+    """Return whether a newer version of the Node could change the result."""
     return rejection.reason in ("NodeAffinity", "TaintToleration")
 
 
@@ -164,7 +164,7 @@ class Shortage(NamedTuple):
 def out_of_resource(
     pod: Obj, others: Iterable[Obj], allocatable: Mapping[str, str]
 ) -> Shortage | None:
-    """The first resource of which the node has not enough left for the pod."""
+    """Return the first resource of which the node has not enough left for the pod."""
     wanted, known = pod_total(pod["spec"], "requests"), list(others)
     for resource, amount in wanted.items():
         if "/" in resource and resource not in allocatable:
@@ -180,7 +180,7 @@ def out_of_resource(
 
 
 def _endures(pod: Obj, pressed: list[str]) -> bool:
-    """Whether the pod may start although the node has memory pressure (and no other)."""
+    """Return whether the pod may start although the node has memory pressure (and no other)."""
     if pressed != [MEMORY_PRESSURE]:
         return False
     if qos_class(pod) != BEST_EFFORT:

@@ -35,7 +35,7 @@ def withdraw(root: Path, name: str) -> None:
 
 
 def read_records(root: Path) -> dict[str, dict[str, Any]]:
-    """What `announce` has written for a node, by the name of the agent."""
+    """Return what `announce` has written for a node, by the name of the agent."""
     try:
         files = [name for name in os.listdir(_directory(root)) if name.endswith(".json")]
     except OSError:

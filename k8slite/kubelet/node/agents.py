@@ -42,7 +42,7 @@ UNKNOWN_EXIT: Final = 137
 
 
 def make_pod(name: str, config: KubeletConfig, started_at: float) -> Obj:
-    """The pod for an agent, as from a manifest (pure)."""
+    """Return the pod for an agent, as from a manifest (pure)."""
     node = config.node_name
     uid = hashlib.md5(f"{name} {node}".encode(), usedforsecurity=False).hexdigest()
     pod: Obj = {
@@ -81,7 +81,7 @@ class Agents:
         return self._lives.get(uid, ())
 
     async def run(self) -> None:
-        """Check the agents periodically. Run forever."""
+        """Check the agents periodically. Runs until cancelled."""
         timings = self.config.timings
         while True:
             records = read_records(Path(self.config.root_dir))
@@ -136,9 +136,9 @@ def check(
     lives: tuple[ContainerStatus, ...],
     now: float,
 ) -> tuple[ContainerStatus, ...]:
-    """The statuses of the registered process and the previous one, as containers (pure).
+    """Return the statuses of the registered process and the previous one, as containers (pure).
 
-    `lives`: the previous result. The time of an exit is when it was noticed.
+    `lives` gives the previous result. The time of an exit is when it was noticed.
     """
     container = pod["spec"]["containers"][0]
     current = ContainerStatus(

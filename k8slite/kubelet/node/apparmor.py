@@ -14,7 +14,7 @@ ENABLED: Final = Path("/sys/module/apparmor/parameters/enabled")
 
 
 def is_enabled() -> bool:
-    """Whether the kernel has AppArmor enabled."""
+    """Return whether the kernel has AppArmor enabled."""
     try:
         return ENABLED.read_text().startswith("Y")
     except OSError:
@@ -22,7 +22,10 @@ def is_enabled() -> bool:
 
 
 def profile_of(pod: Obj, container: Obj) -> str:
-    """The name of a loaded profile, `runtime` for the runtime's own, or "" for none. Pure."""
+    """Return the name of a loaded profile, `runtime` for the runtime's own, or "" for none.
+
+    Pure.
+    """
     of_pod = (pod["spec"].get("securityContext") or {}).get("appArmorProfile")
     given = (container.get("securityContext") or {}).get("appArmorProfile") or of_pod or {}
     if given.get("type") == "Localhost":

@@ -66,7 +66,7 @@ class Heartbeat:
         self._images: list[Image] = []
 
     def node(self) -> Obj:
-        """The Node as last read."""
+        """Return the Node as last read."""
         return self._node
 
     async def refresh(self) -> None:
@@ -139,7 +139,7 @@ class Heartbeat:
         self._hurry.set()
 
     async def report_status(self) -> None:
-        """Read the Node periodically and update its status. Run forever."""
+        """Read the Node periodically and update its status. Runs until cancelled."""
         while True:
             self._hurry = trio.Event()
             with trio.move_on_after(self._pause(self._config.timings.node_status)):
@@ -151,7 +151,7 @@ class Heartbeat:
                 log.warning("node status not written node=%s: %s", self._config.node_name, error)
 
     async def renew_lease(self) -> None:
-        """Renew the Lease, with a short back-off after failures. Run forever."""
+        """Renew the Lease, with a short back-off after failures. Runs until cancelled."""
         retry = RETRY_SECONDS_MIN
         while True:
             try:

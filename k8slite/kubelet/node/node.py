@@ -50,7 +50,7 @@ class Machine:
 
 
 def make_node(config: KubeletConfig, machine: Machine) -> Obj:
-    """The Node to register; its status is set with `node_status`."""
+    """Return the Node to register; its status is set with `node_status`."""
     arch, system = machine.info["architecture"], machine.info["operatingSystem"]
     labels = {
         "beta.kubernetes.io/arch": arch,
@@ -80,7 +80,7 @@ def make_node(config: KubeletConfig, machine: Machine) -> Obj:
 
 
 def allocatable(config: KubeletConfig, machine: Machine) -> dict[str, str]:
-    """The capacity minus the eviction thresholds."""
+    """Return the capacity minus the eviction thresholds."""
     left = dict(machine.capacity)
     for resource, amount in reserved(config.eviction, machine.capacity).items():
         if resource in left:
@@ -103,9 +103,11 @@ def node_status(
     problem: str = "",
     features: Features = _NO_FEATURES,
 ) -> Obj:
-    """The complete status. `old`: the current one, for transition times. `pressures`: such as
-    MemoryPressure. `devices`: total and healthy number by resource. `volumes`: those in use, which
-    must not be detached. `problem`: why no pod can run.
+    """Return the complete status.
+
+    `old` is the current one, for transition times. `pressures`: such as MemoryPressure. `devices`:
+    total and healthy number by resource. `volumes` holds those in use, which must not be detached.
+    `problem` says why no pod can run.
     """
     before = {c["type"]: c for c in old.get("conditions") or ()}
     others = _advertised(old, {**machine.capacity, **devices})
@@ -167,7 +169,7 @@ def node_status(
 
 
 def _advertised(old: Obj, known: Collection[str]) -> dict[str, str]:
-    """Extended resources that others have added to the capacity."""
+    """Return the extended resources that others have added to the capacity."""
     return {k: v for k, v in (old.get("capacity") or {}).items() if k not in known}
 
 
@@ -185,7 +187,7 @@ OWN_FIELDS: Final = (
 
 
 def same_but_heartbeat(old: Obj, new: Obj) -> bool:
-    """Whether only heartbeat times differ; conditions of other components are ignored."""
+    """Return whether only heartbeat times differ; conditions of other components are ignored."""
 
     def bare(status: Obj) -> dict[str, Any]:
         mine = {kind for kind, *_ in CONDITIONS}
@@ -200,8 +202,9 @@ def same_but_heartbeat(old: Obj, new: Obj) -> bool:
 
 
 def status_patch(old: Obj, new: Obj) -> Obj:
-    """A strategic merge patch: conditions are merged by type, addresses replaced. Resources that
-    are no longer in the capacity are removed from allocatable.
+    """Return a strategic merge patch: conditions are merged by type, addresses replaced.
+
+    Resources that are no longer in the capacity are removed from allocatable.
     """
     gone = dict.fromkeys((old.get("allocatable") or {}).keys() - new["allocatable"].keys())
     return {

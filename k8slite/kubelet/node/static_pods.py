@@ -37,7 +37,7 @@ FILE_BYTES_MAX = 10 * 1024 * 1024
 
 
 def read_pod(body: bytes, path: str, node_name: str, now: float) -> Obj:
-    """The pod of a manifest (pure). Raises ApiError or ValueError if it is invalid.
+    """Return the pod of a manifest (pure). Raises ApiError or ValueError if it is invalid.
 
     The uid is a hash of file and node, so that a restarted kubelet recognizes the pod's containers.
     """
@@ -74,7 +74,7 @@ def as_static(pod: Obj, uid: str, node_name: str, now: float) -> None:
 
 
 def mirror_of(pod: Obj, node: Obj) -> Obj:
-    """The mirror pod of a static pod (pure)."""
+    """Return the mirror pod of a static pod (pure)."""
     pod = {k: v for k, v in pod.items() if k != "status"}
     meta = {k: v for k, v in pod["metadata"].items() if k != "uid"}
     meta["annotations"] = {**meta["annotations"], MIRROR: pod["metadata"]["uid"]}
@@ -161,14 +161,14 @@ class StaticPods:
             self.remove(pod["metadata"]["uid"])
 
     async def watch_files(self) -> None:
-        """Read the directory periodically. Run forever."""
+        """Read the directory periodically. Runs until cancelled."""
         timings = self.config.timings
         while True:
             await trio.sleep(timings.pause(timings.static_pods, self.host.now()))
             self.scan()
 
     async def keep_mirrors(self) -> None:
-        """Create missing mirror pods and delete stale ones. Run forever."""
+        """Create missing mirror pods and delete stale ones. Runs until cancelled."""
         while True:
             await self._dirty.wait()
             self._dirty = trio.Event()
@@ -222,8 +222,9 @@ def _hash(mirror: Obj) -> str:
 
 
 def _read_files(directory: Path) -> dict[str, bytes]:
-    """Manifests by file name; empty if the directory does not exist. The files are few and small,
-    so no thread is needed.
+    """Return the manifests by file name; empty if the directory does not exist.
+
+    The files are few and small, so no thread is needed.
     """
     found = {}
     try:

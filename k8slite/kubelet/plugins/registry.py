@@ -43,8 +43,8 @@ ANSWER_SECONDS: Final = 10.0
 class Plugin:
     """A registered kubelet plugin.
 
-    `endpoint`: the path of the driver's service socket. `is_in_pod`: whether it runs in a pod,
-    which sees the kubelet's directory at the standard path.
+    `endpoint` is the path of the driver's service socket. `is_in_pod` says whether it runs in a
+    pod, which sees the kubelet's directory at the standard path.
     """
 
     kind: str
@@ -62,8 +62,8 @@ Check = Callable[[Plugin], str]
 class PluginRegistry:
     """Discovers and registers kubelet plugins through their sockets.
 
-    `kinds`: the accepted plugin types with their checks. `changed`: called with type and name
-    when a plugin is added or removed.
+    `kinds` holds the accepted plugin types with their checks. `changed` is called with type and
+    name when a plugin is added or removed.
     """
 
     paths: Paths
@@ -77,7 +77,7 @@ class PluginRegistry:
         return next((each for each in own if (each.kind, each.name) == (kind, name)), None)
 
     async def watch(self) -> None:
-        """Check for new and removed plugins. Run forever."""
+        """Check for new and removed plugins. Runs until cancelled."""
         self.paths.plugin_sockets.mkdir(parents=True, exist_ok=True)
         while True:
             await self.check()
@@ -133,7 +133,7 @@ class PluginRegistry:
 
 
 def is_dead(path: str) -> bool:
-    """Whether nobody listens on the socket; a killed process leaves it behind."""
+    """Return whether nobody listens on the socket; a killed process leaves it behind."""
     try:
         with _short(path) as place, socket.socket(socket.AF_UNIX) as sock:
             sock.setblocking(False)
@@ -146,7 +146,7 @@ def is_dead(path: str) -> bool:
 
 
 def _sockets(directory: Path) -> list[tuple[str, int]]:
-    """The sockets in the directory and its subdirectories, by path."""
+    """Return the sockets in the directory and its subdirectories, by path."""
     found = []
     for top, folders, files in os.walk(directory):
         folders.sort()

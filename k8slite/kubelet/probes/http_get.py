@@ -32,7 +32,7 @@ class Answer(NamedTuple):
 
 
 class NoAnswer(Exception):
-    """The request failed; the text is that of Go's HTTP client."""
+    """Raised when the request failed, with the same message as Go's HTTP client."""
 
 
 async def http_get(host: Host, action: Obj, address: str, port: int, seconds: float) -> Answer:
@@ -74,7 +74,7 @@ async def http_get(host: Host, action: Obj, address: str, port: int, seconds: fl
 async def _ask(
     host: Host, url: str, name: str, headers: list[tuple[str, str]]
 ) -> tuple[Answer, str]:
-    """A single request; returns the response and the redirect's URL."""
+    """Send one request, and return the response and the redirect URL."""
     try:
         parts = urlsplit(url)
         where = Address(parts.hostname or "", parts.port or PORTS[parts.scheme])

@@ -72,7 +72,7 @@ class ProbeState:
 
 
 def observe(spec: ProbeSpec, state: ProbeState, success: bool) -> ProbeState:
-    """The state after another outcome."""
+    """Return the state after another outcome."""
     run = state.run + 1 if state.last is success else 1
     needed = spec.success_threshold if success else spec.failure_threshold
     verdict = success if run >= needed else state.verdict
@@ -80,8 +80,8 @@ def observe(spec: ProbeSpec, state: ProbeState, success: bool) -> ProbeState:
 
 
 def is_over(spec: ProbeSpec, state: ProbeState) -> bool:
-    """Whether the container needs no more probes of this kind: after a startup probe's verdict, or
-    after a failed liveness probe, until the container is restarted.
+    """Return whether the container needs no more probes of this kind: after a startup probe's
+    verdict, or after a failed liveness probe, until the container is restarted.
     """
     if spec.kind is ProbeKind.STARTUP:
         return state.verdict is not None

@@ -41,8 +41,8 @@ class _Watched:
 class ProbeManager:
     """Runs the startup, liveness and readiness probes of containers.
 
-    `report`: called with a reason and a message when a probe fails or has a warning, to record
-    an event. `count`: called after each probe with the container's name, the kind, whether it
+    `report` is called with a reason and a message when a probe fails or has a warning, to record an
+    event. `count` is called after each probe with the container's name, the kind, whether it
     succeeded, and its seconds.
     """
 
@@ -68,8 +68,9 @@ class ProbeManager:
     def sync(
         self, pod: Obj, running: list[ContainerStatus], pod_ip: str, keep: Collection[str] = ()
     ) -> None:
-        """Start and stop probes so that exactly these containers are probed. `keep`: the IDs of
-        exited containers whose probes go on while they are being replaced.
+        """Start and stop probes so that exactly these containers are probed.
+
+        `keep` gives the IDs of exited containers whose probes go on while they are being replaced.
         """
         ids = [*keep, *(status.id for status in running)]
         for gone in [key for key in self._watched if key not in ids]:
@@ -122,7 +123,7 @@ class ProbeManager:
         )
 
     def grace_of(self, container_id: str) -> int | None:
-        """The `terminationGracePeriodSeconds` of the failed probe, if set."""
+        """Return the `terminationGracePeriodSeconds` of the failed probe, if set."""
         watched = self._watched.get(container_id)
         if watched is None:
             return None

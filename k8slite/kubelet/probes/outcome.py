@@ -20,7 +20,9 @@ class Outcome(NamedTuple):
 
 
 def os_words(error: OSError) -> str:
-    """The operating system's error message, also for trio's errors after several attempts."""
+    """Return the operating system's error message, also for trio's errors after several
+    attempts.
+    """
     cause = error.__cause__
     if isinstance(cause, BaseExceptionGroup):
         cause = cause.exceptions[0]

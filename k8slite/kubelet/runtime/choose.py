@@ -28,9 +28,10 @@ async def open_runtime(
     endpoint: str = "",
     netns: str = "",
 ) -> AsyncGenerator[Runtime]:
-    """Open the runtime with that name (see RUNTIMES). `registry_way`: a command prefix that enters
-    the network with access to registries, if it is a different one. `endpoint`, `netns`: see
-    `open_cri_runtime`.
+    """Open the runtime with that name (see RUNTIMES).
+
+    `registry_way` is a command prefix that enters the network with access to registries, if it is a
+    different one. `endpoint`, `netns`: see `open_cri_runtime`.
 
     Raises RuntimeFailure if it is not available here, ValueError for an unknown name.
     """

@@ -54,8 +54,8 @@ NOTHING_RUNS = "the containers of the fake runtime are timers, no process runs i
 class Life:
     """The simulated behaviour of a container.
 
-    `run_seconds`: None: until it is stopped. `stop_seconds`: the time from the stop signal to the
-    exit; None: it ignores the signal. `ready_seconds`: the age from which its probes succeed.
+    `run_seconds`: None: until it is stopped. `stop_seconds` is the time from the stop signal to the
+    exit; None: it ignores the signal. `ready_seconds` is the age from which its probes succeed.
     """
 
     start_seconds: float = 0.0
@@ -81,7 +81,9 @@ def _check_annotations(notes: Mapping[str, str]) -> None:
 
 
 def life_of(sandbox: SandboxConfig, container: ContainerConfig) -> Life:
-    """The behaviour from the pod's annotations, or else from common commands such as `sleep`."""
+    """Return the behaviour from the pod's annotations, or else from common commands such as
+    `sleep`.
+    """
     notes = sandbox.annotations
     if not container.init and (RUN_SECONDS in notes or EXIT_CODE in notes):
         return Life(
@@ -335,7 +337,7 @@ class FakeRuntime:
         return kind == "liveness" or age >= container.life.ready_seconds
 
     async def usage(self) -> Mapping[str, Usage]:
-        """Usage as in the pods' annotations, from each container's start."""
+        """Return the usage as in the pods' annotations, from each container's start."""
         return {
             each: self._used(container)
             for each, container in self._containers.items()

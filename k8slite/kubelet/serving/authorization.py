@@ -111,7 +111,9 @@ class Gate:
         return allowed
 
     async def _authenticate(self, request: Request) -> Obj | None:
-        """The client's user, as the fields of a SubjectAccessReview; None if it is unknown."""
+        """Return the client's user, as the fields of a SubjectAccessReview, or None if it is
+        unknown.
+        """
         if request.identity is not None:
             return _user(request.identity.user, request.identity.groups)
         header = request.headers.get(b"authorization", b"").decode("latin-1")

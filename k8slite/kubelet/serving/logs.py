@@ -92,7 +92,7 @@ class LogFilter:
 
 
 def tail_offset(file: BinaryIO, lines: int) -> int:
-    """The offset of the last `lines` lines."""
+    """Return the offset of the last `lines` lines."""
     end = file.seek(0, os.SEEK_END)
     if lines <= 0:
         return end

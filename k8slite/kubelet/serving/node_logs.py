@@ -74,7 +74,10 @@ class NodeLogs:
             os.close(handle)
 
     def _locate(self, name: str) -> Path:
-        """The file on this machine. The links in `containers` name paths as pods see them."""
+        """Return the file on this machine.
+
+        The links in `containers` name paths as pods see them.
+        """
         path = Path(self.paths.own(f"{LOG_DIRECTORY}/{name}"))
         if path.is_symlink() and path.readlink().is_absolute():
             return Path(self.paths.own(str(path.readlink())))
@@ -96,7 +99,7 @@ def _listing(names: list[str], base: str) -> Answer:
 
 
 def _contents(file: BinaryIO) -> Answer:
-    """The file up to its present end, however fast it grows."""
+    """Return the file up to its present end, however fast it grows."""
     size = os.fstat(file.fileno()).st_size
 
     async def chunks() -> AsyncGenerator[bytes]:

@@ -83,7 +83,7 @@ class Server:
         return Answer(404, b"404 page not found\n")
 
     async def _running(self) -> list[Obj]:
-        """The pods in the runtime, even if deleted in the API. Only few fields are known."""
+        """Return the pods in the runtime, even if deleted in the API. Only few fields are known."""
         running = [
             c for c in await self.runtime.list_containers() if c.state is ContainerState.RUNNING
         ]
@@ -143,7 +143,7 @@ class Server:
         return Answer(body=follow_log(path, options, self._is_running(status)))
 
     def _log_of_run(self, pod: Obj, container: str, run: int, options: LogOptions) -> Answer:
-        """The log of a run that the runtime has forgotten, since the node was stopped."""
+        """Return the log of a run that the runtime has forgotten, since the node was stopped."""
         path = Paths(Path(self.config.root_dir)).log(pod, container, run)
         if not path.exists():
             text = (
@@ -195,7 +195,9 @@ class Server:
 
 
 def _forgotten_run(pod: Obj, container: str, latest: ContainerStatus | None, previous: bool) -> int:
-    """The number of the run whose log is asked for, if the runtime does not know it; else -1."""
+    """Return the number of the run whose log is asked for, if the runtime does not know it; else
+    -1.
+    """
     if latest is not None:
         return latest.attempt - 1
     last = saved_runs(pod, container) - 1

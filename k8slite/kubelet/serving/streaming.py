@@ -51,7 +51,7 @@ class Refused(Exception):
 
 @attrs.frozen
 class Streaming:
-    """Handles these paths. `pods`: those of this node."""
+    """Serves exec, attach and port-forward requests for this node's `pods`."""
 
     runtime: Runtime
     pods: Callable[[], Sequence[Obj]]
@@ -121,7 +121,7 @@ class Streaming:
         raise Refused(404, "pod does not exist")
 
     async def _container(self, pod: Obj, name: str) -> str:
-        """The ID of a running container. Raises Refused."""
+        """Return the ID of a running container. Raises Refused."""
         known = find_container(pod, name)
         if known is None:
             raise Refused(404, f"container {name} not found in pod {pod['metadata']['name']}")

@@ -35,7 +35,7 @@ def _text(families: Iterable[_Family]) -> str:
 def resource_text(
     node: Sample | None, pods: Iterable[PodContainers], samples: Mapping[str, Sample]
 ) -> str:
-    """The kubelet's resource metrics, which metrics-server reads."""
+    """Return the kubelet's resource metrics, which metrics-server reads."""
     names = {
         (what, kind): _Family(
             f"{what}_{name}",
@@ -98,7 +98,7 @@ def cadvisor_text(
     samples: Mapping[str, Sample],
     traffic: Mapping[str, Traffic],
 ) -> str:
-    """The most commonly used cAdvisor metrics. `traffic`: by pod uid."""
+    """Return the most commonly used cAdvisor metrics. `traffic` is keyed by pod uid."""
     rows: tuple[tuple[str, str, str, Callable[[Usage], float]], ...] = (
         ("container_cpu_usage_seconds_total", "counter", "Cumulative cpu time consumed",
          lambda usage: usage.cpu_ns / NANO),

@@ -33,7 +33,7 @@ _VOLUMES: Final[Mapping[str, Callable[[FileSystem], int]]] = {
 
 
 def measure(mounted: Mapping[Claim, Path]) -> dict[Claim, FileSystem]:
-    """Disk usage of claims' volumes. Removed ones are omitted."""
+    """Return the disk usage of claims' volumes. Removed ones are omitted."""
     found = {}
     for claim, path in mounted.items():
         try:

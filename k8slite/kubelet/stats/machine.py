@@ -37,7 +37,7 @@ def read_machine_state(root_dir: str, started_at: float) -> MachineState:
 
 
 def _memory() -> dict[str, int]:
-    """The contents of /proc/meminfo in bytes."""
+    """Return the contents of /proc/meminfo in bytes."""
     found = {}
     with contextlib.suppress(OSError, ValueError, IndexError):
         for line in Path("/proc/meminfo").read_text().splitlines():
@@ -53,7 +53,7 @@ def _number(path: str) -> int:
 
 
 def _processes() -> int:
-    """The number of tasks (processes and threads) in /proc/loadavg; pid_max limits it."""
+    """Return the number of tasks (processes and threads) in /proc/loadavg; pid_max limits it."""
     with contextlib.suppress(OSError, ValueError, IndexError):
         return int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2])
     return 0

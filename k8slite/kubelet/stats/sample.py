@@ -24,7 +24,7 @@ class Sample:
     window_seconds: float | None = None
 
     def next(self, usage: Usage, at: float) -> Sample:
-        """The next sample. If a counter has been reset, it is a first one."""
+        """Return the next sample. If a counter has been reset, it is a first one."""
         window, spent = at - self.at, usage.cpu_ns - self.usage.cpu_ns
         if window <= 0 or spent < 0:
             return Sample(at, usage)

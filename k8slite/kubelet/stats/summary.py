@@ -31,8 +31,9 @@ class FileSystem(NamedTuple):
 
 @attrs.frozen
 class MachineState:
-    """The state of the host, which several nodes may share. `started_at`: when the kubelet started,
-    wall-clock seconds.
+    """The state of the host, which several nodes may share.
+
+    `started_at` is when the kubelet started, wall-clock seconds.
     """
 
     memory_bytes: int = 0
@@ -170,7 +171,7 @@ def _pod(each: PodContainers, samples: Mapping[str, Sample], only_cpu_and_memory
 
 
 def _sum(samples: Sequence[Sample]) -> Sample | None:
-    """The sum of samples taken at the same time. It has a rate if all of them have."""
+    """Return the sum of samples taken at the same time. It has a rate if all of them have."""
     if not samples:
         return None
     rates = [sample.nano_cores for sample in samples]

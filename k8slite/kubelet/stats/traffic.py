@@ -30,7 +30,7 @@ class Traffic(NamedTuple):
 
 
 def parse_counters(text: str) -> dict[str, Traffic]:
-    """The counters in /proc/net/dev, by interface name. Pure."""
+    """Return the counters in /proc/net/dev, by interface name. Pure."""
     found = {}
     for line in text.splitlines()[2:]:
         name, _, rest = line.partition(":")
@@ -40,8 +40,9 @@ def parse_counters(text: str) -> dict[str, Traffic]:
 
 
 def traffic_of(pods: Iterable[Obj], link_of: Callable[[str], str]) -> dict[str, Traffic]:
-    """Traffic by pod uid. `link_of`: returns the interface for a pod's uid; pods without one are
-    omitted.
+    """Return the traffic by pod uid.
+
+    `link_of` returns the interface for a pod's uid; pods without one are omitted.
     """
     links = {pod["metadata"]["uid"]: link_of(pod["metadata"]["uid"]) for pod in pods}
     counters: dict[str, Traffic] = {}

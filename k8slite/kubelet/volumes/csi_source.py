@@ -26,9 +26,10 @@ ACCESS_MODES: Final = {
 class Source:
     """The parameters for mounting a CSI volume.
 
-    `name`: of the volume's directory. `persistent`: a PersistentVolume, which may be staged and
-    attached. `secrets`: namespace and name by use (stage, publish, expand). `grows_to`: the
-    requested size if the claim `claim` does not have it yet. `block`: the pod gets a block device.
+    `name`: of the volume's directory. `persistent` marks a PersistentVolume, which may be staged
+    and attached. `secrets`: namespace and name by use (stage, publish, expand). `grows_to` is the
+    requested size if the claim `claim` does not have it yet. `block` means that the pod gets a
+    block device.
     """
 
     driver: str
@@ -95,13 +96,13 @@ def inline_source(pod: Obj, volume: Obj) -> Source:
 
 
 def attachment_name(source: Source, node: str) -> str:
-    """The name of the VolumeAttachment for the volume and the node."""
+    """Return the name of the VolumeAttachment for the volume and the node."""
     text = f"{source.handle}{source.driver}{node}"
     return f"csi-{hashlib.sha256(text.encode()).hexdigest()}"
 
 
 def pod_context(pod: Obj, source: Source) -> dict[str, str]:
-    """The pod information that drivers with `podInfoOnMount` get."""
+    """Return the pod information that drivers with `podInfoOnMount` get."""
     meta, prefix = pod["metadata"], "csi.storage.k8s.io"
     return {
         f"{prefix}/pod.name": meta["name"],

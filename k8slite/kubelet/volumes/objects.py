@@ -39,7 +39,7 @@ async def fetch(api: Api, namespace: str, references: Iterable[tuple[str, str]])
 
 
 async def fetch_claims(api: Api, pod: Obj) -> dict[str, Claimed]:
-    """What backs each bound claim that the pod uses, by claim name.
+    """Return what backs each bound claim that the pod uses, by claim name.
 
     Raises ConfigFailure if the claim of a generic ephemeral volume belongs to another pod.
     """
@@ -109,8 +109,9 @@ class TokenCache:
 
 
 async def create_token(api: Api, pod: Obj, request: TokenRequest) -> Obj:
-    """Request a token for the pod's service account, with its expirationTimestamp. Raises ApiError,
-    ClientError.
+    """Request a token for the pod's service account, with its expirationTimestamp.
+
+    Raises ApiError or ClientError.
     """
     meta = pod["metadata"]
     body: Obj = {

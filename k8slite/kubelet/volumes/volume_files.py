@@ -38,7 +38,7 @@ def set_up_volume(
     *,
     group: int | None = None,
 ) -> Path:
-    """Create or update the volume; return its path. Raises ConfigFailure, OSError."""
+    """Create or update the volume, and return its path. Raises ConfigFailure or OSError."""
     if isinstance(content, HostPath):
         return _host_path(content)
     path = directory / f"kubernetes.io~{PLUGINS[type(content)]}" / name
@@ -149,7 +149,7 @@ def write_files(
     group: int | None = None,
     owners: Mapping[str, int] = MappingProxyType({}),
 ) -> bool:
-    """Write exactly these files to the directory; return whether anything changed."""
+    """Write exactly these files to the directory, and return whether anything changed."""
     data = directory / "..data"
     # An ordinary user cannot read files of mode 0 to compare them, so they are written again.
     with contextlib.suppress(PermissionError):
@@ -207,7 +207,7 @@ def mounts_below(directory: Path) -> list[Path]:
 
 
 def mount_points(mountinfo: bytes) -> list[Path]:
-    """The mount points in a mountinfo file; names may be any bytes.
+    """Return the mount points in a mountinfo file; names may be any bytes.
 
     The kernel escapes white space, backslashes and # as a backslash and three octal digits.
     """

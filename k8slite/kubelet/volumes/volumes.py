@@ -44,8 +44,10 @@ class EmptyDirectory:
 
 @attrs.frozen
 class HostPath:
-    """A path on the host; `type` as in HostPathVolumeSource. `claim`: the claim's name if it is a
-    `local` volume, whose files get the fsGroup of the first pod that uses it.
+    """A path on the host; `type` as in HostPathVolumeSource.
+
+    `claim` is the claim's name if it is a `local` volume, whose files get the fsGroup of the first
+    pod that uses it.
     """
 
     path: str
@@ -83,7 +85,9 @@ Claimed = HostPath | BlockDevice | Source
 
 
 def claim_name(pod: Obj, volume: Obj) -> str:
-    """The name of the volume's claim, also of a generic ephemeral volume; "" for other volumes."""
+    """Return the name of the volume's claim, also of a generic ephemeral volume, or "" for other
+    volumes.
+    """
     if volume.get("ephemeral"):
         return f"{pod['metadata']['name']}-{volume['name']}"
     name: str = (volume.get("persistentVolumeClaim") or {}).get("claimName") or ""
@@ -91,7 +95,7 @@ def claim_name(pod: Obj, volume: Obj) -> str:
 
 
 def object_references(volume: Obj) -> list[tuple[str, str]]:
-    """The (kind, name) of ConfigMaps and Secrets the volume is made from."""
+    """Return the (kind, name) of ConfigMaps and Secrets the volume is made from."""
     found = []
     if volume.get("configMap"):
         found.append(("configMap", volume["configMap"]["name"]))
@@ -127,7 +131,7 @@ def content_of(
     pod_ip: str,
     allowance: Allowance,
 ) -> Content:
-    """The volume's content. `claims`: what backs each bound claim.
+    """Return the volume's content. `claims` is what backs each bound claim.
 
     Raises ConfigFailure with the kubelet's message if something is missing or not supported.
     """
@@ -194,7 +198,7 @@ def check_use(pod: Obj, name: str, content: Content) -> None:
 
 
 def propagated(pod: Obj) -> set[str]:
-    """The volumes with mount propagation."""
+    """Return the volumes with mount propagation."""
     return {
         mount["name"]
         for container in all_containers(pod)
@@ -251,12 +255,15 @@ def _object_files(
 
 
 def _mode(given: int | None, default: int) -> int:
-    """The mode of a file. 0 is a mode like any other, so only an absent one gets the default."""
+    """Return the mode of a file.
+
+    0 is a mode like any other, so only an absent one gets the default.
+    """
     return default if given is None else given
 
 
 def _checked(path: str) -> str:
-    """A relative path within the volume. The API rejects others; this is a second check."""
+    """Check that a path stays within the volume, as a second line of defence after the API."""
     if path.startswith("/") or ".." in path.split("/") or not path:
         raise ConfigFailure(f"invalid path {path!r} in a volume")
     return path
@@ -314,7 +321,7 @@ def _projected(
 
 
 def sole_user(pod: Obj) -> int | None:
-    """The user of all containers of the pod, if they all set the same one."""
+    """Return the user of all containers of the pod, if they all set the same one."""
     of_pod = (pod["spec"].get("securityContext") or {}).get("runAsUser")
     users = {
         (container.get("securityContext") or {}).get("runAsUser", of_pod)

@@ -25,7 +25,7 @@ _NAME: Final = re.compile(r"[a-zA-Z0-9][-a-zA-Z0-9_.]*")
 
 
 class InvalidConf(ValueError):
-    """The configuration is invalid; the text is for users."""
+    """Raised when the configuration is invalid. The message is shown to users."""
 
 
 @attrs.frozen
@@ -75,7 +75,7 @@ def _with_data_directory(plugin: Mapping[str, Any], directory: str) -> Mapping[s
 
 
 def programs(conf: NetworkConf) -> list[str]:
-    """All programs that must be installed."""
+    """Return all programs that must be installed."""
     ipams = [(plugin.get("ipam") or {}).get("type") for plugin in conf.plugins]
     return list(dict.fromkeys([*(p["type"] for p in conf.plugins), *filter(None, ipams)]))
 
@@ -86,7 +86,9 @@ def plugin_input(
     capabilities: Mapping[str, Any],
     previous: Mapping[str, Any] | None,
 ) -> bytes:
-    """A plugin's input: its configuration, supported runtime arguments, and previous result."""
+    """Return a plugin's input: its configuration, supported runtime arguments, and
+    previous result.
+    """
     able = plugin.get("capabilities") or {}
     wanted = {name: value for name, value in capabilities.items() if able.get(name)}
     given = {**plugin, "name": conf.name, "cniVersion": conf.version}
@@ -98,7 +100,7 @@ def plugin_input(
 
 
 def address_of(result: Mapping[str, Any], interface: str) -> str:
-    """The pod's IPv4 address in the last result. Raises InvalidConf if there is none."""
+    """Return the pod's IPv4 address in the last result. Raises InvalidConf if there is none."""
     interfaces: Sequence[Mapping[str, Any]] = result.get("interfaces") or ()
     for each in result.get("ips") or ():
         index = each.get("interface")

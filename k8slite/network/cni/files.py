@@ -16,9 +16,9 @@ SUFFIXES: Final = (".conflist", ".conf", ".json")
 
 
 def find_conf(path: Path) -> Path:
-    """The file itself, or the first one in a directory by name, like container runtimes.
+    """Return the file itself, or the first one in a directory by name, like container runtimes.
 
-    Raises InvalidConf, OSError.
+    Raises InvalidConf or OSError.
     """
     if not path.is_dir():
         return path
@@ -29,7 +29,7 @@ def find_conf(path: Path) -> Path:
 
 
 def load_conf(path: Path, binaries: str, *, pod_cidr: str, data_directory: str) -> NetworkConf:
-    """Read a configuration and check its plugins. Raises InvalidConf, OSError."""
+    """Read a configuration and check its plugins. Raises InvalidConf or OSError."""
     conf = parse(read_config(find_conf(path)), pod_cidr=pod_cidr, data_directory=data_directory)
     missing = [name for name in programs(conf) if shutil.which(name, path=binaries) is None]
     if missing:

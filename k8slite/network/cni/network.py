@@ -106,8 +106,10 @@ class CniNetwork:
             self._file(pod_id).unlink(missing_ok=True)
 
     async def _holds(self, pod_id: str, netns: str, known: Obj) -> bool:
-        """Whether the pod's interface is unchanged. Only the first plugin is asked, as Debian's
-        portmap reports missing IPv6 rules for pods without IPv6.
+        """Return whether the pod's interface is unchanged.
+
+        Only the first plugin is asked, as Debian's portmap reports missing IPv6 rules for pods
+        without IPv6.
         """
         conf = _conf(known)
         if not conf.checks:
@@ -207,7 +209,7 @@ def _identity(netns: str) -> list[int]:
 
 
 def _arguments(pod_id: str, pod: Obj) -> str:
-    """The pod's identity in CNI_ARGS, like in Kubernetes' runtimes."""
+    """Return the pod's identity in CNI_ARGS, like in Kubernetes' runtimes."""
     named = {
         "IgnoreUnknown": "1",
         "K8S_POD_NAMESPACE": pod.get("namespace", ""),

@@ -33,8 +33,9 @@ RETRY_SECONDS: Final = 0.1
 
 
 async def wait_at_gate(uid: str, pod: Obj, ips: Sequence[str]) -> None:
-    """Wait until the policies apply to a pod that has no containers yet. `pod`: its namespace, name
-    and labels.
+    """Wait until the policies apply to a pod that has no containers yet.
+
+    `pod` is its namespace, name and labels.
     """
     told = {"uid": uid, "ips": [*ips], **{key: pod[key] for key in ("namespace", "name", "labels")}}
     with trio.move_on_after(PATIENCE_SECONDS):

@@ -103,7 +103,10 @@ def make_plan(
     node: str,
     family: str = "IPv4",
 ) -> Plan:
-    """The plan for the pods of `node`. `pods`: those of all nodes, in this IP family."""
+    """Return the plan for the pods of `node`.
+
+    `pods` holds those of all nodes, in this IP family.
+    """
     return _Planner(list(pods), namespaces, node, family).plan(policies)
 
 
@@ -173,8 +176,9 @@ class _Planner:
         return found
 
     def _targets(self, namespace: str, to: Iterable[Obj]) -> list[PodView]:
-        """The possible destination pods of a rule, to resolve named ports. These also apply to pods
-        in an allowed address range.
+        """Return the possible destination pods of a rule, to resolve named ports.
+
+        These also apply to pods in an allowed address range.
         """
         found: dict[str, PodView] = {}
         for peer in to or ({"namespaceSelector": {}},):
@@ -240,7 +244,7 @@ def _sorted(rules: dict[str, list[Allowed]]) -> dict[str, tuple[Allowed, ...]]:
 
 
 def _ports_of(port: Obj, targets: Sequence[PodView]) -> Ports | None:
-    """One entry of `ports`; None if no pod has a port with this name."""
+    """Return one entry of `ports`, or None if no pod has a port with this name."""
     protocol, number = port.get("protocol") or "TCP", port.get("port")
     if number is None:
         return Ports(protocol)

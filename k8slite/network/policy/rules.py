@@ -82,7 +82,7 @@ class Ruleset:
 
 
 def make_rules(plan: Plan) -> Ruleset:
-    """The complete ruleset for a plan."""
+    """Return the complete ruleset for a plan."""
     ruleset = Ruleset()
     for ip in plan.ingress | plan.egress:
         ruleset.elements["itself", f"{ip} . {ip}"] = OPEN
@@ -164,7 +164,8 @@ def _hash(*parts: str) -> str:
 
 
 def changes(old: Ruleset | None, new: Ruleset) -> str:
-    """Input for `nft -f -` that turns the old rules into the new ones, in one transaction.
+    """Return the input for `nft -f -` that turns the old rules into the new ones, in one
+    transaction.
 
     `old` None: replace whatever exists. Empty if nothing differs.
     """

@@ -41,7 +41,7 @@ def results_of(claim: Obj) -> Sequence[Obj]:
 
 
 def unready(claim: Obj) -> bool:
-    """Whether a device is still being prepared. Raises BindFailed if that has failed."""
+    """Return whether a device is still being prepared. Raises BindFailed if that has failed."""
     told = {
         (each["driver"], each["pool"], each["device"]): {
             condition["type"]: condition for condition in each.get("conditions") or ()
@@ -64,7 +64,7 @@ def unready(claim: Obj) -> bool:
 
 
 def is_reserved(claim: Obj, pod: PodInfo) -> bool:
-    """Whether the claim is allocated and reserved for the pod."""
+    """Return whether the claim is allocated and reserved for the pod."""
     status = claim.get("status") or {}
     users = status.get("reservedFor") or ()
     return bool(status.get("allocation")) and any(user.get("uid") == pod.uid for user in users)
@@ -80,7 +80,7 @@ class ClaimBinder:
         self._recorder = recorder
 
     async def reserve(self, pod: PodInfo, claim_key: str, promised: Obj | None) -> None:
-        """Reserve the claim for the pod. Raises BindFailed, REQUEST_ERRORS."""
+        """Reserve the claim for the pod. Raises BindFailed or REQUEST_ERRORS."""
         claim = self._snapshot.devices.claims.get(claim_key)
         if claim is None:
             raise BindFailed(f"resourceclaim {claim_key} is gone")
@@ -131,7 +131,7 @@ class ClaimBinder:
             log.info("claim=%s not deleted error=%s", name(claim), error)  # retried next time
 
     async def _look_up(self, claim: Obj) -> Obj | None:
-        """The claim's current state, or None. Retries until the API server answers."""
+        """Return the claim's current state, or None. Retries until the API server answers."""
         while True:
             try:
                 return await self._api.get(RESOURCE_CLAIMS, name(claim), namespace(claim))
@@ -161,7 +161,7 @@ class ClaimBinder:
         await self._api.update(RESOURCE_CLAIMS, {**claim, "status": status}, subresource="status")
 
     async def wait_prepared(self, pod: PodInfo, claim_keys: Sequence[str], seconds: float) -> None:
-        """Wait until all devices are ready. Raises BindFailed, REQUEST_ERRORS."""
+        """Wait until all devices are ready. Raises BindFailed or REQUEST_ERRORS."""
         told = False
         for claim_key in claim_keys:
             while True:

@@ -15,7 +15,7 @@ __all__ = ["WaitingPod", "WaitingPods"]
 class WaitingPod:
     """A pod that is waiting in the Permit phase.
 
-    `pending`: the plugins that must still allow it, with their deadlines.
+    `pending` gives the plugins that must still allow it, with their deadlines.
     """
 
     pod: PodInfo

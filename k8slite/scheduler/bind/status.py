@@ -23,8 +23,9 @@ ATTEMPTS = 5
 
 
 def refusal(pod: Obj, message: str, reason: str, nominated: str | None, now: str) -> Obj | None:
-    """The change of the status (pure); None if nothing changes. `nominated`: the nominated node, ""
-    for none, None to keep it.
+    """Return the change of the status (pure), or None if nothing changes.
+
+    `nominated` is the nominated node, "" for none, None to keep it.
     """
     status = pod.get("status") or {}
     old = get_condition(pod, "PodScheduled") or {}

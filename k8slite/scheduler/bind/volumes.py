@@ -160,8 +160,10 @@ class VolumeBinder:
             await changed.wait()
 
     def _is_bound(self, where: str, own: str, node: str, asked: set[str]) -> bool:
-        """Whether the claim has a volume that the node can access. `asked`: claims for which our
-        own write is already in the cache. Raises BindFailed if that is no longer possible.
+        """Return whether the claim has a volume that the node can access.
+
+        `asked`: claims for which our own write is already in the cache. Raises BindFailed if that
+        is no longer possible.
         """
         info, storage = self._snapshot.node(node), self._snapshot.storage
         claim = self._claim(where)
@@ -186,5 +188,5 @@ def _has_claim(volume: Obj | None) -> bool:
 
 
 def _is_sent(claim: Obj) -> bool:
-    """Whether a node was selected for provisioning its volume."""
+    """Return whether a node was selected for provisioning its volume."""
     return SELECTED_NODE in meta.annotations(claim)

@@ -9,7 +9,7 @@ LOG_MAX = 16_384
 
 
 class ChangeLog:
-    """Names of changed nodes in order. `first`: the number of the oldest entry."""
+    """Names of changed nodes in order. `first` is the number of the oldest entry."""
 
     __slots__ = ("first", "names")
 

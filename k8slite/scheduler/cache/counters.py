@@ -28,8 +28,8 @@ OWNERS_MAX = 1024
 class PodCount:
     """The number of matching pods in each topology domain, for one topology key.
 
-    `places`: all domains of participating nodes, including those without pods. `levels`: the number
-    of domains for each pod count. `everywhere`: whether all nodes have the label.
+    `places` holds all domains of participating nodes, including those without pods. `levels` is the
+    number of domains for each pod count. `everywhere` says whether all nodes have the label.
     """
 
     topology_key: str
@@ -68,8 +68,9 @@ class PodCount:
 
 @frozen
 class NodeFilter:
-    """Restricts a count to some nodes. `said` is equal for equal restrictions. `by_taints`: whether
-    it depends on taints.
+    """Restricts a count to some nodes.
+
+    `said` is equal for equal restrictions. `by_taints` says whether it depends on taints.
     """
 
     said: Hashable
@@ -187,7 +188,7 @@ class Counters:
         return found
 
     def all_labelled(self, keys: tuple[str, ...], nodes: Iterable[NodeInfo]) -> bool:
-        """Whether all nodes have either all of these labels or none."""
+        """Return whether all nodes have either all of these labels or none."""
         found = self._labelled.get(keys)
         if found is None:
             found = all(len({key in n.labels for key in keys}) == 1 for n in nodes)
@@ -213,7 +214,9 @@ class Counters:
         return found
 
     def holders(self, nodes: Iterable[NodeInfo]) -> dict[Term, dict[str, int]]:
-        """The affinity terms of pods on these nodes, and how many pods in each domain have them."""
+        """Return the affinity terms of pods on these nodes, and how many pods in each domain have
+        them.
+        """
         if self._holders is None:
             self._holders = {}
             for node in nodes:

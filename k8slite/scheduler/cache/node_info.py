@@ -159,7 +159,7 @@ class NodeInfo:
 
 
 def _view(node: Obj) -> tuple[object, ...]:
-    """The parts of a node that affect scheduling; heartbeats do not."""
+    """Return the parts of a node that affect scheduling; heartbeats do not."""
     spec, status = node.get("spec") or {}, node.get("status") or {}
     labels = node["metadata"].get("labels")
     taken = spec.get("taints"), spec.get("unschedulable")

@@ -34,7 +34,7 @@ SCORE_MEMORY_MIN = 200 * 1024 * 1024
 
 
 def amounts(resources: Mapping[str, str] | None) -> dict[str, int]:
-    """A ResourceList as integers."""
+    """Convert a ResourceList's quantities to integers."""
     return {
         resource: quantity.milli_value(text) if resource == "cpu" else quantity.value(text)
         for resource, text in (resources or {}).items()
@@ -53,7 +53,9 @@ def raise_to(total: dict[str, int], least: Mapping[str, int]) -> None:
 
 
 def granted(pod: Obj) -> dict[str, Obj]:
-    """Allocated requests by container, where a pending or refused resize makes them differ."""
+    """Return the allocated requests by container, where a pending or refused resize makes them
+    differ.
+    """
     statuses = (pod.get("status") or {}).get("containerStatuses") or ()
     found = {s["name"]: s["allocatedResources"] for s in statuses if s.get("allocatedResources")}
     if not found:
@@ -65,10 +67,11 @@ def granted(pod: Obj) -> dict[str, Obj]:
 
 
 def pod_requests(pod: Obj, *, cpu_min: int = 0, memory_min: int = 0) -> dict[str, int]:
-    """The resources that the pod uses on a node: the sum over its containers and sidecars, or its
-    largest init container (with the sidecars started before it), plus the overhead of its runtime
-    class. During a resize, the larger of old and new values; if the resize is infeasible, the old
-    ones.
+    """Return the resources that a pod occupies on a node.
+
+    That is the larger of the sum over its containers and sidecars, and its largest init container
+    plus the sidecars started before it. The RuntimeClass overhead is added. During a resize the
+    larger of the old and new values counts, or the old one if the resize is infeasible.
     """
     spec, before = pod["spec"], granted(pod)
     pending = get_condition(pod, "PodResizePending") if before else None
@@ -118,7 +121,7 @@ def host_ports(spec: Obj) -> tuple[HostPort, ...]:
 
 
 def claim_keys(pod: Obj) -> Iterator[str]:
-    """The keys of the pod's claims, including those of ephemeral volumes."""
+    """Yield the keys of the pod's claims, including those of ephemeral volumes."""
     for volume in pod["spec"].get("volumes") or ():
         if volume.get("persistentVolumeClaim"):
             yield make_key(namespace(pod), volume["persistentVolumeClaim"]["claimName"])

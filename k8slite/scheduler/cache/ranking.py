@@ -47,8 +47,10 @@ class Ranking:
             del self._totals[bisect_left(self._totals, total)]
 
     def best_first(self, rng: random.Random) -> Iterator[int]:
-        """All nodes, best first. Among equal ones it starts at a random position. The ranking must
-        not change during the iteration.
+        """Yield all nodes, best first.
+
+        Among equal ones it starts at a random position. The ranking must not change during the
+        iteration.
         """
         for total in reversed(self._totals):
             equals = self._equals[total]

@@ -28,8 +28,8 @@ Look = Callable[[NodeInfo], tuple[Verdict | None, int]]
 class Memo:
     """Cached filter results and scores for all nodes.
 
-    `totals`: for each node the sum of its absolute scores, or UNKNOWN, or REFUSED (with the
-    reason in `refusals`). `ranking`: all other nodes, sorted by score.
+    `totals`: for each node the sum of its absolute scores, or UNKNOWN, or REFUSED (with the reason
+    in `refusals`). `ranking` holds all other nodes, sorted by score.
     """
 
     __slots__ = ("nodes", "position", "ranking", "refusals", "totals", "unknown")
@@ -46,8 +46,10 @@ class Memo:
     def refresh(
         self, nodes: Sequence[NodeInfo], log: ChangeLog, index: Mapping[str, int], look: Look
     ) -> None:
-        """Update the cache for changed nodes. `nodes` must be the same list object while the set of
-        nodes is unchanged. `index`: the position of each node in it.
+        """Update the cache for changed nodes.
+
+        `nodes` must be the same list object while the set of nodes is unchanged. `index` is the
+        position of each node in it.
         """
         behind = self.position - log.first
         if nodes is not self.nodes or behind < 0:

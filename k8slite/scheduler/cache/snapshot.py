@@ -62,11 +62,13 @@ class Snapshot:
         return self._nodes
 
     def count(self, topology_key: str, choice: Choice, some: NodeFilter | None = None) -> PodCount:
-        """The number of matching pods in each domain, on all nodes or some."""
+        """Return the number of matching pods in each domain, on all nodes or some."""
         return self.counters.count(topology_key, choice, self.nodes, some)
 
     def holders(self) -> dict[Term, dict[str, int]]:
-        """The affinity terms of existing pods, and how many pods in each domain have them."""
+        """Return the affinity terms of existing pods, and how many pods in each domain
+        have them.
+        """
         return self.counters.holders(self.nodes)
 
     # Nominations.
@@ -94,11 +96,13 @@ class Snapshot:
         return bool(self._nominated)
 
     def nominated_on(self, node_name: str) -> Iterable[PodInfo]:
-        """The waiting pods that are nominated for this node."""
+        """Return the waiting pods that are nominated for this node."""
         return self._nominated.get(node_name, {}).values()
 
     def ahead_of(self, pod: PodInfo, node_name: str) -> list[PodInfo]:
-        """Pods nominated for the node with at least this priority, which must keep their room."""
+        """Return the pods nominated for the node with at least this priority, which must keep their
+        room.
+        """
         promised = self._nominated.get(node_name)
         if not promised:
             return []
@@ -117,7 +121,10 @@ class Snapshot:
                 node.remove_pod(pod)
 
     def memo(self, shape: Hashable, look: Look) -> Memo:
-        """Cached results for pods of this shape, up to date. `look` evaluates one node."""
+        """Return the cached results for pods of this shape, up to date.
+
+        `look` evaluates one node.
+        """
         found = self._memos.pop(shape, None)
         if found is None:
             found = Memo()
@@ -134,17 +141,17 @@ class Snapshot:
         self._memos.clear()
 
     def node(self, node_name: str) -> NodeInfo | None:
-        """The node with this name; None if it does not exist."""
+        """Return the node with this name, or None if it does not exist."""
         info = self._infos.get(node_name)
         return info if info is not None and info.node is not None else None
 
     def index_of(self, node: NodeInfo) -> int:
-        """The node's index in `nodes`."""
+        """Return the node's index in `nodes`."""
         assert self.nodes
         return self._index[node.name]
 
     def pod(self, pod_uid: str) -> PodInfo | None:
-        """The bound or assumed pod with this uid, or None."""
+        """Return the bound or assumed pod with this uid, or None."""
         return self._pods.get(pod_uid)
 
     def put_node(self, node: Obj) -> None:
@@ -209,7 +216,7 @@ class Snapshot:
             info.node = ""
 
     def is_assumed(self, pod_uid: str) -> bool:
-        """Whether the pod is counted on a node although its binding is not confirmed yet."""
+        """Return whether the pod is counted on a node although its binding is not confirmed yet."""
         return pod_uid in self._assumed
 
     def _put(self, info: PodInfo) -> None:

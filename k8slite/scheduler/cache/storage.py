@@ -29,7 +29,7 @@ NO_PROVISIONER = "kubernetes.io/no-provisioner"
 
 
 class Unusable(Exception):
-    """The pod cannot be scheduled because of its claims; the text says why."""
+    """Raised when the pod cannot be scheduled because of its claims. The message says why."""
 
 
 @frozen
@@ -52,9 +52,10 @@ class Needs:
 
 @define(eq=False)
 class Storage:
-    """Objects by key. `kept`: the key of the claim for which a free volume is reserved, by the
-    volume's name. `sent`: the node for which a claim's volume will be provisioned, until the claim
-    itself contains it.
+    """The scheduler's view of claims, volumes and storage classes.
+
+    `kept` maps a free volume's name to the key of the claim that it is reserved for. `sent` records
+    the node that a claim will be provisioned for, until the claim itself shows it.
     """
 
     claims: dict[str, Obj] = field(factory=dict)
@@ -68,13 +69,13 @@ class Storage:
     attachments: dict[str, Obj] = field(factory=dict)
 
     def volume_of(self, claim_key: str) -> Obj | None:
-        """The volume to which the claim is bound, or None."""
+        """Return the volume to which the claim is bound, or None."""
         claim = self.claims.get(claim_key)
         own = "" if claim is None else claim["spec"].get("volumeName")
         return self.volumes.get(own) if own else None
 
     def attached(self, node: str) -> set[tuple[str, str]]:
-        """(driver, volume handle) of volumes that are or will be attached to the node."""
+        """Return (driver, volume handle) of volumes that are or will be attached to the node."""
         found: set[tuple[str, str]] = set()
         for attachment in self.attachments.values():
             spec = attachment["spec"]
@@ -86,7 +87,9 @@ class Storage:
         return found
 
     def has_capacity(self, claims: Sequence[Obj], labels: Mapping[str, str]) -> bool:
-        """Whether these claims can be provisioned here, if their drivers publish free capacity."""
+        """Return whether these claims can be provisioned here, if their drivers publish free
+        capacity.
+        """
         for claim in claims:
             chosen = self.classes.get(class_of(claim)) or {}
             driver = self.csi_drivers.get(chosen.get("provisioner") or "")
@@ -203,7 +206,7 @@ def _size(volume: Obj) -> tuple[Decimal, str]:
 
 
 def largest_volume(capacity: Obj | None) -> Decimal | None:
-    """The size of the largest volume that a CSIStorageCapacity allows."""
+    """Return the size of the largest volume that a CSIStorageCapacity allows."""
     size_limit = (capacity or {}).get("maximumVolumeSize") or (capacity or {}).get("capacity")
     return None if size_limit is None else quantity.parse(size_limit)
 
@@ -214,12 +217,12 @@ def _allows(term: Obj, labels: Mapping[str, str]) -> bool:
 
 
 def reaches(volume: Obj, labels: Mapping[str, str], node: str) -> bool:
-    """Whether the node can access the volume."""
+    """Return whether the node can access the volume."""
     return allowed_by((volume["spec"].get("nodeAffinity") or {}).get("required"), labels, node)
 
 
 def allowed_by(selector: Obj | None, labels: Mapping[str, str], node: str) -> bool:
-    """Whether a NodeSelector matches the node. None matches all."""
+    """Return whether a NodeSelector matches the node. None matches all."""
     if selector is None:
         return True
     return any(matches_term(t, labels, node) for t in selector.get("nodeSelectorTerms") or ())

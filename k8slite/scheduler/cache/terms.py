@@ -34,9 +34,11 @@ class _Pod(Protocol):
 
 @frozen(cache_hash=True)
 class Choice:
-    """Selects pods by label and namespace: listed namespaces, and those whose labels match
-    `spaces`. `owner`: all pods of a controller instead. `living`: no terminating pods. `also`:
-    further selections that must match.
+    """Selects pods by label and namespace.
+
+    The namespaces are the listed ones, plus those whose labels match `spaces`. `owner` selects all
+    pods of a controller instead. `living` excludes terminating pods, and `also` holds further
+    selections that must match.
     """
 
     selector: LabelSelector
@@ -73,8 +75,10 @@ class Term:
 
 
 def selector_of(term: Obj, labels: Mapping[str, str]) -> LabelSelector:
-    """The label selector of a term or constraint, including matchLabelKeys and mismatchLabelKeys,
-    whose values come from the pod. Without a selector, nothing matches.
+    """Return the label selector of a term or constraint, including matchLabelKeys and
+    mismatchLabelKeys, whose values come from the pod.
+
+    Without a selector, nothing matches.
     """
     if term.get("labelSelector") is None:
         return from_object(None)
@@ -91,7 +95,7 @@ def selector_of(term: Obj, labels: Mapping[str, str]) -> LabelSelector:
 
 
 def read_terms(pod: _Pod) -> tuple[Term, ...]:
-    """All affinity terms of a pod, in order."""
+    """Return all affinity terms of a pod, in order."""
     found: list[Term] = []
     for side, sign in (("podAffinity", 1), ("podAntiAffinity", -1)):
         rules = pod.affinity.get(side) or {}

@@ -34,8 +34,11 @@ NO_NODES = "no nodes available to schedule pods"
 
 @define
 class Feasible:
-    """The result of filtering. `totals`: the sum of absolute scores for each node that fits.
-    `refused`: set if a plugin excludes all nodes."""
+    """The result of filtering.
+
+    `totals` is the sum of absolute scores for each node that fits. `refused`: set if a plugin
+    excludes all nodes.
+    """
 
     nodes: list[NodeInfo] = field(factory=list)
     totals: list[int] = field(factory=list)
@@ -45,7 +48,7 @@ class Feasible:
     refused: Decision | None = None
 
     def failure(self, total: int) -> Decision:
-        """The decision that none of `total` nodes fits."""
+        """Return the decision that none of `total` nodes fits."""
         if self.refused is not None:
             return self.refused
         plugins = tuple(dict.fromkeys(plugin for _, plugin in self.rejected.values()))
@@ -65,7 +68,7 @@ def nodes_to_find(nodes: int, percentage: int = 0) -> int:
 def decide(
     pod: PodInfo, snapshot: Snapshot, start: int, rng: random.Random, profile: Profile
 ) -> Decision:
-    """Choose a node for the pod. `start`: the index of the first node to look at."""
+    """Choose a node for the pod. `start` is the index of the first node to look at."""
     search = _open_search(pod, snapshot, profile)
     if isinstance(search, Feasible):
         return search.failure(len(snapshot.nodes))
@@ -79,7 +82,7 @@ def decide(
 
 
 def find_feasible(pod: PodInfo, snapshot: Snapshot, start: int, profile: Profile) -> Feasible:
-    """The nodes that pass all filters, or enough of them."""
+    """Return the nodes that pass all filters, or enough of them."""
     search = _open_search(pod, snapshot, profile)
     return search if isinstance(search, Feasible) else search.find(start)
 
@@ -126,8 +129,10 @@ class _Search:
         self._memo = snapshot.memo((profile, pod.shape), self._look_at)
 
     def best(self, rng: random.Random) -> NodeInfo | None:
-        """The best node, if it is known without comparing nodes. Then only better and equal ones
-        are evaluated."""
+        """Return the best node, if it is known without comparing nodes.
+
+        Then only better and equal ones are evaluated.
+        """
         pod, memo, scores = self._pod, self._memo, self._profile.scores
         if memo.unknown or self._named is not None or pod.nominated or not scores:
             return None
@@ -140,7 +145,7 @@ class _Search:
         return None
 
     def find(self, start: int) -> Feasible:
-        """The nodes that fit, starting at this index, until there are enough."""
+        """Return the nodes that fit, starting at this index, until there are enough."""
         snapshot, named, nodes = self._snapshot, self._named, self._memo.nodes
         if self._pod.nominated:  # preemption has made room there
             promised = snapshot.node(self._pod.nominated)
@@ -227,7 +232,7 @@ class _Search:
 def obstacle(
     pod: PodInfo, snapshot: Snapshot, node: NodeInfo, profile: Profile
 ) -> Rejection | None:
-    """Why the pod does not fit on the node now, or None."""
+    """Return why the pod does not fit on the node now, or None."""
     verdict = None
     ahead = snapshot.ahead_of(pod, node.name)
     if ahead:
@@ -240,7 +245,7 @@ def obstacle(
 def first_rejection(
     pod: PodInfo, snapshot: Snapshot, node: NodeInfo, profile: Profile
 ) -> Verdict | None:
-    """The first filter that rejects the node, without using the cache."""
+    """Return the first filter that rejects the node, without using the cache."""
     active, named, refusal = _prepared(pod, snapshot, profile.filters)
     if refusal is not None:
         return refusal
@@ -252,8 +257,9 @@ def first_rejection(
 def _prepared(
     pod: PodInfo, snapshot: Snapshot, entries: Sequence[FilterEntry]
 ) -> tuple[Active, Mapping[str, None] | None, Verdict | None]:
-    """The filters that are relevant for the pod with their states, the only possible nodes if a
-    filter names them, and the rejection if no node is possible."""
+    """Return the filters that are relevant for the pod with their states, the only possible nodes
+    if a filter names them, and the rejection if no node is possible.
+    """
     active: Active = []
     named: dict[str, None] | None = None
     naming: list[str] = []
@@ -292,7 +298,7 @@ def choose(
     profile: Profile,
     more: Mapping[str, int] | None = None,
 ) -> Decision:
-    """The best of the nodes that fit. `more`: scores that extenders add."""
+    """Return the best of the nodes that fit. `more`: scores that extenders add."""
     nodes = feasible.nodes
     if len(nodes) == 1:
         return Decision(nodes[0].name, looked_at=feasible.looked_at)
@@ -329,7 +335,7 @@ def _add_scores(
 
 
 def fit_message(rejections: Iterable[Rejection], total: int) -> str:
-    """The message of kube-scheduler: `0/2 nodes are available: 1 Insufficient cpu, ...`"""
+    """Return the message of kube-scheduler: `0/2 nodes are available: 1 Insufficient cpu, ...`"""
     counts: dict[str, int] = {}
     for rejection in rejections:
         for reason in rejection.reasons:

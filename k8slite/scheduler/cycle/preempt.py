@@ -39,7 +39,7 @@ class Candidate(NamedTuple):
 
 
 def not_eligible(pod: PodInfo, snapshot: Snapshot, resolvable: Sequence[str]) -> str:
-    """Why the pod may not preempt others now; "" if it may."""
+    """Return why the pod may not preempt others now, or "" if it may."""
     if pod.pod["spec"].get("preemptionPolicy") == "Never":
         return "not eligible due to preemptionPolicy=Never."
     node = snapshot.node(pod.nominated) if pod.nominated in resolvable else None
@@ -64,7 +64,7 @@ def candidates(
     percent: int = PERCENT_MIN,
     least: int = CANDIDATES_MIN,
 ) -> tuple[list[Candidate], list[Rejection]]:
-    """Nodes where deletions help, and the reasons why they do not on others.
+    """Return the nodes where deletions help, and the reasons why they do not on others.
 
     Stops after `percent` of the nodes, but not before `least`. The snapshot is changed temporarily
     and restored on return.
@@ -90,7 +90,7 @@ def candidates(
 
 
 def cheapest(found: Sequence[Candidate]) -> Candidate | None:
-    """The candidate with the lowest cost; the first one if there are several."""
+    """Return the candidate with the lowest cost; the first one if there are several."""
     return min(found, key=_cost, default=None)
 
 
@@ -105,8 +105,8 @@ def _cost(candidate: Candidate) -> tuple[float, ...]:
 
 
 def useless_message(snapshot: Snapshot, useless: Sequence[Rejection]) -> str:
-    """The message if preemption does not help anywhere: the reasons from `candidates`, and "not
-    helpful" for all other nodes.
+    """Return the message if preemption does not help anywhere: the reasons from `candidates`, and
+    "not helpful" for all other nodes.
     """
     total = len(snapshot.nodes)
     others = [Rejection((NOT_HELPFUL,))] * (total - len(useless))
@@ -114,7 +114,7 @@ def useless_message(snapshot: Snapshot, useless: Sequence[Rejection]) -> str:
 
 
 def start_of(pod: PodInfo) -> float:
-    """The start time. Pods that have not started count as the youngest."""
+    """Return the start time. Pods that have not started count as the youngest."""
     told = (pod.pod.get("status") or {}).get("startTime")
     return parse_time(told) if told else float(2**40)
 
@@ -122,7 +122,7 @@ def start_of(pod: PodInfo) -> float:
 def _on_node(
     pod: PodInfo, snapshot: Snapshot, node: NodeInfo, profile: Profile
 ) -> Candidate | Rejection:
-    """The victims on this node, or why the pod does not fit even without them."""
+    """Return the victims on this node, or why the pod does not fit even without them."""
     lesser = [p for p in node.pods.values() if p.priority < pod.priority]
     if not lesser:
         return NO_VICTIMS
@@ -150,7 +150,7 @@ def _on_node(
 
 
 def violating(pods: Sequence[PodInfo], budgets: Iterable[Obj]) -> list[PodInfo]:
-    """Pods whose eviction, in this order, would violate a budget."""
+    """Return the pods whose eviction, in this order, would violate a budget."""
     allowed = [
         (budget, (budget.get("status") or {}).get("disruptionsAllowed", 0)) for budget in budgets
     ]

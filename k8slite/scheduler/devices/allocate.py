@@ -43,7 +43,7 @@ Amounts = Mapping[str, Decimal]
 
 
 class Unallocatable(Exception):
-    """The search was abandoned; the text says why."""
+    """Raised when the search was abandoned. The message says why."""
 
 
 @frozen(eq=False)
@@ -112,8 +112,10 @@ def busy(devices: Devices) -> Busy:
 
 @define(eq=False)
 class Search:
-    """The state of a search. `now`: devices used by the current attempt. `before`: those used by
-    others. `settled`: whether the candidates are complete.
+    """The state of a search.
+
+    `now`: devices used by the current attempt. `before` holds those used by others. `settled` says
+    whether the candidates are complete.
     """
 
     devices: Devices
@@ -125,7 +127,9 @@ class Search:
 
 
 def missing_class(claim: Obj, devices: Devices) -> str:
-    """The error if a request refers to a missing device class, so that no node can fit; else ""."""
+    """Return the error if a request refers to a missing device class, so that no node can fit; else
+    "".
+    """
     for request in claim["spec"].get("devices", {}).get("requests") or ():
         for wish in alternatives(request):
             own = wish.body.get("deviceClassName")
@@ -161,8 +165,9 @@ def allocate(
     labels: Mapping[str, str],
     before: Busy | None = None,
 ) -> dict[str, Obj] | None:
-    """An allocation for each claim's key, or None if it is impossible. `before`: what others use,
-    if already computed. Raises Unallocatable.
+    """Return an allocation for each claim's key, or None if it is impossible.
+
+    `before` is what others use, if already computed. Raises Unallocatable.
     """
     taken = before or busy(devices)
     settled = devices.is_settled(node, labels)
@@ -268,7 +273,7 @@ def _part(wish: DeviceRequest, device: Device) -> Obj | None:
 
 
 def _is_free(search: Search, device: Device, part: Obj | None) -> bool:
-    """Whether the device is free, or has enough capacity left if it is shared."""
+    """Return whether the device is free, or has enough capacity left if it is shared."""
     before, now, own = search.before, search.now, device.id
     if own in before.devices or own in now.devices:
         return False
@@ -308,7 +313,7 @@ def _counters(device: Device) -> Iterator[tuple[Counter, int]]:
 
 
 def _has_counters(search: Search, device: Device) -> bool:
-    """Whether enough is left of the counters that partitions of the same hardware share."""
+    """Return whether enough is left of the counters that partitions of the same hardware share."""
     if not device.body.get("consumesCounters"):
         return True
     sets = search.devices.counter_sets(device.id[0], device.id[1])
@@ -358,7 +363,7 @@ def result_of(claim: Obj, number: int, given: Allocation) -> Obj:
 def allocation_of(
     claim: Obj, chosen: Chosen, devices: Devices, node: str, labels: Mapping[str, str]
 ) -> Obj:
-    """The field status.allocation: results, their configuration, and a node selector."""
+    """Return the field status.allocation: results, their configuration, and a node selector."""
     results = [result_of(claim, i, given) for i, given in enumerate(chosen)]
     spec = claim["spec"].get("devices") or {}
     config: list[Obj] = []
@@ -385,7 +390,7 @@ def allocation_of(
 
 
 def node_selector(chosen: Sequence[Device], node: str, labels: Mapping[str, str]) -> Obj | None:
-    """A selector for nodes that can use all of these devices; None: all nodes."""
+    """Return a selector for nodes that can use all of these devices; None: all nodes."""
     merged: dict[str, list[Obj]] = {}
     for device in chosen:
         own = device.place

@@ -26,7 +26,7 @@ STEM_LENGTH_MAX = 57
 
 
 def class_by_resource(classes: Iterable[Obj]) -> dict[str, str]:
-    """Class names by extended resource. If there are several, the youngest one wins."""
+    """Return the class names by extended resource. If there are several, the youngest one wins."""
     found: dict[str, str] = {}
     by_name = sorted(classes, key=name, reverse=True)
     for each in sorted(by_name, key=lambda c: c["metadata"].get("creationTimestamp") or ""):
@@ -56,7 +56,7 @@ class Part(NamedTuple):
 
 
 def claim_for(pod: Obj, resources: Collection[str], classes: Mapping[str, str]) -> Obj:
-    """The ResourceClaim for these resources of the pod."""
+    """Return the ResourceClaim for these resources of the pod."""
     requests = [
         {
             "name": own,
@@ -96,7 +96,7 @@ def mappings_of(pod: Obj, resources: Collection[str]) -> list[Obj]:
 def _requests(
     pod: Obj, resources: Collection[str]
 ) -> tuple[dict[str, tuple[str, int]], list[Part]]:
-    """(resource, count) by request name, and the containers that use them."""
+    """Return (resource, count) by request name, and the containers that use them."""
     early = pod["spec"].get("initContainers") or ()
     containers = [*early, *pod["spec"]["containers"]]
     brief = [c.get("restartPolicy") != "Always" for c in early] + [False] * len(containers)

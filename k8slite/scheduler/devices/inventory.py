@@ -26,7 +26,7 @@ SHUT = ("NoSchedule", "NoExecute")
 
 
 class NotReady(Exception):
-    """A claim of the pod does not exist or cannot be used; the text says why."""
+    """Raised when a claim of the pod does not exist or cannot be used. The message says why."""
 
 
 @frozen(eq=False)
@@ -48,7 +48,7 @@ class Device:
         return suits_node(self.place, node, labels)
 
     def attribute(self, attribute: str) -> Any:
-        """The value of an attribute by its qualified name, or None."""
+        """Return the value of an attribute by its qualified name, or None."""
         domain, slash, own = attribute.rpartition("/")
         found = self.body.get("attributes") or {}
         value = found.get(attribute)
@@ -66,7 +66,9 @@ class Device:
 
 
 def suits_node(where: Obj, node: str, labels: Mapping[str, str]) -> bool:
-    """Whether a slice, or a device with its own node selection, can be used from the node."""
+    """Return whether a slice, or a device with its own node selection, can be used from
+    the node.
+    """
     if where.get("allNodes"):
         return True
     if where.get("nodeName"):
@@ -78,7 +80,7 @@ def suits_node(where: Obj, node: str, labels: Mapping[str, str]) -> bool:
 
 @define(eq=False)
 class Devices:
-    """Objects by key. `promised`: the allocations of claims that are being written."""
+    """The scheduler's view of DRA objects. `promised` holds allocations still being written."""
 
     claims: dict[str, Obj] = field(factory=dict)
     classes: dict[str, Obj] = field(factory=dict)
@@ -108,7 +110,7 @@ class Devices:
         self._matches.clear()
 
     def all(self) -> Sequence[Device]:
-        """The devices of all valid pools, from their latest generation."""
+        """Return the devices of all valid pools, from their latest generation."""
         if self._pools is None:
             self._unsettled, self._fixed, self._roaming = [], {}, []
             self._pools = [*self._read()]
@@ -118,8 +120,9 @@ class Devices:
         return self._pools
 
     def is_settled(self, node: str, labels: Mapping[str, str]) -> bool:
-        """Whether all devices that can be used from the node are known. This is not the case while
-        a driver publishes a pool, or if a device occurs twice.
+        """Return whether all devices that can be used from the node are known.
+
+        This is not the case while a driver publishes a pool, or if a device occurs twice.
         """
         self.all()
         return not any(
@@ -128,7 +131,10 @@ class Devices:
         )
 
     def near(self, node: str, labels: Mapping[str, str]) -> list[Device]:
-        """Devices that can be used from the node. Those that need preparation come last."""
+        """Return the devices that can be used from the node.
+
+        Those that need preparation come last.
+        """
         self.all()
         found = [*self._fixed.get(node, ()), *(d for d in self._roaming if d.on(node, labels))]
         return sorted(found, key=lambda device: bool(device.body.get("bindingConditions")))
@@ -152,7 +158,7 @@ class Devices:
                     yield Device((driver, pool, body["name"]), body, spec, _view(driver, body))
 
     def counter_sets(self, driver: str, pool: str) -> dict[str, dict[str, int]]:
-        """The shared counters of a pool: values by counter set and counter."""
+        """Return the shared counters of a pool: values by counter set and counter."""
         return {
             each["name"]: {c: quantity.milli_value(v["value"]) for c, v in each["counters"].items()}
             for spec in (s["spec"] for s in self.slices.values())
@@ -161,7 +167,9 @@ class Devices:
         }
 
     def given(self) -> Iterator[Obj]:
-        """Results of allocated and promised claims, without admin access, which uses nothing."""
+        """Yield the results of allocated and promised claims, without admin access, which uses
+        nothing.
+        """
         for claim_key in {**self.claims, **self.promised}:
             allocation = self.allocation(claim_key)
             for result in ((allocation or {}).get("devices") or {}).get("results") or ():
@@ -176,7 +184,7 @@ class Devices:
         return found
 
     def matches(self, device: Device, selectors: Sequence[Obj]) -> bool:
-        """Whether all selectors match the device. One that fails does not match."""
+        """Return whether all selectors match the device. One that fails does not match."""
         return all(self._chooses(s["cel"]["expression"], device) for s in selectors if "cel" in s)
 
     def _chooses(self, expression: str, device: Device) -> bool:
@@ -220,7 +228,7 @@ def _quantity(text: str) -> Any:
 
 
 def claims_of(pod: Obj, devices: Devices) -> list[Obj]:
-    """The ResourceClaims of a pod. Raises NotReady."""
+    """Return the ResourceClaims of a pod. Raises NotReady."""
     statuses = {
         each["name"]: each.get("resourceClaimName")
         for each in (pod.get("status") or {}).get("resourceClaimStatuses") or ()

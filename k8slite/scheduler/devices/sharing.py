@@ -18,8 +18,8 @@ __all__ = ["portion"]
 
 
 def portion(capacities: Mapping[str, Obj], driver: str, asked: Mapping[str, str]) -> Obj | None:
-    """The amount of each capacity of a device that a request uses; None if the device can never
-    satisfy it.
+    """Return the amount of each capacity of a device that a request uses, or None if the device can
+    never satisfy it.
     """
     wanted: dict[str, str] = {}
     for given, amount in asked.items():
@@ -38,7 +38,7 @@ def portion(capacities: Mapping[str, Obj], driver: str, asked: Mapping[str, str]
 
 
 def _published(capacities: Mapping[str, Obj], driver: str, given: str) -> str | None:
-    """The published name of the capacity. The default domain is that of the driver."""
+    """Return the published name of the capacity. The default domain is that of the driver."""
     if given in capacities:
         return given
     domain, slash, own = given.rpartition("/")

@@ -57,7 +57,7 @@ RESERVED_MAX = 256
 class State:
     """The DynamicResources plugin's state for one pod.
 
-    `allocated`: node selectors of allocated claims. `waiting`: the other claims. `before`:
+    `allocated`: node selectors of allocated claims. `waiting` gives the other claims. `before`:
     devices in use. `extended`: resources that devices may have to provide.
     """
 
@@ -74,13 +74,13 @@ def needs_preparing(allocation: Obj) -> bool:
 
 
 def extended_of(pod: PodInfo, devices: Devices) -> tuple[str, ...]:
-    """Requested resources that a device class provides."""
+    """Return the requested resources that a device class provides."""
     offered = devices.extended
     return tuple(resource for resource in pod.requests if resource in offered)
 
 
 def lacking(extended: Sequence[str], pod: PodInfo, node: NodeInfo, devices: Devices) -> list[Obj]:
-    """The claim for resources that the node itself does not offer, or []."""
+    """Return the claim for resources that the node itself does not offer, or []."""
     resources = [resource for resource in extended if not node.allocatable.get(resource)]
     return [claim_for(pod.pod, resources, devices.extended)] if resources else []
 
@@ -176,7 +176,9 @@ class DynamicResources:
         return CANNOT if found is None else None
 
     def concerns(self, pod: PodInfo, snapshot: Snapshot) -> bool:
-        """Whether nodes can have different scores, which requires alternatives in a request."""
+        """Return whether nodes can have different scores, which requires alternatives
+        in a request.
+        """
         if not pod.resource_claims:
             return False
         try:
@@ -281,7 +283,7 @@ class DynamicResources:
         self._forget_shown()
 
     def _on_claim(self, pod: PodInfo, change: Change) -> bool:
-        """Hint: a claim of the pod has changed, or another claim was deallocated."""
+        """Return whether a claim of the pod has changed, or another claim was deallocated."""
         claim = change.new or change.old
         assert claim is not None
         own = [w.get("resourceClaimName") for w in pod.pod["spec"].get("resourceClaims") or ()]

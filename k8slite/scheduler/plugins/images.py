@@ -50,7 +50,7 @@ class ImageLocality:
 
 
 def images_of(pod: PodInfo) -> list[str]:
-    """The images of all containers and image volumes."""
+    """Return the images of all containers and image volumes."""
     spec = pod.pod["spec"]
     containers = [*(spec.get("initContainers") or ()), *(spec.get("containers") or ())]
     mounted = [v["image"] for v in spec.get("volumes") or () if v.get("image")]
@@ -59,6 +59,6 @@ def images_of(pod: PodInfo) -> list[str]:
 
 
 def normalized(image: str) -> str:
-    """The image with its default tag, if it has none."""
+    """Return the image with its default tag, if it has none."""
     last = image.rpartition("/")[2]
     return image if ":" in last or "@" in last else f"{image}:latest"

@@ -28,12 +28,12 @@ PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
 
 
 def matches_required(pod: PodInfo, node: NodeInfo) -> bool:
-    """Whether the node selector and one of the required terms match."""
+    """Return whether the node selector and one of the required terms match."""
     return allows(pod.pod["spec"], node.labels, node.name)
 
 
 def has_node_constraints(pod: PodInfo) -> bool:
-    """Whether the pod restricts its nodes."""
+    """Return whether the pod restricts its nodes."""
     return bool(pod.node_selector) or required_terms(pod.pod["spec"]) is not None
 
 
@@ -80,7 +80,7 @@ class NodeAffinity:
         return [*(affinity.get(PREFERRED) or ()), *self._preferred] or SKIP
 
     def score(self, state: Sequence[Obj], pod: PodInfo, node: NodeInfo) -> int:
-        """The sum of the weights of matching preferred terms."""
+        """Return the sum of the weights of matching preferred terms."""
         return sum(
             preferred["weight"]
             for preferred in state
@@ -99,7 +99,9 @@ class NodeAffinity:
 
 
 def named_nodes(terms: Sequence[Obj] | None) -> dict[str, None] | None:
-    """The nodes that the terms name by field, as for DaemonSets; None if they name none."""
+    """Return the nodes that the terms name by field, as for DaemonSets, or None if they
+    name none.
+    """
     if not terms:
         return None
     found: dict[str, None] = {}

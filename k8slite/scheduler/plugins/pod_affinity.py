@@ -114,7 +114,7 @@ class PodAffinity:
         )
 
     def _wish(self, term: Term) -> int:
-        """The weight of this term of an existing pod."""
+        """Return the weight of this term of an existing pod."""
         return term.weight or (self._hard_weight if term.side == AFFINITY else 0)
 
     def pre_score(self, pod: PodInfo, snapshot: Snapshot, nodes: Sequence[NodeInfo]) -> Any:
@@ -157,8 +157,10 @@ class PodAffinity:
         return [int(SCORE_MAX * ((score - low) / (high - low))) for score in scores]
 
     def _on_pod(self, pod: PodInfo, change: Change) -> bool:
-        """Hint: a pod that affinity requires was added, or one that anti-affinity excludes was
-        deleted. Also if the last matching pod was deleted, as the pod may then go anywhere.
+        """Return whether a pod that affinity requires was added, or one that anti-affinity excludes
+        was deleted.
+
+        Also if the last matching pod was deleted, as the pod may then go anywhere.
         """
         old = None if change.old is None else pod_info(change.old)
         new = None if change.new is None else pod_info(change.new)
@@ -180,8 +182,9 @@ class PodAffinity:
 
 
 def _on_node(pod: PodInfo, change: Change) -> bool:
-    """Hint: the node's domain has changed. Nodes without the label satisfy anti-affinity, but not
-    affinity.
+    """Return whether the node's domain has changed.
+
+    Nodes without the label satisfy anti-affinity, but not affinity.
     """
     before = {} if change.old is None else labels_of(change.old)
     now = {} if change.new is None else labels_of(change.new)
@@ -198,7 +201,7 @@ def _on_node(pod: PodInfo, change: Change) -> bool:
 
 
 def all_of(terms: Sequence[Term]) -> Choice | None:
-    """A selection of pods that match all required terms at the same time."""
+    """Return a selection of pods that match all required terms at the same time."""
     if not terms:
         return None
     first, *others = (term.choice for term in terms)
@@ -215,7 +218,7 @@ def _weigh(weights: Places, term: Term, places: dict[str, int], wish: int) -> No
 
 
 def places_that_refuse(pod: PodInfo, snapshot: Snapshot) -> Places:
-    """Domains with pods whose anti-affinity excludes the new pod."""
+    """Return the domains with pods whose anti-affinity excludes the new pod."""
     refused: Places = {}
     for term, places in snapshot.holders().items():
         aversion = term.side == ANTI and not term.weight

@@ -125,7 +125,7 @@ class DefaultPreemption:
             del self._victims[pod_uid]
 
     def _was_victim(self, pod: PodInfo, change: Change) -> bool:
-        """Hint: all victims have been handled."""
+        """Return whether all victims have been handled."""
         return pod.uid not in self._busy
 
 

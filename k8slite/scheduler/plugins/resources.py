@@ -90,7 +90,7 @@ class ResourcesFit:
         return _rejection({r: n for r, n in state.items() if not self._by_devices(r, node)}, node)
 
     def _by_devices(self, resource: str, node: NodeInfo) -> bool:
-        """Whether DynamicResources provides this resource."""
+        """Return whether DynamicResources provides this resource."""
         return resource in self._devices.extended and not node.allocatable.get(resource)
 
     def score(self, state: Any, pod: PodInfo, node: NodeInfo) -> int:
@@ -109,7 +109,7 @@ class ResourcesFit:
         return round(total / parts) if self._positive_only else total // parts
 
     def _frees(self, pod: PodInfo, change: Change) -> bool:
-        """Hint: a pod that used a requested resource was deleted or needs less."""
+        """Return whether a pod that used a requested resource was deleted or needs less."""
         if change.old is None:
             return False
         if change.new is None:  # the number of pods is limited, too
@@ -118,7 +118,7 @@ class ResourcesFit:
         return any(after.get(r, 0) < before.get(r, 0) for r in pod.requests)
 
     def _offers(self, pod: PodInfo, change: Change) -> bool:
-        """Hint: the node is large enough, and offers more than before."""
+        """Return whether the node is large enough, and offers more than before."""
         if change.new is None:
             return False
         offered = amounts((change.new.get("status") or {}).get("allocatable"))
@@ -132,13 +132,13 @@ class ResourcesFit:
 
 
 def _backs(pod: PodInfo, change: Change) -> bool:
-    """Hint: devices of this class provide a requested resource."""
+    """Return whether devices of this class provide a requested resource."""
     offered = class_by_resource((change.new,)) if change.new is not None else {}
     return any(resource in offered for resource in pod.requests)
 
 
 def score_request(pod: PodInfo, resource: str) -> int:
-    """The request that counts for scoring. For CPU and memory there is a minimum."""
+    """Return the request that counts for scoring. For CPU and memory there is a minimum."""
     if resource == "cpu":
         return pod.score_cpu
     return pod.score_memory if resource == "memory" else pod.requests.get(resource, 0)
@@ -151,7 +151,7 @@ def score_requested(node: NodeInfo, resource: str) -> int:
 
 
 def _rejection(wanted: Mapping[str, int], node: NodeInfo) -> Rejection:
-    """All missing resources. Evictions can only help if the node is large enough."""
+    """Return all missing resources. Evictions can only help if the node is large enough."""
     reasons = [TOO_MANY_PODS] if len(node.pods) >= node.pods_max else []
     resolvable = node.pods_max > 0
     for resource, amount in wanted.items():
@@ -163,7 +163,7 @@ def _rejection(wanted: Mapping[str, int], node: NodeInfo) -> Rejection:
 
 
 def read_weights(args: Mapping[str, Any], where: str) -> Weights:
-    """The field `resources` of a strategy. Raises InvalidArgs."""
+    """Return the field `resources` of a strategy. Raises InvalidArgs."""
     given: Sequence[Mapping[str, Any]] = args.get("resources") or DEFAULT_RESOURCES
     found = tuple((each["name"], each.get("weight") or 1) for each in given)
     for resource, weight in found:

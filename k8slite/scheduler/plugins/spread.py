@@ -112,7 +112,7 @@ class TopologySpread:
         return bool(self._rules(pod, SOFT, snapshot.counters))
 
     def pre_score(self, pod: PodInfo, snapshot: Snapshot, nodes: Sequence[NodeInfo]) -> Any:
-        """The constraints, and whether nodes must have the labels of all of them."""
+        """Return the constraints, and whether nodes must have the labels of all of them."""
         rules = self._rules(pod, SOFT, snapshot.counters)
         if not rules:
             return SKIP
@@ -136,7 +136,10 @@ class TopologySpread:
         return found, every
 
     def score(self, state: tuple[list[Constraint], bool], pod: PodInfo, node: NodeInfo) -> int:
-        """The weighted number of matching pods; lower is better. Negative: a label is missing."""
+        """Return the weighted number of matching pods; lower is better.
+
+        Negative: a label is missing.
+        """
         constraints, every = state
         total = 0.0
         for one in constraints:
@@ -172,7 +175,7 @@ class TopologySpread:
         return [SCORE_MAX * (high + low - s) // high if s >= 0 else 0 for s in scores]
 
     def _rules(self, pod: PodInfo, effect: str, counters: Counters) -> list[tuple[Obj, Choice]]:
-        """The constraints with this effect, each with the selection of pods to count."""
+        """Return the constraints with this effect, each with the selection of pods to count."""
         if pod.spread:
             return [each for each in pod.constraints if each[0]["whenUnsatisfiable"] == effect]
         rules = [rule for rule in self._defaults if rule["whenUnsatisfiable"] == effect]
@@ -180,26 +183,29 @@ class TopologySpread:
         return [] if choice is None else [(rule, choice) for rule in rules]
 
     def _on_pod(self, pod: PodInfo, change: Change) -> bool:
-        """Hint: the number of pods that a constraint counts may have changed."""
+        """Return whether the number of pods that a constraint counts may have changed."""
         return any(
             _counts(choice, change.old) != _counts(choice, change.new)
             for _, choice in self._rules(pod, HARD, self._counters)
         )
 
     def _on_tolerations(self, pod: PodInfo, change: Change) -> bool:
-        """Hint: other nodes may participate than before."""
+        """Return whether other nodes may participate than before."""
         rules = self._rules(pod, HARD, self._counters)
         return any(rule.get("nodeTaintsPolicy") == "Honor" for rule, _ in rules)
 
     def _on_node(self, pod: PodInfo, change: Change) -> bool:
-        """Hint: a node was added or deleted, or its domain or taints have changed."""
+        """Return whether a node was added or deleted, or its domain or taints have changed."""
         keys = [rule["topologyKey"] for rule, _ in self._rules(pod, HARD, self._counters)]
         before, now = _places(keys, change.old), _places(keys, change.new)
         return before != now or (now is not None and Action.TAINTS in change.action)
 
 
 def _counts(choice: Choice, other: Obj | None) -> bool:
-    """Whether the pod is counted. Terminating pods are included, since they were counted before."""
+    """Return whether the pod is counted.
+
+    Terminating pods are included, since they were counted before.
+    """
     if other is None:
         return False
     if choice.owner:
@@ -209,13 +215,15 @@ def _counts(choice: Choice, other: Obj | None) -> bool:
 
 
 def _places(keys: Sequence[str], node: Obj | None) -> list[str] | None:
-    """The domains of a node for all keys; None if it lacks a label or does not exist."""
+    """Return the domains of a node for all keys, or None if it lacks a label or does not exist."""
     here = {} if node is None else labels(node)
     return [here[key] for key in keys] if all(key in here for key in keys) else None
 
 
 def default_choice(pod: PodInfo, counters: Counters) -> Choice | None:
-    """Pods of the same controller, or of Services that select the pod; None if there are none."""
+    """Return the pods of the same controller, or of Services that select the pod; None if there are
+    none.
+    """
     if pod.owner and pod.owner_kind in SPREADABLE:
         return Choice(LabelSelector(), owner=pod.owner, living=True)
     requirements = [
@@ -233,8 +241,8 @@ def default_choice(pod: PodInfo, counters: Counters) -> Choice | None:
 def hard(
     rule: Obj, choice: Choice, keys: tuple[str, ...], pod: PodInfo, snapshot: Snapshot
 ) -> tuple[str, Mapping[str, int], int]:
-    """A hard constraint: its topology key, matching pods by domain, and the highest count at which
-    a domain accepts one more.
+    """Return a hard constraint: its topology key, matching pods by domain, and the highest count at
+    which a domain accepts one more.
     """
     count = counts_of(rule, choice, keys, pod, snapshot)
     least = count.least
@@ -247,7 +255,9 @@ def hard(
 def counts_of(
     rule: Obj, choice: Choice, keys: tuple[str, ...], pod: PodInfo, snapshot: Snapshot
 ) -> PodCount:
-    """Matching pods by domain, on nodes that have all labels and are possible for the pod."""
+    """Return the matching pods by domain, on nodes that have all labels and are possible for the
+    pod.
+    """
     key = rule["topologyKey"]
     affinity = rule.get("nodeAffinityPolicy", "Honor") == "Honor" and has_node_constraints(pod)
     taints = rule.get("nodeTaintsPolicy", "Ignore") == "Honor"

@@ -54,7 +54,7 @@ class TaintToleration:
         return True if snapshot.counters.soft_tainted else SKIP
 
     def score(self, state: Any, pod: PodInfo, node: NodeInfo) -> int:
-        """The number of PreferNoSchedule taints that the pod does not tolerate."""
+        """Return the number of PreferNoSchedule taints that the pod does not tolerate."""
         return sum(
             not any(tolerates(t, taint) for t in pod.tolerations) for taint in node.soft_taints
         )
@@ -64,7 +64,7 @@ class TaintToleration:
 
 
 def _lets_in(pod: PodInfo, change: Change) -> bool:
-    """Hint: the node has no taints any more that exclude the pod."""
+    """Return whether the node has no taints any more that exclude the pod."""
 
     def is_open(node: Obj) -> bool:
         taints = (node.get("spec") or {}).get("taints") or ()

@@ -55,7 +55,7 @@ DISKS: Mapping[str, tuple[tuple[str, ...], bool]] = {
 
 
 def disks(pod: PodInfo) -> Iterator[tuple[tuple[Any, ...], bool]]:
-    """Disks in the pod's volumes, and whether they can be shared read-only."""
+    """Yield the disks in the pod's volumes, and whether they can be shared read-only."""
     for volume in pod.pod["spec"].get("volumes") or ():
         for kind, (parts, shared) in DISKS.items():
             source = volume.get(kind)
@@ -142,7 +142,7 @@ class VolumeZone:
 
 
 def zones_of(volume: Obj | None) -> list[tuple[str, frozenset[str]]]:
-    """The zone and region labels of a volume, each with all allowed values."""
+    """Return the zone and region labels of a volume, each with all allowed values."""
     volume_labels = {} if volume is None else labels(volume)
     return [
         (label, frozenset(volume_labels[label].split("__")))
@@ -198,7 +198,7 @@ class NodeVolumeLimits:
 
 
 def limits_of(csi_node: Obj | None) -> dict[str, int]:
-    """The most volumes of each driver on the node."""
+    """Return the most volumes of each driver on the node."""
     found = {}
     for driver in ((csi_node or {}).get("spec") or {}).get("drivers") or ():
         count = (driver.get("allocatable") or {}).get("count")
@@ -208,13 +208,16 @@ def limits_of(csi_node: Obj | None) -> dict[str, int]:
 
 
 def _allows_more(pod: PodInfo, change: Change) -> bool:
-    """Hint: the limit of a driver was increased or removed."""
+    """Return whether the limit of a driver was increased or removed."""
     before, now = limits_of(change.old), limits_of(change.new)
     return any(now.get(driver, limit + 1) > limit for driver, limit in before.items())
 
 
 def csi_volumes(storage: Storage, claims: Iterable[str]) -> Iterator[tuple[str, str]]:
-    """(driver, volume handle) for each claim. Unprovisioned claims have their key as handle."""
+    """Yield (driver, volume handle) for each claim.
+
+    Unprovisioned claims have their key as handle.
+    """
     for claim_key in claims:
         volume = storage.volume_of(claim_key)
         if volume is not None:

@@ -30,19 +30,19 @@ NO_CAPACITY = Rejection(("node(s) did not have enough free storage",))
 
 
 def is_its_claim(pod: PodInfo, change: Change) -> bool:
-    """Hint: the claim belongs to the pod."""
+    """Return whether the claim belongs to the pod."""
     claim = change.new or change.old
     return claim is not None and key(claim) in pod.claims
 
 
 def _other_topologies(pod: PodInfo, change: Change) -> bool:
-    """Hint: the class has other topologies. Its other relevant fields are immutable."""
+    """Return whether the class has other topologies. Its other relevant fields are immutable."""
     before, now = change.old, change.new or {}
     return before is None or before.get("allowedTopologies") != now.get("allowedTopologies")
 
 
 def _publishes_no_capacity(pod: PodInfo, change: Change) -> bool:
-    """Hint: the driver no longer publishes capacity, so every node is possible."""
+    """Return whether the driver no longer publishes capacity, so every node is possible."""
     tells = [bool(d and d["spec"].get("storageCapacity")) for d in (change.old, change.new)]
     return tells == [True, False]
 

@@ -96,7 +96,9 @@ def _root_with_status(schema: Obj, path: str, errors: Errors) -> None:
 def _with_defaults(
     schema: Obj, path: str, *, meta: bool = False
 ) -> Iterator[tuple[Obj, str, bool]]:
-    """Schemas that have a default, with the default's path, and whether it is within metadata."""
+    """Yield the schemas that have a default, with the default's path, and whether it is within
+    metadata.
+    """
     if schema.get("default") is not None:
         yield schema, f"{path}.default", meta
     if isinstance(schema.get("items"), dict):
@@ -324,7 +326,7 @@ _UNKNOWN = "does not refer to a valid field"
 
 
 def valid_path(schema: Obj, where: str, *, brackets: bool = True) -> Obj | str:
-    """The schema at a path such as `.spec.labels['a']`, or an error message."""
+    """Return the schema at a path such as `.spec.labels['a']`, or an error message."""
     node: Any = schema
     while where:
         if where[0] == ".":

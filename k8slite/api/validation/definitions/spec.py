@@ -174,7 +174,7 @@ def _deprecation(warning: str | None, *, deprecated: bool) -> list[str]:
 
 
 def _parts(version: Obj, paths: dict[str, str], sharers: list[Obj], old: Any) -> Errors:
-    """Errors of the parts in `paths`, which all versions in `sharers` have in common."""
+    """Return the errors of the parts in `paths`, which all versions in `sharers` have in common."""
     errors: Errors = []
     schema, sub = _schema(version), version.get("subresources") or {}
     settled = [_schema(each) for each in (old or {}).get("versions") or ()]
@@ -259,7 +259,7 @@ def _selectable(version: Obj, path: str, errors: Errors) -> None:
 
 
 def _go_versions(versions: list[Obj]) -> list[Obj]:
-    """The versions as Go prints the internal type, without shared parts."""
+    """Return the versions as Go prints the internal type, without shared parts."""
     return [
         {
             "Name": v.get("name", ""),

@@ -32,7 +32,7 @@ _INNER = frozenset((*_NAMED, *_LISTED, *_SINGLE))
 
 
 def inner_schemas(schema: Obj) -> Iterator[Obj]:
-    """All schemas directly inside this one."""
+    """Yield all schemas directly inside this one."""
     if _INNER.isdisjoint(schema):
         return  # most schemas are leaves, and large definitions have 10,000
     for key in _NAMED:
@@ -46,7 +46,7 @@ def inner_schemas(schema: Obj) -> Iterator[Obj]:
 
 
 def is_representable(schema: Obj) -> bool:
-    """Whether the schema can be converted to a structural schema at all."""
+    """Return whether the schema can be converted to a structural schema at all."""
     bad = ("id", "patternProperties", "definitions", "additionalItems", "dependencies", "$ref")
     if any(schema.get(key) for key in bad) or isinstance(schema.get("items"), list):
         return False
@@ -54,7 +54,7 @@ def is_representable(schema: Obj) -> bool:
 
 
 def validate_structure(schema: Obj, path: str) -> list[FieldError]:
-    """Errors that prevent a convertible schema from being structural, sorted."""
+    """Return the errors that prevent a convertible schema from being structural, sorted."""
     errors: Errors = []
     _invariants(schema, ROOT, path, errors)
     _complete(schema, schema, path, path, errors)

@@ -112,7 +112,7 @@ _CRON_WORDS = ("@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnig
 
 
 def cron_error(schedule: str) -> str:
-    """The error of robfig/cron for a standard schedule; "" if it is valid."""
+    """Return the error of robfig/cron for a standard schedule, or "" if it is valid."""
     if schedule.startswith(("TZ=", "CRON_TZ=")):
         zone, blank, schedule = schedule.partition(" ")
         if not blank:  # the original panics and recovers

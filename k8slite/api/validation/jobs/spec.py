@@ -218,7 +218,7 @@ def _completions_update(spec: Obj, was: Obj, errors: Errors) -> None:
 
 
 def _has_no_pods(job: Obj) -> bool:
-    """Whether it is suspended, and never started or has been stopped completely."""
+    """Return whether it is suspended, and never started or has been stopped completely."""
     status = job.get("status") or {}
     if not (job.get("spec") or {}).get("suspend") or status.get("active"):
         return False
@@ -229,8 +229,10 @@ _WHERE = ("nodeSelector", "tolerations", "schedulingGates")
 
 
 def _placed_as(pod: Obj, before: Obj) -> Obj:
-    """The old spec with the scheduling fields and resources of `pod`, which may change while a Job
-    has no pods. Of the affinities, only node affinity may change.
+    """Return the old spec with the scheduling fields and resources of `pod`, which may change while
+    a Job has no pods.
+
+    Of the affinities, only node affinity may change.
     """
     moved: Obj = copy(before)
     put_back(moved, pod, _WHERE)

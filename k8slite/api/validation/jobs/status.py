@@ -154,7 +154,7 @@ def _indexes(new: Obj, changed: set[str], errors: Errors) -> None:
 
 
 def _readable(text: str, completions: int) -> list[tuple[int, int]]:
-    """The valid intervals of a list, which may also contain invalid ones."""
+    """Return the valid intervals of a list, which may also contain invalid ones."""
     found: list[tuple[int, int]] = []
     for part in text.split(","):
         with suppress(ValueError):

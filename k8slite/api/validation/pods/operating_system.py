@@ -52,7 +52,7 @@ def operating_system(spec: Obj, path: str, errors: Errors) -> None:
 
 
 def _contexts(spec: Obj, path: str) -> list[tuple[str, Obj]]:
-    """The security contexts of all containers, and their paths."""
+    """Return the security contexts of all containers, and their paths."""
     return [
         (f"{path}.{field}[{i}].securityContext", container.get("securityContext") or {})
         for field in ("initContainers", "containers", "ephemeralContainers")

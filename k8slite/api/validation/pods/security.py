@@ -60,7 +60,7 @@ _GO_SECURITY = (
 
 
 def _go_security(context: Obj) -> Obj:
-    """The security context as Go prints its internal struct."""
+    """Return the security context as Go prints its internal struct."""
     shown: dict[str, Any] = {}
     for field in _GO_SECURITY:
         name = "SELinuxOptions" if field == "seLinuxOptions" else field[0].upper() + field[1:]
@@ -211,7 +211,7 @@ _SHARED = (("hostNetwork", ("net.",)), ("hostIPC", ("kernel.shm", "kernel.msg", 
 
 
 def _of_the_host(name: str, spec: Obj) -> str:
-    """The field by which the pod shares the sysctl's namespace with the host, or ""."""
+    """Return the field by which the pod shares the sysctl's namespace with the host, or ""."""
     dotted = name.replace("/", ".")
     for field, prefixes in _SHARED:
         is_there = dotted.startswith(prefixes) or (field, dotted) == ("hostIPC", "kernel.sem")

@@ -113,7 +113,7 @@ def _removed(mine: Obj, theirs: Obj, path: str, errors: Errors) -> None:
 
 
 def _others(container: Obj) -> Obj:
-    """The fields that a resize cannot change, with quantities in canonical form."""
+    """Return the fields that a resize cannot change, with quantities in canonical form."""
     resources = container.get("resources") or {}
     return {
         "claims": resources.get("claims"),

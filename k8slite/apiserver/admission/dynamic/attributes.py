@@ -33,8 +33,8 @@ _EXEMPT = frozenset(
 
 
 def is_exempt(call: Call) -> bool:
-    """Whether policies and webhooks are skipped: for their own configurations, so that a wrong one
-    can still be corrected, and for the server's own writes.
+    """Return whether policies and webhooks are skipped: for their own configurations, so that a
+    wrong one can still be corrected, and for the server's own writes.
     """
     return call.kind.resource in _EXEMPT or call.user is SERVER
 
@@ -43,8 +43,8 @@ class Attributes:
     """One operation. `new` is None for a deletion, `old` for a creation.
 
     `body` is the kind of a subresource's body, if that is an object of its own: a Scale, a Binding,
-    or options of a connection. It does not depend on the version of the resource. `options`: the
-    fields of the DeleteOptions.
+    or options of a connection. It does not depend on the version of the resource. `options` gives
+    the fields of the DeleteOptions.
     """
 
     def __init__(
@@ -73,14 +73,14 @@ class Attributes:
         return self._named.get("name") or self.call.info.name
 
     def namespace_object(self) -> Obj | None:
-        """The object's namespace; None for cluster-scoped kinds."""
+        """Return the object's namespace, or None for cluster-scoped kinds."""
         if not self.kind.namespaced:
             return None
         entry = self.call.context.watch_cache.cache(NAMESPACES).get("", self.namespace)
         return {"apiVersion": "v1", "kind": "Namespace", **entry.parsed()} if entry else None
 
     def namespace_labels(self) -> Any:
-        """The labels that namespace selectors match; None if there is no namespace."""
+        """Return the labels that namespace selectors match, or None if there is no namespace."""
         if self.kind.resource == NAMESPACES.resource:
             return ((self.new or self.old or {}).get("metadata") or {}).get("labels") or {}
         found = self.namespace_object()
@@ -89,12 +89,15 @@ class Attributes:
         return found["metadata"].get("labels") or {}
 
     def versions(self) -> list[Kind]:
-        """The kind, and the other versions in which its objects are served."""
+        """Return the kind, and the other versions in which its objects are served."""
         kind, served = self.kind, self.call.context.kinds.versions(self.kind)
         return [kind, *(each for each in served if each.api_version != kind.api_version)]
 
     async def shown_as(self, kind: Kind, obj: Obj | None) -> Obj | None:
-        """An object in this version. It is a copy unless the version is the same."""
+        """Convert an object to this version.
+
+        The result is a copy unless the version is the same.
+        """
         if obj is None or kind is self.kind or self.body is not None:
             return obj
         return await in_version(self.call.context, self.kind, kind, obj)
@@ -125,7 +128,7 @@ class Attributes:
         return True
 
     def request(self, kind: Kind, uid: str) -> Obj:
-        """The AdmissionRequest, without the objects."""
+        """Return the AdmissionRequest, without the objects."""
         call, asked = self.call, self.kind
         user: Obj = {"username": call.user.name, "groups": list(call.user.groups)}
         if call.user.uid:

@@ -48,11 +48,14 @@ class Verdict(NamedTuple):
 
 
 class _CallFailed(Exception):
-    """The webhook gave no valid response."""
+    """Raised when the webhook gave no valid response."""
 
 
 async def kind_for_webhook(attributes: Attributes, hook: Obj) -> Kind | None:
-    """The version to send to a webhook; None if it does not match. Raises ApiError 403."""
+    """Return the version to send to a webhook, or None if it does not match.
+
+    Raises ApiError 403.
+    """
     kind = matching_kind(attributes, hook, hook.get("rules") or ())
     if kind is None:
         return None
@@ -108,7 +111,7 @@ async def ask(attributes: Attributes, hook: Obj, kind: Kind, *, mutating: bool) 
 
 
 def _denial(name: str, status: Obj) -> ApiError:
-    """The webhook's status as an ApiError."""
+    """Return the webhook's status as an ApiError."""
     message = f'admission webhook "{name}" denied the request'
     if status.get("message"):
         message += f": {status['message']}"

@@ -54,7 +54,7 @@ _REVIEWS = ("authentication.k8s.io", "authorization.k8s.io")
 
 
 async def invocations(attributes: Attributes, policies: Kind, bindings: Kind) -> list[Invocation]:
-    """The matching policies, ordered by the names of policy and binding."""
+    """Return the matching policies, ordered by the names of policy and binding."""
     watch_cache = attributes.call.context.watch_cache
     if attributes.kind.group in _REVIEWS:
         return []
@@ -88,7 +88,7 @@ def _matches(attributes: Attributes, match: Obj, *, every: bool) -> Kind | None:
 
 
 async def _parameters(attributes: Attributes, spec: Obj, bound: Obj) -> list[Obj | None]:
-    """The objects to evaluate with, one after the other. Raises LookupError."""
+    """Return the objects to evaluate with, one after the other. Raises LookupError."""
     wanted, reference = spec.get("paramKind"), bound.get("paramRef")
     if not wanted or not reference:
         return [None]
@@ -175,12 +175,12 @@ class Evaluation:
         return cls(await Bindings.make(attributes, kind), spec, parameter, patches=patches)
 
     async def applies(self) -> bool:
-        """Whether the match conditions hold. Raises EvaluationError."""
+        """Return whether the match conditions hold. Raises EvaluationError."""
         conditions = self._spec.get("matchConditions") or []
         return await conditions_hold(conditions, self._bindings, self._names)
 
     async def value(self, source: str, result: str) -> Any:
-        """Evaluate an expression. Raises CompileError, EvaluationError."""
+        """Evaluate an expression. Raises CompileError or EvaluationError."""
         program = self._compile(source, result)
         for name, _ in _needed(program, self._pending):
             await self._compute(name, self._pending.pop(name))
@@ -215,7 +215,7 @@ class Evaluation:
 
 
 def _needed(program: Program, among: dict[str, Program]) -> tuple[tuple[str, Program], ...]:
-    """The variables that a program uses, directly or not. Each uses only those before it."""
+    """Return the variables that a program uses, directly or not. Each uses only those before it."""
     wanted = set(program.variables)
     for name in reversed(among):
         if name in wanted:

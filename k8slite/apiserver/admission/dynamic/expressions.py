@@ -35,8 +35,9 @@ class Bindings:
 
     @classmethod
     async def make(cls, attributes: Attributes, kind: Kind) -> Bindings:
-        """The variables, with objects in this version of the kind. Raises ApiError if they cannot
-        be converted.
+        """Return the variables, with objects in this version of the kind.
+
+        Raises ApiError if they cannot be converted.
         """
         values = {
             "object": await attributes.shown_as(kind, attributes.new),
@@ -51,7 +52,7 @@ class Bindings:
         self.values["namespaceObject"] = self._attributes.namespace_object()
 
     async def run(self, program: Program) -> Any:
-        """The value of a compiled expression. Raises EvaluationError."""
+        """Return the value of a compiled expression. Raises EvaluationError."""
         decisions: dict[str, str] = {}
         for _ in range(ATTEMPTS_MAX):
             try:
@@ -94,7 +95,7 @@ class Bindings:
 async def conditions_hold(
     conditions: list[Obj], bindings: Bindings, variables: tuple[str, ...]
 ) -> bool:
-    """Whether all match conditions hold. A false condition takes precedence over errors.
+    """Return whether all match conditions hold. A false condition takes precedence over errors.
 
     Raises EvaluationError.
     """

@@ -20,7 +20,7 @@ def matching_kind(
     *,
     every: bool = False,
 ) -> Kind | None:
-    """The version of the kind to send; None if the request does not match.
+    """Return the version of the kind to send, or None if the request does not match.
 
     `match` has the selectors and the match policy. `every`: without rules, all requests match.
     """

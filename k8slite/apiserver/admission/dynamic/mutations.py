@@ -26,7 +26,7 @@ _QUOTED = re.compile(r'unknown field "(.*)"')
 
 
 class _MutationError(Exception):
-    """A mutation failed; the text says why."""
+    """Raised when a mutation failed. The message says why."""
 
 
 async def mutating_policies(attributes: Attributes, pass_: Pass) -> None:
@@ -65,7 +65,7 @@ def _refusal(attributes: Attributes, errors: list[tuple[Invocation, str, str]]) 
 async def _invoke(
     attributes: Attributes, invocation: Invocation, parameter: Obj | None, pass_: Pass
 ) -> None:
-    """Evaluate one policy with one parameter. Raises _MutationError, EvaluationError."""
+    """Evaluate one policy with one parameter. Raises _MutationError or EvaluationError."""
     spec, kind = invocation.spec, invocation.kind
     evaluation = await Evaluation.make(attributes, kind, spec, parameter, patches=True)
     if not await evaluation.applies():

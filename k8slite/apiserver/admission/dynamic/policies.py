@@ -79,7 +79,7 @@ def _act(attributes: Attributes, invocation: Invocation, failure: _Failure) -> l
 
 
 async def _failures(attributes: Attributes, invocation: Invocation) -> list[_Failure]:
-    """The failures of the policy with this binding."""
+    """Return the failures of the policy with this binding."""
     ignores, spec = invocation.ignores, invocation.spec
     found: list[_Failure] = []
     if invocation.error and not ignores:
@@ -116,7 +116,7 @@ async def _note(attributes: Attributes, policy: str, audit: Obj, evaluation: Eva
 
 
 async def _that_fail(evaluation: Evaluation, spec: Obj, *, ignores: bool) -> list[_Failure]:
-    """Failed validations. Errors count as failures, unless the policy ignores them."""
+    """Return the failed validations. Errors count as failures, unless the policy ignores them."""
     found = []
     for index, validation in enumerate(spec.get("validations") or ()):
         source = validation["expression"].strip()

@@ -44,7 +44,7 @@ class Pass:
             self._call_back()
 
     def wants(self, who: Hashable) -> bool:
-        """Whether to call this policy or webhook in this run."""
+        """Return whether to call this policy or webhook in this run."""
         return not self._shared.again or who in self._due
 
     def changed(self) -> None:

@@ -29,7 +29,7 @@ class _Hook(NamedTuple):
 
 
 def _hooks(attributes: Attributes, kind: Kind) -> Iterator[_Hook]:
-    """All webhooks in configurations of this kind, in the order in which they are called."""
+    """Yield all webhooks in configurations of this kind, in the order in which they are called."""
     for entry in attributes.call.context.watch_cache.cache(kind).entries.values():
         for hook in entry.parsed().get("webhooks") or ():
             yield _Hook(entry.name, hook)

@@ -40,7 +40,7 @@ def connecting(handler: Handler) -> Handler:
 
 
 def _options(call: Call) -> Obj:
-    """The query parameters as an options object."""
+    """Return the query parameters as an options object."""
     query = call.request.query
     kind = call.kind.subresources[call.info.subresource].kind
     options: Obj = {"kind": kind, "apiVersion": "v1"}

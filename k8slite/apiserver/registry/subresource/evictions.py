@@ -40,7 +40,7 @@ _UNCONFIRMED_MAX = 2000
 
 
 async def evict(call: Call) -> Response:
-    """POST pods/NAME/eviction."""
+    """Handle POST pods/NAME/eviction."""
     eviction = read_as(call, EVICTION)
     if (eviction["metadata"].get("name") or "") != call.info.name:
         raise bad_request("name in URL does not match name in Eviction object")
@@ -88,8 +88,8 @@ async def _costs_nothing_now(call: Call, pod: Obj) -> bool:
 
 
 def _is_free(pod: Obj, budget: Obj) -> bool:
-    """Whether an eviction does not reduce the number of healthy pods, because this pod is not
-    ready.
+    """Return whether an eviction does not reduce the number of healthy pods, because this pod is
+    not ready.
 
     By default, this also requires that the budget's minimum of healthy pods is met.
     """
@@ -121,7 +121,7 @@ def _budget_of(call: Call, pod: Obj) -> Entry | None:
 
 
 async def _charge(call: Call, budget: str, pod: str) -> None:
-    """Subtract one allowed disruption from a budget. Raises ApiError 403, 429."""
+    """Subtract one allowed disruption from a budget. Raises ApiError 403 or 429."""
     now = format_time(call.context.now())
 
     def transform(old: Obj) -> Obj:

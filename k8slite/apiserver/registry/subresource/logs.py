@@ -32,7 +32,7 @@ _PASSED_ON = ("sinceSeconds", "sinceTime", "tailLines", "limitBytes", "stream")
 
 
 async def pod_log(call: Call) -> Response | StreamResponse | UpgradeResponse:
-    """GET pods/NAME/log"""
+    """Handle GET pods/NAME/log."""
     _check_options(call)
     entry = await find(call)
     pod = entry.parsed()
@@ -66,7 +66,7 @@ async def pod_log(call: Call) -> Response | StreamResponse | UpgradeResponse:
 
 
 def container_of(call: Call, pod: Obj) -> str:
-    """The requested container, or the default one. Raises ApiError 400."""
+    """Return the requested container, or the default one. Raises ApiError 400."""
     spec, name = pod.get("spec") or {}, pod["metadata"]["name"]
     groups = ("initContainers", "containers", "ephemeralContainers")
     known = [c["name"] for group in groups for c in spec.get(group) or ()]

@@ -42,7 +42,7 @@ _CREATED = {"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Suc
 
 
 async def bind(call: Call) -> Response:
-    """POST pods/NAME/binding or bindings: the scheduler's decision."""
+    """Handle POST pods/NAME/binding or bindings: the scheduler's decision."""
     binding = writes.read_as(call, BINDING)
     target = binding.get("target") or {}
     name = binding["metadata"].get("name") or ""
@@ -100,24 +100,24 @@ async def bind(call: Call) -> Response:
 
 
 async def ephemeral_containers(call: Call) -> Response:
-    """PUT pods/NAME/ephemeralcontainers: containers can be added, but not changed."""
+    """Handle PUT pods/NAME/ephemeralcontainers: containers can be added, but not changed."""
     given = writes.read_named(call)
     return await _only(call, lambda old: given, EPHEMERAL, ("ephemeralContainers",))
 
 
 async def patch_ephemeral(call: Call) -> Response:
-    """PATCH pods/NAME/ephemeralcontainers."""
+    """Handle PATCH pods/NAME/ephemeralcontainers."""
     return await _only(call, _patch(call, EPHEMERAL), EPHEMERAL, ("ephemeralContainers",))
 
 
 async def resize(call: Call) -> Response:
-    """PUT pods/NAME/resize: changes resources of containers and of the pod as a whole."""
+    """Handle PUT pods/NAME/resize: changes resources of containers and of the pod as a whole."""
     given = writes.read_named(call)
     return await _only(call, lambda old: given, RESIZE, RESIZED)
 
 
 async def patch_resize(call: Call) -> Response:
-    """PATCH pods/NAME/resize."""
+    """Handle PATCH pods/NAME/resize."""
     return await _only(call, _patch(call, RESIZE), RESIZE, RESIZED)
 
 

@@ -23,9 +23,9 @@ HTTP_PORT, HTTPS_PORT = 80, 443
 
 
 class Target(NamedTuple):
-    """An HTTP backend. `kubelet`: whether to use the API server's client certificate.
+    """An HTTP backend. `kubelet` says whether to use the API server's client certificate.
 
-    `pod`: the pod with this address, as the API server may have no access to the pod network.
+    `pod` is the pod with this address, as the API server may have no access to the pod network.
     """
 
     address: Address

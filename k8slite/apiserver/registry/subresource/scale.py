@@ -78,7 +78,7 @@ def _find(obj: Obj, path: str) -> Any:
 
 
 def _selector(kind: Kind, obj: Obj, paths: _Paths) -> str:
-    """The label selector as text."""
+    """Return the label selector as text."""
     if paths.selector:
         return str(_find(obj, paths.selector) or "")
     chosen = (obj.get("spec") or {}).get("selector")
@@ -91,7 +91,7 @@ def _selector(kind: Kind, obj: Obj, paths: _Paths) -> str:
 
 
 def to_scale(kind: Kind, obj: Obj, paths: _Paths = _BUILT_IN) -> Obj:
-    """The Scale of a workload."""
+    """Return the Scale of a workload."""
     replicas = _find(obj, paths.wanted)
     status: Obj = {"replicas": _find(obj, paths.seen) or 0}
     text = _selector(kind, obj, paths)
@@ -114,7 +114,7 @@ def _answer(call: Call, obj: Obj) -> Response:
 
 
 async def get_scale(call: Call) -> Response:
-    """GET .../scale"""
+    """Handle GET .../scale."""
     entry = await find(call)
     await prepare(call.context, call.kind, (entry,))
     obj, wanted = read(call.kind, entry), _paths(call).wanted
@@ -124,13 +124,13 @@ async def get_scale(call: Call) -> Response:
 
 
 async def put_scale(call: Call) -> Response:
-    """PUT .../scale"""
+    """Handle PUT .../scale."""
     given = writes.read_as(call, SCALE)
     return await _change(call, lambda scale: copy(given))
 
 
 async def patch_scale(call: Call) -> Response:
-    """PATCH .../scale"""
+    """Handle PATCH .../scale."""
     media = media_type(call.request.header(b"content-type"))
     check_apply_options(call)
     if is_apply(call):

@@ -23,12 +23,12 @@ _FLAGS = {"stdin": "input", "stdout": "output", "stderr": "error", "tty": "tty"}
 
 
 async def exec_pod(call: Call) -> Answer:
-    """GET or POST pods/NAME/exec."""
+    """Handle GET or POST pods/NAME/exec."""
     return await _to_container(call, "exec")
 
 
 async def attach_pod(call: Call) -> Answer:
-    """GET or POST pods/NAME/attach."""
+    """Handle GET or POST pods/NAME/attach."""
     return await _to_container(call, "attach")
 
 
@@ -49,7 +49,7 @@ async def _to_container(call: Call, verb: str) -> Answer:
 
 
 async def forward_ports(call: Call) -> Answer:
-    """GET or POST pods/NAME/portforward."""
+    """Handle GET or POST pods/NAME/portforward."""
     await _require_create(call)
     pod = (await find(call)).parsed()
     ports = ",".join(call.request.query.get("ports") or ())

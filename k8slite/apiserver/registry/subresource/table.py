@@ -28,7 +28,7 @@ SCALE: dict[str, Handler] = {"get": get_scale, "update": put_scale, "patch": pat
 
 
 async def finalize(call: Call) -> Response:
-    """PUT namespaces/NAME/finalize: the only update that may change spec.finalizers.
+    """Handle PUT namespaces/NAME/finalize: the only update that may change spec.finalizers.
 
     Emptying them completes a deletion.
     """

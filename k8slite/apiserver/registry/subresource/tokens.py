@@ -34,7 +34,7 @@ _BINDABLE = {"Pod": PODS, "Secret": SECRETS, "Node": NODES}
 
 
 async def create_token(call: Call) -> Response:
-    """POST serviceaccounts/NAME/token"""
+    """Handle POST serviceaccounts/NAME/token."""
     context = call.context
     entry = await find(call)
     if context.signer is None:

@@ -69,7 +69,7 @@ class DeleteOptions(NamedTuple):
     """The deprecated `orphanDependents`, which `policy` already takes into account."""
 
     def fields(self) -> Obj:
-        """The given ones, as in a DeleteOptions object."""
+        """Return the given ones, as in a DeleteOptions object."""
         conditions = {"uid": self.uid, "resourceVersion": self.resource_version}
         fields = {
             "gracePeriodSeconds": self.grace_seconds,
@@ -88,7 +88,7 @@ class Deletion(NamedTuple):
 
 
 def delete_options(call: Call) -> DeleteOptions:
-    """Read the options from the body, or else from the query. Raises ApiError 400, 422."""
+    """Read the options from the body, or else from the query. Raises ApiError 400 or 422."""
     body: Obj = {}
     if call.request.body.strip():
         content_type = call.request.header(b"content-type")
@@ -247,7 +247,7 @@ def check_preconditions(call: Call, obj: Obj, options: DeleteOptions) -> None:
 
 
 def _finalizers(kind: Kind, obj: Obj, policy: str | None) -> list[str]:
-    """The finalizers after a deletion with this propagation policy was requested."""
+    """Return the finalizers after a deletion with this propagation policy was requested."""
     before = obj["metadata"].get("finalizers") or ()
     finalizers = [each for each in before if each not in (ORPHAN, FOREGROUND)]
     if kind.resource in CHILDLESS:

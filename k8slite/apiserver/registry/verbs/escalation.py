@@ -68,7 +68,7 @@ async def _may(call: Call, verb: str, plural: str, name: str) -> bool:
 
 
 async def _missing(call: Call, wanted: Sequence[Obj]) -> str:
-    """The error text for permissions that the user lacks, or ""."""
+    """Return the error text for permissions that the user lacks, or ""."""
     rbac, user = call.context.authorizer.rbac, call.user
 
     def lacking() -> list[Obj]:

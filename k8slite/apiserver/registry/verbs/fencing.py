@@ -22,7 +22,7 @@ HEADER = CLAIM_HEADER.lower().encode()
 
 
 async def claimed(call: Call) -> tuple[Unchanged, ...]:
-    """Conditions for the transaction of this call's write.
+    """Return the conditions for the transaction of this call's write.
 
     Raises ApiError 409 if its author has lost the Lease, and 400 for an invalid header.
     """

@@ -58,7 +58,7 @@ _UNKNOWN = "unknown"
 
 
 def manager_of(call: Call) -> str:
-    """The field manager of a request."""
+    """Return the field manager of a request."""
     given = call.param("fieldManager")
     if given:
         return given
@@ -171,7 +171,7 @@ def track_answer(call: Call, obj: Obj) -> None:
 
 
 def is_apply(call: Call) -> bool:
-    """Whether the request is a server-side apply."""
+    """Return whether the request is a server-side apply."""
     return (
         call.info.verb == "patch"
         and media_type(call.request.header(b"content-type")) == APPLY_PATCH

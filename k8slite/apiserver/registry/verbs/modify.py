@@ -62,8 +62,8 @@ async def modify(
     `part` is what may change: "main" (everything except the status), "scale" (the same, through
     that subresource), "status", the name of another subresource whose handler leaves the rest as it
     was, or "raw": the server itself makes the change, without strategy, admission and validation.
-    `applied`: the new object contains the ownership of its fields. `replaced`: `transform` ignores
-    the old object.
+    `applied` means that the new object contains the ownership of its fields. `replaced`:
+    `transform` ignores the old object.
     """
     watch_cache, kind = call.context.watch_cache, call.kind
     cache = watch_cache.cache(kind)
@@ -100,7 +100,7 @@ async def modify(
 
 
 class _Stale(Exception):
-    """The result would depend on state that turned out to be old."""
+    """Raised when the result would depend on state that turned out to be old."""
 
 
 async def _attempt(
@@ -234,7 +234,7 @@ def _keep_system_fields(new: Obj, old: Obj, *, raw: bool) -> None:
 
 
 def _vanishes(strategy: Strategy, new: Obj) -> bool:
-    """Whether nothing blocks the object's deletion any more after this change."""
+    """Return whether nothing blocks the object's deletion any more after this change."""
     metadata = new["metadata"]
     return bool(
         metadata.get("deletionTimestamp")

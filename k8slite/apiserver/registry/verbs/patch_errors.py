@@ -17,7 +17,9 @@ __all__ = ["refusal"]
 
 
 def refusal(kind: Kind, error: ApiError, media: str, body: bytes, patched: Obj) -> ApiError:
-    """The response for a patched object that could not be decoded. `error` is the decoding error.
+    """Return the response for a patched object that could not be decoded.
+
+    `error` is the decoding error.
 
     For a strategic merge patch, kube-apiserver sets field by field and shows the patch. For other
     types it decodes the result and shows that.
@@ -38,7 +40,7 @@ def refusal(kind: Kind, error: ApiError, media: str, body: bytes, patched: Obj) 
 
 
 def _paths(operations: list[Obj]) -> Obj:
-    """The maps that the operations of a JSON patch traverse, as a tree."""
+    """Return the maps that the operations of a JSON patch traverse, as a tree."""
     tree: Obj = {}
     for operation in operations:
         node = tree

@@ -29,7 +29,7 @@ Patch = Callable[[Obj], Obj]
 
 
 def apply_patch(kind: Kind, media: str, body: bytes, of: Kind | None = None) -> Patch:
-    """Return a function that patches an object. `of`: the kind named in errors, if not `kind`.
+    """Return a function that patches an object. `of` is the kind named in errors, if not `kind`.
 
     Raises ApiError 400, 415 or 422; so does the function.
     """
@@ -64,7 +64,7 @@ _OPERATION_FIELDS = ("op", "path", "from", "value")
 
 
 def strict_problems(media: str, body: bytes) -> list[str]:
-    """Strict decoding errors of the patch itself: duplicate and unknown fields."""
+    """Return the strict decoding errors of the patch itself: duplicate and unknown fields."""
     given = orjson.loads(body)
     found = repetitions(body, given)
     if media != JSON_PATCH:

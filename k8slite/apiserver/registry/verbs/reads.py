@@ -56,7 +56,7 @@ EXPIRED_CONTINUE = (
 
 
 async def find(call: Call, *, version: int | None = None) -> Entry:
-    """The object that the path names: its newest state, or one at least as new as `version`.
+    """Return the object that the path names: its newest state, or one at least as new as `version`.
 
     Raises ApiError 404.
     """
@@ -122,7 +122,7 @@ async def _list_response(call: Call, form: NegotiatedFormat, part: Slice) -> Res
 
 
 def _skips_json(call: Call, form: NegotiatedFormat) -> bool:
-    """Whether to answer in protobuf directly. An audit log may need the response as JSON."""
+    """Return whether to answer in protobuf directly. An audit log may need the response as JSON."""
     audit = call.request.audit
     return form.uses_messages(call.kind) and not (audit and audit.decision.logs_response)
 
@@ -146,7 +146,7 @@ def _protobuf(body: bytes) -> Response:
 
 
 async def read_slice(call: Call, options: ListOptions, holding: ExitStack | None = None) -> Slice:
-    """The part of the collection that the options select. Raises ApiError.
+    """Return the part of the collection that the options select. Raises ApiError.
 
     A list from the store waits for its turn, and keeps that until `holding` is closed.
     """
@@ -190,7 +190,9 @@ async def read_slice(call: Call, options: ListOptions, holding: ExitStack | None
 
 
 def _has_passed(cache: KindCache, watch_cache: WatchCache, revision: int) -> bool:
-    """Whether the store must be read, because the watch cache has newer state than `revision`."""
+    """Return whether the store must be read, because the watch cache has newer state than
+    `revision`.
+    """
     return max(cache.revision, watch_cache.compacted) > revision
 
 

@@ -95,7 +95,7 @@ def _scope(call: Call, options: ListOptions) -> str:
 
 
 def _past(call: Call, cache: KindCache, scope: str, options: ListOptions) -> Iterator[Event] | None:
-    """The events to begin with, not yet filtered. None if the history is too short."""
+    """Return the events to begin with, not yet filtered. None if the history is too short."""
     version, initial = options.resource_version, options.send_initial_events
     if initial or (initial is None and not version):
         return _as_added(call, cache, scope)
@@ -263,7 +263,10 @@ class _Stream:
 
 
 def _shown(type_: str, event: Event) -> Entry:
-    """The object to send. If it no longer matches the selector, its previous state is sent."""
+    """Return the object to send.
+
+    If it no longer matches the selector, its previous state is sent.
+    """
     previous = event.previous
     if type_ is not DELETED or event.type is DELETED or previous is None:
         return event.entry

@@ -85,7 +85,10 @@ def validation_level(call: Call) -> str:
 
 
 def read_as(call: Call, expected: Kind | Expected) -> Obj:
-    """The body, with unknown fields treated as the request says. Raises ApiError 400, 415."""
+    """Return the body, with unknown fields treated as the request says.
+
+    Raises ApiError 400 or 415.
+    """
     content_type = call.request.header(b"content-type")
     decoded = decode(call.request.body, content_type, expected, validation_level(call))
     for warning in decoded.warnings:
@@ -94,7 +97,7 @@ def read_as(call: Call, expected: Kind | Expected) -> Obj:
 
 
 def read_body(call: Call) -> Obj:
-    """The body as an object of the call's kind. Raises ApiError 400, 415."""
+    """Return the body as an object of the call's kind. Raises ApiError 400 or 415."""
     obj, strategy, audit = read_as(call, call.kind), strategy_of(call.kind), call.request.audit
     strategy.decoded(call, obj, validation_level(call))
     if audit is not None and audit.decision.logs_request:
@@ -105,7 +108,7 @@ def read_body(call: Call) -> Obj:
 
 
 def answer(call: Call, status: int, obj: Obj) -> Response:
-    """The response to a write."""
+    """Return the response to a write."""
     form = negotiate(call)
     written = call.written
     if written is not None and written.obj is obj and form.style == "json":
@@ -283,7 +286,7 @@ async def _require_create(call: Call) -> None:
 
 
 def patch_transform(call: Call, kind: Kind) -> Callable[[Obj], Obj]:
-    """The body as a patch of objects of `kind`. Raises ApiError 400, 415."""
+    """Return the body as a patch of objects of `kind`. Raises ApiError 400 or 415."""
     media = media_type(call.request.header(b"content-type"))
     apply = apply_patch(kind, media, call.request.body)
     level = validation_level(call)

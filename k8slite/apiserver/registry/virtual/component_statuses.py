@@ -58,7 +58,7 @@ async def _ask_store(context: Context) -> str:
 
 
 def _problem(context: Context, lease: str) -> str:
-    """Why the component has no leader; "" if it has one."""
+    """Return why the component has no leader, or "" if it has one."""
     entry = context.watch_cache.cache(LEASES).get("kube-system", lease)
     spec: Obj = {} if entry is None else entry.parsed().get("spec") or {}
     if not spec.get("holderIdentity") or not spec.get("renewTime"):

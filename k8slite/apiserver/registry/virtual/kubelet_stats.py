@@ -46,7 +46,7 @@ class Summaries:
     _heard: dict[str, _Heard] = field(factory=dict)
 
     async def of(self, call: Call, nodes: Iterable[str]) -> dict[str, Obj]:
-        """The summaries by node. Nodes that do not answer are missing."""
+        """Return the summaries by node. Nodes that do not answer are missing."""
         limit = trio.CapacityLimiter(KUBELETS_AT_ONCE)
         wanted = dict.fromkeys(nodes)
         async with trio.open_nursery() as nursery:

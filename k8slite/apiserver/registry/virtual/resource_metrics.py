@@ -50,7 +50,7 @@ async def list_(call: Call) -> Response:
 
 
 async def _measure(call: Call, entries: Iterable[Entry]) -> list[Obj]:
-    """The metrics of the nodes or pods. Those without metrics are missing."""
+    """Return the metrics of the nodes or pods. Those without metrics are missing."""
     objects = [entry.parsed() for entry in entries]
     created = format_time(call.context.now())
     if call.kind == NODE_METRICS:

@@ -150,7 +150,7 @@ class Endpoints:
                 await self._led.wait()
 
     async def follow_leader(self) -> None:
-        """Run forever: find the leader periodically, and after each switch."""
+        """Find the leader periodically, and after each switch. Runs until cancelled."""
         while True:
             self._left = trio.Event()
             first = self._index
@@ -215,7 +215,7 @@ class Endpoints:
             await patience.wait()
 
     def patience(self) -> Backoff:
-        """The delays for one request, or for opening a watch."""
+        """Return the delays for one request, or for opening a watch."""
         return Backoff(len(self._channels))
 
 

@@ -76,7 +76,10 @@ def _root(config: EtcdConfig) -> bytes:
 
 
 def _mark(config: EtcdConfig) -> bytes:
-    """The key of the owner's name. It ends with a zero byte, like all keys hidden from readers."""
+    """Return the key of the owner's name.
+
+    It ends with a zero byte, like all keys hidden from readers.
+    """
     return _root(config) + b"owner\0"
 
 

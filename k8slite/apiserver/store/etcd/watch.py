@@ -27,7 +27,7 @@ issues 15220 and 17507). Later minor releases all do.
 
 
 def has_reliable_progress(version: str) -> bool:
-    """Whether progress requests are reliable in this version."""
+    """Return whether progress requests are reliable in this version."""
     parts = [int(part) for part in version.partition("-")[0].split(".") if part.isdecimal()]
     major, minor, patch, *_ = (*parts, 0, 0, 0)
     return (major, minor) > (3, 5) or patch >= PROGRESS_SINCE.get((major, minor), 2**31)

@@ -38,7 +38,7 @@ PEER: Final = struct.Struct("3i")  # the kernel's ucred: pid, uid, gid
 
 
 class Unreachable(RuntimeFailure):
-    """The runtime does not accept connections."""
+    """Raised when the runtime does not accept connections."""
 
 
 @attrs.define
@@ -93,7 +93,7 @@ class CriClient:
             raise RuntimeFailure(error.message) from None
 
     async def peer(self) -> int:
-        """The pid of the process that listens on the socket. Raises Unreachable."""
+        """Return the pid of the process that listens on the socket. Raises Unreachable."""
         try:
             async with await trio.open_unix_socket(self.socket) as stream:
                 told = stream.socket.getsockopt(SOL_SOCKET, SO_PEERCRED, PEER.size)

@@ -116,7 +116,7 @@ def sandbox_message(
 
 
 def sandbox_config(message: Any) -> SandboxConfig:
-    """The configuration from which one of our sandboxes was created."""
+    """Return the configuration from which one of our sandboxes was created."""
     annotations = dict(message.annotations)
     own = json.loads(annotations.pop(OWN))
     config, _ = sandbox_from_json({"config": own, "created_at": 0.0})
@@ -158,7 +158,7 @@ def _bare(names: tuple[str, ...]) -> list[str]:
 
 
 def _user(security: Security, image: Any) -> tuple[int | None, str]:
-    """The user to run as: a number, or a name that the runtime looks up in the image.
+    """Return the user to run as: a number, or a name that the runtime looks up in the image.
 
     Raises ConfigFailure if `runAsNonRoot` is set and the user is root or may be root.
     """

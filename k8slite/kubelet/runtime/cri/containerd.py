@@ -86,7 +86,7 @@ esac
 class Containerd:
     """Manages a node's own containerd process.
 
-    `outside`: a command prefix that enters the host's network. `netns`: the path of the node's
+    `outside` is a command prefix that enters the host's network. `netns` is the path of the node's
     network namespace; "" if the kubelet runs in the host's.
     """
 
@@ -167,7 +167,7 @@ class Containerd:
         return process
 
     def _configure(self) -> Path:
-        """Write the configuration files. Raises RuntimeFailure, OSError."""
+        """Write the configuration files. Raises RuntimeFailure or OSError."""
         config = config_of(self.root_dir)
         runtime = config.parent
         plugins, networks = runtime / "bin", runtime / "net.d"
@@ -220,7 +220,7 @@ def find_containerd() -> str:
 
 
 def import_image(socket: str, image: StoredImage, names: Sequence[str], *, temporary: Path) -> None:
-    """Import an image of the store with `ctr`. Raises RuntimeFailure, OSError."""
+    """Import an image of the store with `ctr`. Raises RuntimeFailure or OSError."""
     with tempfile.TemporaryDirectory(dir=temporary) as work:
         archive = Path(work, "image.tar")
         write_archive(image, names, archive)

@@ -28,7 +28,9 @@ def config_of(root_dir: str | Path) -> Path:
 
 
 def arguments_of(root_dir: str | Path) -> set[bytes]:
-    """Arguments that identify its processes: containerd has the first, shims the second."""
+    """Return the arguments that identify its processes: containerd has the first, shims
+    the second.
+    """
     return {str(config_of(root_dir)).encode(), socket_of(root_dir).encode()}
 
 

@@ -66,7 +66,7 @@ class CriImages:
         return self.own.store
 
     def _local(self, image: str) -> StoredImage | None:
-        """An image that exists only in our store."""
+        """Return an image that exists only in our store."""
         found = self.store.resolve(image)
         return None if found is None or (found.pulled and not has_builtin(image)) else found
 
@@ -81,7 +81,7 @@ class CriImages:
         return None if found is None else image_of(found)
 
     async def use(self, image: str) -> Any:
-        """The CRI Image for a new container. Raises ImageMissing, RuntimeFailure."""
+        """Return the CRI Image for a new container. Raises ImageMissing or RuntimeFailure."""
         local = self._local(image)
         found = await (self._find(image) if local is None else self.given(local))
         if found is None:
@@ -89,8 +89,9 @@ class CriImages:
         return found
 
     async def given(self, image: StoredImage, name: str = "") -> Any:
-        """The CRI Image for an image of our store, which is imported if necessary. Its name there
-        is `name`, or else contains its ID. Raises RuntimeFailure.
+        """Return the CRI Image for an image of our store, which is imported if necessary.
+
+        Its name there is `name`, or else contains its ID. Raises RuntimeFailure.
         """
         if not image.layers:
             raise RuntimeFailure(
@@ -144,7 +145,7 @@ class CriImages:
         raise RuntimeFailure(f"{failure} ({HINT})") from None
 
     async def list(self) -> list[Image]:
-        """Images of the runtime, and of our store."""
+        """Return the images of the runtime, and of our store."""
         answer = await self.client.call("ListImages")
         there = [image_of(each) for each in answer.images if not _is_pause(each)]
         known = {name for image in there for name in image.names}
@@ -154,7 +155,7 @@ class CriImages:
     async def unpack(self, image: str, unpack: Callable[[], None]) -> None:
         """Copy the image to our store and call `unpack` to extract it from there.
 
-        Raises ImageMissing, RuntimeFailure, OSError.
+        Raises ImageMissing, RuntimeFailure or OSError.
         """
         if self._local(image) is None:
             found = await self._find(image)

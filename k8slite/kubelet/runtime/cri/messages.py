@@ -125,6 +125,6 @@ MESSAGES: Final[dict[str, Any]] = load_messages("runtime.v1", TABLE)
 
 
 def method(name: str) -> Method:
-    """A method by its name, such as `RunPodSandbox`."""
+    """Return a method by its name, such as `RunPodSandbox`."""
     service = IMAGES if name in IMAGE_METHODS else RUNTIME
     return Method(f"/runtime.v1.{service}/{name}", MESSAGES[f"{name}Response"])

@@ -39,8 +39,8 @@ async def open_cri_runtime(
 ) -> AsyncGenerator[CriRuntime]:
     """Open the `cri` runtime, with all its running containers. Needs root.
 
-    `endpoint`: a socket such as `unix:///run/containerd/containerd.sock`; "": start a containerd in
-    ROOT_DIR. `netns`: the path of the node's network namespace; "" if it has none. Raises
+    `endpoint` is a socket such as `unix:///run/containerd/containerd.sock`; "": start a containerd
+    in ROOT_DIR. `netns` is the path of the node's network namespace; "" if it has none. Raises
     RuntimeFailure if the runtime does not respond or does not support CRI.
     """
     root = Path(os.path.abspath(root_dir))  # noqa: ASYNC240

@@ -227,13 +227,13 @@ class CriRuntime:
             log.warning("sandbox=%s is left behind: %s", sandbox_id, error)
 
     async def _info(self, kind: str, **fields: Any) -> dict[str, Any]:
-        """Additional information as JSON. Both containerd and CRI-O include the pid."""
+        """Return the additional information as JSON. Both containerd and CRI-O include the pid."""
         answer = await self._client.call(kind, verbose=True, **fields)
         info: dict[str, Any] = json.loads(answer.info.get("info") or "{}")
         return info
 
     async def _netns(self, sandbox_id: str) -> str:
-        """The path of a sandbox's network namespace. Raises RuntimeFailure."""
+        """Return the path of a sandbox's network namespace. Raises RuntimeFailure."""
         info = await self._info("PodSandboxStatus", pod_sandbox_id=sandbox_id)
         linux = (info.get("runtimeSpec") or {}).get("linux") or {}
         for namespace in linux.get("namespaces") or ():
@@ -339,7 +339,7 @@ class CriRuntime:
         return found
 
     async def _status(self, message: Any) -> ContainerStatus:
-        """The complete status, which takes an extra call. Cached until the state changes."""
+        """Return the complete status, which takes an extra call. Cached until the state changes."""
         known = self._statuses.get(message.id)
         if known is None or _number(known.state) != message.state:
             answer = await self._client.call("ContainerStatus", container_id=message.id)
@@ -460,5 +460,5 @@ def _bring_loopback_up(netns: str) -> None:
 
 
 def _number(state: ContainerState) -> int:
-    """The state's number in CRI."""
+    """Return the state's number in CRI."""
     return list(ContainerState).index(state)

@@ -43,10 +43,10 @@ async def run_stream(
     client: Streams,
     wants: Mapping[str, bool],
 ) -> int:
-    """Connect the client's streams until the command has exited; return its exit code.
+    """Connect the client's streams until the command has exited, and return its exit code.
 
-    `server`: a process in the streaming server's network namespace. `wants`: stdin, stdout, stderr,
-    tty. Raises RuntimeFailure, HangUp.
+    `server` is a process in the streaming server's network namespace. `wants`: stdin, stdout,
+    stderr, tty. Raises RuntimeFailure or HangUp.
     """
     names = ["error", *(name for name in ("stdin", "stdout", "stderr") if wants[name])]
     if wants["tty"]:
@@ -144,8 +144,9 @@ async def _show(client: Streams, stream: SpdyStream, name: str) -> None:
 
 
 def _exit_code(verdict: bytes) -> int:
-    """The exit code from the Status on the error channel. Raises RuntimeFailure if the command
-    could not run.
+    """Return the exit code from the Status on the error channel.
+
+    Raises RuntimeFailure if the command could not run.
     """
     if not verdict:
         return 0
@@ -211,7 +212,7 @@ class Executions:
 
 
 def _commands_in(first: int) -> set[int]:
-    """The processes that a container's shim has started in it, without the first one."""
+    """Return the processes that a container's shim has started in it, without the first one."""
     group = _read(first, "cgroup")
     shim = _parent(first)
     return {
@@ -229,6 +230,6 @@ def _read(pid: int, name: str) -> bytes:
 
 
 def _parent(pid: int) -> int:
-    """The parent's pid; 0 if the process does not exist or is a zombie."""
+    """Return the parent's pid, or 0 if the process does not exist or is a zombie."""
     fields = _read(pid, "stat").rpartition(b")")[2].split()
     return int(fields[1]) if len(fields) > 1 and fields[0] not in (b"Z", b"X") else 0

@@ -32,8 +32,8 @@ _BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError)
 async def attach(directory: Path, client: Streams, *, stdin: bool) -> None:
     """Attach a client to a running container's standard streams.
 
-    Returns when the container has exited, or when the client's input has ended and the
-    container's stays open. Raises RuntimeFailure, HangUp.
+    Returns when the container has exited, or when the client's input has ended and the container's
+    stays open. Raises RuntimeFailure or HangUp.
     """
     async with await _connect(directory) as stream:
         turn = trio.Lock()

@@ -33,13 +33,13 @@ class Backend(Protocol):
     sandbox_processes: bool
 
     def sandbox(self, directory: Path, config: SandboxConfig) -> dict[str, Any]:
-        """The contents of `shim.json` for the sandbox, if it has a process."""
+        """Return the contents of `shim.json` for the sandbox, if it has a process."""
         ...
 
     def container(
         self, directory: Path, config: ContainerConfig, sandbox: SandboxView, image: StoredImage
     ) -> dict[str, Any]:
-        """The contents of `shim.json` for the container. Raises RuntimeFailure."""
+        """Return the contents of `shim.json` for the container. Raises RuntimeFailure."""
         ...
 
     def exec(self, directory: Path, command: tuple[str, ...], *, tty: bool = False) -> Exec: ...
@@ -47,15 +47,15 @@ class Backend(Protocol):
     def unsupported(self, config: ContainerConfig) -> tuple[str, ...]: ...
 
     def usage(self, containers: Mapping[Path, ContainerStatus]) -> dict[str, Usage]:
-        """The usage of running containers, by ID. `containers`: by directory."""
+        """Return the usage of running containers, by ID. `containers` is keyed by directory."""
         ...
 
     def update(self, directory: Path, pod_uid: str, resources: Resources) -> None:
-        """Change the limits of a running container. Raises RuntimeFailure, OSError."""
+        """Change the limits of a running container. Raises RuntimeFailure or OSError."""
         ...
 
     def update_pod(self, pod_uid: str, resources: Resources) -> None:
-        """Change the limits of a pod. Raises RuntimeFailure, OSError."""
+        """Change the limits of a pod. Raises RuntimeFailure or OSError."""
         ...
 
     def forget(self, directory: Path) -> None:

@@ -35,7 +35,7 @@ def command_of(config: ContainerConfig, image: ImageConfig) -> tuple[str, ...]:
 
 
 def environment_of(config: ContainerConfig, image: ImageConfig, *, hostname: str) -> dict[str, str]:
-    """The runtime's variables, overridden by the image's, and those by the container's."""
+    """Return the runtime's variables, overridden by the image's, and those by the container's."""
     env = {"HOSTNAME": hostname, **({"TERM": "xterm"} if config.tty else {})}
     env.update(entry.partition("=")[::2] for entry in image.env if "=" in entry)
     env.update(config.env)
@@ -43,7 +43,9 @@ def environment_of(config: ContainerConfig, image: ImageConfig, *, hostname: str
 
 
 def stop_signal_of(config: ContainerConfig, image: ImageConfig) -> int:
-    """The stop signal, by name (`SIGQUIT`, `QUIT`, `SIGRTMIN+3`) or number; SIGTERM by default."""
+    """Return the stop signal, by name (`SIGQUIT`, `QUIT`, `SIGRTMIN+3`) or number; SIGTERM by
+    default.
+    """
     text = (config.stop_signal or image.stop_signal).upper()
     if is_count(text):
         return int(text)

@@ -74,7 +74,7 @@ class Images:
         return None if found and found.programs and self.uses_files and not found.layers else found
 
     def _why_not_pulled(self, image: str) -> str:
-        """Why the built-in image is used without trying a pull; "" if a pull is tried."""
+        """Return why the built-in image is used without trying a pull, or "" if a pull is tried."""
         if not self.uses_files:
             return "this runtime does not use the files of images"
         domain = parse_reference(image).repository.partition("/")[0]
@@ -84,7 +84,7 @@ class Images:
         return [_told(image) for image in self.store.images()]
 
     def use(self, image: str, now: float) -> StoredImage:
-        """Get the image for a new container, marked as in use. Raises ImageMissing, OSError."""
+        """Get the image for a new container, marked as in use. Raises ImageMissing or OSError."""
         found = self.store.resolve(image)
         if found is not None:
             self.uses.add(found.id, now)
@@ -138,7 +138,7 @@ class Images:
 
 
 def has_builtin(image: str) -> bool:
-    """Whether a built-in image can stand in for this one. Raises InvalidReference."""
+    """Return whether a built-in image can stand in for this one. Raises InvalidReference."""
     reference = parse_reference(image)
     return reference.repository in BUILTINS and not reference.digest
 
@@ -150,6 +150,6 @@ def _substitute(name: str, image: StoredImage, reason: str, *, provisional: bool
 
 
 def _told(image: StoredImage) -> Image:
-    """The image with its names, and for pulled images also its names with digest."""
+    """Return the image with its names, and for pulled images also its names with digest."""
     by_digest = (image.reference_of(name) for name in image.names if image.pulled)
     return Image(image.id, tuple(dict.fromkeys((*by_digest, *image.names))), image.size_bytes)

@@ -161,7 +161,7 @@ async def _end(process: trio.Process, how: Exec) -> None:
 
 
 async def _pid_inside(process: trio.Process, pid_file: str) -> int:
-    """The command's pid in the container, which may just be starting. 0: none."""
+    """Return the command's pid in the container, which may just be starting. 0: none."""
     with trio.move_on_after(QUIET_SECONDS):
         while process.poll() is None:
             with contextlib.suppress(OSError, ValueError):
@@ -245,7 +245,7 @@ def _exit_code(process: trio.Process, how: Exec) -> int:
 
 
 def _last_error(path: str) -> str:
-    """The last error in an OCI runtime's log of JSON lines."""
+    """Return the last error in an OCI runtime's log of JSON lines."""
     text = ""
     with contextlib.suppress(OSError, ValueError, KeyError):
         for line in Path(path).read_text().splitlines():

@@ -149,7 +149,7 @@ class ProcessBackend:
 
 
 def kill_marked(mark: str) -> list[int]:
-    """Kill every process with this variable in its environment; return their pids."""
+    """Kill every process with this variable in its environment, and return their pids."""
     found = marked(mark)
     for pid in found:
         with contextlib.suppress(ProcessLookupError, PermissionError):
@@ -158,7 +158,7 @@ def kill_marked(mark: str) -> list[int]:
 
 
 def marked(mark: str) -> list[int]:
-    """Processes whose environment contains a variable that starts with `mark`."""
+    """Return the processes whose environment contains a variable that starts with `mark`."""
     start = b"\0" + mark.encode()
     found = []
     for path in Path("/proc").iterdir():

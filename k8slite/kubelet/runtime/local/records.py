@@ -46,7 +46,7 @@ def write_json(path: Path, value: Any) -> None:
 
 
 def read_json(path: Path) -> Any:
-    """The content, or None if the file does not exist or is incomplete."""
+    """Return the content, or None if the file does not exist or is incomplete."""
     try:
         return json.loads(path.read_text())
     except (FileNotFoundError, NotADirectoryError, ValueError):
@@ -54,7 +54,9 @@ def read_json(path: Path) -> Any:
 
 
 def start_time(pid: int) -> int | None:
-    """The process's start time in clock ticks since boot; None if it has exited or is a zombie."""
+    """Return the process's start time in clock ticks since boot, or None if it has exited or is a
+    zombie.
+    """
     try:
         fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
     except (FileNotFoundError, ProcessLookupError):
@@ -63,7 +65,10 @@ def start_time(pid: int) -> int | None:
 
 
 def alive(pid: int, start: int) -> bool:
-    """Whether this process runs. The start time distinguishes it from one with a reused pid."""
+    """Return whether this process runs.
+
+    The start time distinguishes it from one with a reused pid.
+    """
     return start_time(pid) == start
 
 
@@ -123,7 +128,10 @@ def read_sandbox(directory: Path, *, needs_process: bool) -> SandboxStatus | Non
 
 
 def read_container(directory: Path, pod_uid: str, now: float) -> ContainerStatus | None:
-    """The container's status from its files and its shim. `now`: the exit time if it is unknown."""
+    """Return the container's status from its files and its shim.
+
+    `now` is the exit time if it is unknown.
+    """
     stored = read_json(directory / "config.json")
     if stored is None:
         return None

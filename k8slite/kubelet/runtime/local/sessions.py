@@ -11,7 +11,7 @@ __all__ = ["kill_session", "session_of"]
 
 
 def session_of(leader: int) -> list[int]:
-    """The running processes of the session with this leader, whoever their parents are.
+    """Return the running processes of the session with this leader, whoever their parents are.
 
     Includes `leader` even if it is no session leader (crun's commands are not).
     """
@@ -28,7 +28,7 @@ def session_of(leader: int) -> list[int]:
 
 
 def kill_session(leader: int, number: signal.Signals) -> list[int]:
-    """Send a signal to all processes of a session; return their pids."""
+    """Send a signal to all processes of a session, and return their pids."""
     found = session_of(leader)
     for pid in found:
         with contextlib.suppress(ProcessLookupError, PermissionError):

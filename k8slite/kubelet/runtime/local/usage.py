@@ -46,7 +46,7 @@ def check_fits(usage: Usage | None, resources: Resources) -> None:
 
 
 def of_group(group: str, base: Path = BASE) -> Usage | None:
-    """Usage of a cgroup with its descendants, such as `k8slite-1f2e3d4c/podUID/ID`."""
+    """Return the usage of a cgroup with its descendants, such as `k8slite-1f2e3d4c/podUID/ID`."""
     try:
         if (base / "cgroup.controllers").exists():
             return _of_unified(base / group)
@@ -93,8 +93,8 @@ def _pairs(path: Path) -> dict[str, int]:
 
 
 def of_shims(containers: Mapping[Path, ContainerStatus]) -> dict[str, Usage]:
-    """Usage of running containers without cgroups, by ID: the sum of all processes below their
-    shims.
+    """Return the usage of running containers without cgroups, by ID: the sum of all processes below
+    their shims.
     """
     if not containers:
         return {}
@@ -142,7 +142,7 @@ class ProcessTable:
         return cls(processes, children)
 
     def below(self, shim: int) -> Usage | None:
-        """The usage of all descendants of a shim, without the shim itself."""
+        """Return the usage of all descendants of a shim, without the shim itself."""
         top = self._processes.get(shim)
         if top is None:
             return None
@@ -168,7 +168,7 @@ class ProcessTable:
 
 
 def of_process(pid: int | str = "self") -> Usage | None:
-    """The usage of one process without its children."""
+    """Return the usage of one process without its children."""
     try:
         process = _parse(Path(f"/proc/{pid}/stat").read_bytes())
     except (OSError, IndexError, ValueError):
@@ -201,7 +201,7 @@ def _parse(stat: bytes) -> _Process:
 
 
 def _proportional(pid: int | str) -> int:
-    """The proportional set size in bytes; 0 if it is unknown."""
+    """Return the proportional set size in bytes, or 0 if it is unknown."""
     with contextlib.suppress(OSError, ValueError, IndexError):
         for line in Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines():
             if line.startswith("Pss:"):
@@ -210,7 +210,7 @@ def _proportional(pid: int | str) -> int:
 
 
 def disk_usage(path: Path) -> DiskUsage:
-    """Disk usage of a directory and everything below it on the same file system."""
+    """Return the disk usage of a directory and everything below it on the same file system."""
     try:
         top = os.lstat(path)
     except OSError:

@@ -50,9 +50,11 @@ class Client:
 
 
 class Attachments:
-    """All clients of a container. `poll` is the shim's; it passes events for our files to `ready`.
+    """All clients of a container.
 
-    `stdin`: the container's standard input, or -1. `terminal`: the terminal's master, or -1.
+    `poll` is the shim's; it passes events for our files to `ready`.
+
+    `stdin` is the container's standard input, or -1. `terminal` is the terminal's master, or -1.
     """
 
     def __init__(
@@ -78,7 +80,7 @@ class Attachments:
         poll.register(self._listener, select.POLLIN)
 
     def owns(self, fd: int) -> bool:
-        """Whether an event for this file descriptor is for us."""
+        """Return whether an event for this file descriptor is for us."""
         return fd in self._clients or fd in (self._listener.fileno(), self._stdin)
 
     def ready(self, fd: int, events: int) -> None:
@@ -104,7 +106,7 @@ class Attachments:
             self._flush(client)
 
     def lags(self) -> bool:
-        """Whether output must wait for a slow client. Disconnects stalled clients."""
+        """Return whether output must wait for a slow client. Disconnects stalled clients."""
         now = time.monotonic()
         for client in list(self._clients.values()):
             if len(client.to_send) > BUFFER_MAX and now - client.moved_at > STALL_SECONDS:
@@ -207,7 +209,7 @@ class Attachments:
                 fcntl.ioctl(self._terminal, termios.TIOCSWINSZ, size)
 
     def _closes_stdin(self) -> bool:
-        """Whether the container's input ends with that of its first client."""
+        """Return whether the container's input ends with that of its first client."""
         return self._stdin_once and self._terminal < 0
 
     def _let_go(self, client: Client) -> None:

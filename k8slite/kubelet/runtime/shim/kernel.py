@@ -19,7 +19,7 @@ from raftkv.base.linux.syscalls import (
 
 
 class Failure(Exception):
-    """The start failed; the text is for users."""
+    """Raised when the start failed. The message is shown to users."""
 
 
 def check(result: int, what: str) -> None:
@@ -36,7 +36,10 @@ def write_json(path: str, value: dict[str, Any]) -> None:
 
 
 def start_time(pid: int) -> int:
-    """The process's start time in clock ticks since boot. Together with the pid it is unique."""
+    """Return the process's start time in clock ticks since boot.
+
+    Together with the pid it is unique.
+    """
     with open(f"/proc/{pid}/stat", "rb") as file:
         return int(file.read().rpartition(b")")[2].split()[19])
 
@@ -49,7 +52,7 @@ def mount(source: str, target: str, kind: str, flags: int, options: str) -> None
 
 
 def copy_mount(path: str) -> int:
-    """A copy of the mount as a file descriptor. It stays in the peer group of a shared mount."""
+    """Clone a mount and return its file descriptor. A shared mount keeps its peer group."""
     flags = OPEN_TREE_CLONE | AT_RECURSIVE | os.O_CLOEXEC
     fd = int(libc.syscall(SYS_OPEN_TREE, AT_FDCWD, path.encode(), flags))
     check(min(fd, 0), f"copy the mount of {path}")

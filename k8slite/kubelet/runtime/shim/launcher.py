@@ -47,7 +47,7 @@ class Launcher:
         self._turn = trio.Lock()
 
     async def launch(self, op: str, directory: Path) -> int:
-        """Start the shim described in `directory`; return the pid that it reports.
+        """Start the shim described in `directory`, and return the pid that it reports.
 
         Raises RuntimeFailure with the shim's message.
         """
@@ -71,7 +71,7 @@ class Launcher:
         return int(ticket.answer["pid"])
 
     async def _pipe(self) -> trio.abc.SendStream:
-        """The standard input of a running launcher, which is started if necessary."""
+        """Return the standard input of a running launcher, which is started if necessary."""
         if self._process is None or self._process.returncode is not None:
             await self._start()
         assert self._process is not None, "just started"

@@ -85,7 +85,10 @@ def set_sysctl(name: str, value: str) -> None:
 
 
 def start_first(directory: str) -> int:
-    """Start the first process of a new PID namespace; return when it is set up. Raises Failure."""
+    """Start the first process of a new PID namespace, and return when it is set up.
+
+    Raises Failure.
+    """
     reader, writer = os.pipe2(os.O_CLOEXEC)
     pid = os.fork()
     if pid == 0:

@@ -116,8 +116,9 @@ def exec_child(spec: dict[str, Any], streams: tuple[int, int, int], failed: int)
 
 
 def spawn(spec: dict[str, Any], streams: tuple[int, int, int]) -> int:
-    """Fork and execute the command with these standard streams; return the child's pid. Raises
-    Failure.
+    """Fork and execute the command with these standard streams, and return the child's pid.
+
+    Raises Failure.
     """
     reader, writer = os.pipe2(os.O_CLOEXEC)
     pid = os.fork()
@@ -170,7 +171,7 @@ def mount_overlay(overlay: dict[str, Any]) -> None:
 
 
 def start_oci(spec: dict[str, Any], streams: tuple[int, int, int]) -> int:
-    """Create and start the container with the OCI runtime; return its first process's pid."""
+    """Create and start the container with the OCI runtime, and return its first process's pid."""
     prepare_mounts(spec)
     oci = spec["oci"]
     command = {"cwd": spec["dir"], "env": oci["env"], "die_with_shim": False}
@@ -189,7 +190,7 @@ def start_oci(spec: dict[str, Any], streams: tuple[int, int, int]) -> int:
 
 
 def oci_error(path: str) -> str:
-    """The last error in the OCI runtime's log (JSON lines)."""
+    """Return the last error in the OCI runtime's log (JSON lines)."""
     text = ""
     try:
         with open(path) as file:

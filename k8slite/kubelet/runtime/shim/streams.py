@@ -12,7 +12,9 @@ READ_BYTES = 64 * 1024
 
 
 def console_path(spec: dict[str, Any]) -> str:
-    """The socket for the terminal's master from the OCI runtime, below the runtime's directory."""
+    """Return the socket for the terminal's master from the OCI runtime, below the runtime's
+    directory.
+    """
     return f"containers/{spec['id']}/tty.sock"
 
 

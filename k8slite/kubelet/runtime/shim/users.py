@@ -72,7 +72,9 @@ def _join(pid: int, what: str) -> None:
 
 def show_mapped(spec: dict[str, Any]) -> None:
     """Mount the paths in `sources` and the image's `layers` below `place`, a directory that the
-    pod's root user can access, with file IDs mapped to the pod's. Raises Failure, OSError.
+    pod's root user can access, with file IDs mapped to the pod's.
+
+    Raises Failure or OSError.
     """
     users = os.open(spec["users"], os.O_RDONLY | os.O_CLOEXEC)
     groups = {name: [_copy_mapped(path, users) for path in spec[name]] for name in GROUPS}
@@ -93,8 +95,9 @@ GROUPS = ("sources", "layers")
 
 
 def _copy_mapped(path: str, users: int) -> int:
-    """A copy of the mount at `path` with mapped IDs, as a file descriptor. Mounts below it are not
-    mapped.
+    """Return a copy of the mount at `path` with mapped IDs, as a file descriptor.
+
+    Mounts below it are not mapped.
     """
     fd = copy_mount(path)
     wanted = struct.pack("QQQQ", MOUNT_ATTR_IDMAP, 0, 0, users)

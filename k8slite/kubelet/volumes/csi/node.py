@@ -29,14 +29,14 @@ RETRY_SECONDS: Final = 2.0
 
 
 def check_driver(plugin: Plugin) -> str:
-    """Why the driver cannot be registered; "" if it can. Pure."""
+    """Return why the driver cannot be registered, or "" if it can. Pure."""
     if any(version.startswith("1.") for version in plugin.versions):
         return ""
     return f"none of the CSI versions {list(plugin.versions)} are supported"
 
 
 def with_driver(drivers: list[Obj], name: str, driver: Obj | None) -> list[Obj]:
-    """The node's drivers with the entry of that name replaced, or removed if None. Pure."""
+    """Return the node's drivers with the entry of that name replaced, or removed if None. Pure."""
     others = [each for each in drivers if each["name"] != name]
     return others if driver is None else [*others, driver]
 

@@ -56,7 +56,9 @@ def _records(paths: Paths, pod_uid: str = "*") -> list[Path]:
 
 
 def mounted_claims(paths: Paths) -> dict[tuple[str, str], Path]:
-    """Where the volumes of claims are mounted, by namespace and name, for usage statistics."""
+    """Return where the volumes of claims are mounted, by namespace and name, for usage
+    statistics.
+    """
     found = {}
     for record in _records(paths):
         data = read_json(record)
@@ -74,14 +76,15 @@ class CsiVolumes:
     node: str
 
     def in_use(self) -> list[str]:
-        """The volumes that must stay attached, as listed in the node status."""
+        """Return the volumes that must stay attached, as listed in the node status."""
         records = (read_json(each) or {} for each in self._records())
         found = {(each["driver"], each["handle"]) for each in records if each.get("persistent")}
         return [f"kubernetes.io/csi/{driver}^{handle}" for driver, handle in sorted(found)]
 
     async def mount(self, pod: Obj, source: Source, group: int | None) -> Path:
-        """Mount the volume for the pod, or publish its device; return the path. Idempotent. Raises
-        ConfigFailure, ApiError, ClientError, OSError.
+        """Mount the volume for the pod, or publish its device, and return the path.
+
+        Idempotent. Raises ConfigFailure, ApiError, ClientError or OSError.
         """
         uid: str = pod["metadata"]["uid"]
         directory = self.paths.volumes(uid) / FOLDER / source.name
@@ -172,7 +175,7 @@ class CsiVolumes:
         )
 
     async def unmount(self, pod_uid: str) -> None:
-        """Unmount all volumes of a pod. Idempotent. Raises ConfigFailure, OSError."""
+        """Unmount all volumes of a pod. Idempotent. Raises ConfigFailure or OSError."""
         for record in await trio.to_thread.run_sync(self._records, pod_uid):
             data = read_json(record)
             if data is None:
@@ -201,7 +204,7 @@ class CsiVolumes:
         return _records(self.paths, pod_uid)
 
     def _is_used(self, own: Path, data: Obj) -> bool:
-        """Whether another pod on this node uses the volume."""
+        """Return whether another pod on this node uses the volume."""
         others = (read_json(each) or {} for each in self._records() if each != own)
         return any(each.get("staging") == data["staging"] for each in others)
 
@@ -224,7 +227,9 @@ class CsiVolumes:
         return None
 
     async def _attached(self, source: Source, wishes: Obj) -> dict[str, str]:
-        """Wait until the volume is attached to this node; return the attacher's publish context."""
+        """Wait until the volume is attached to this node, and return the attacher's publish
+        context.
+        """
         if not source.persistent or wishes.get("attachRequired") is False:
             return {}
         name = attachment_name(source, self.node)
@@ -247,7 +252,9 @@ class CsiVolumes:
         return {key: b64decode(text).decode() for key, text in (found.get("data") or {}).items()}
 
     async def _tokens(self, pod: Obj, wanted: Sequence[Obj]) -> str:
-        """Tokens of the pod's service account, by audience, for drivers that act on its behalf."""
+        """Return the tokens of the pod's service account, by audience, for drivers that act on its
+        behalf.
+        """
         found = {}
         for each in wanted:
             audience = each.get("audience") or ""
@@ -266,7 +273,7 @@ class CsiVolumes:
         return plugin
 
     def _said(self, plugin: Plugin, path: str) -> str:
-        """The path as the driver sees it; it may run in a pod."""
+        """Return the path as the driver sees it; it may run in a pod."""
         return self.paths.told(path) if plugin.is_in_pod else path
 
     async def _can(self, plugin: Plugin, what: int) -> bool:
@@ -292,7 +299,7 @@ def _capability(source: Source) -> Any:
 
 
 def _is_there(path: Path) -> bool:
-    """Whether the volume is still mounted. After a reboot only the record exists."""
+    """Return whether the volume is still mounted. After a reboot only the record exists."""
     mounted = path in mount_points(Path("/proc/self/mountinfo").read_bytes())
     return mounted or path.is_block_device()
 
@@ -311,7 +318,7 @@ def _remove_empty(path: Path) -> None:
 
 
 def _gives_to_group(source: Source, wishes: Obj) -> bool:
-    """Whether the kubelet gives the files to the pod's fsGroup, by the driver's policy."""
+    """Return whether the kubelet gives the files to the pod's fsGroup, by the driver's policy."""
     policy = wishes.get("fsGroupPolicy") or "ReadWriteOnceWithFSType"
     alone = source.access_mode == 1 and bool(source.file_system)
     if source.read_only or source.block:

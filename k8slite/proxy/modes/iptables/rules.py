@@ -101,11 +101,12 @@ class _Part(NamedTuple):
 
 
 class ChainBuilder:
-    """Builds the chains of one address family for a table. Results for unchanged ports are cached,
-    so their rules are the same objects as before.
+    """Builds the chains of one address family for a table.
 
-    `cluster_cidr`: the pods' range. Packets from other sources to a cluster IP are masqueraded, as
-    the replies must pass this node.
+    Results for unchanged ports are cached, so their rules are the same objects as before.
+
+    `cluster_cidr` is the pods' range. Packets from other sources to a cluster IP are masqueraded,
+    as the replies must pass this node.
     """
 
     def __init__(self, cluster_cidr: str, family: str = IPV4) -> None:
@@ -170,7 +171,7 @@ class ChainBuilder:
 
 
 def build_chains(table: Table, cluster_cidr: str) -> Chains:
-    """All chains for a table, without a cache."""
+    """Return all chains for a table, without a cache."""
     return ChainBuilder(cluster_cidr).build(table)
 
 
@@ -224,7 +225,7 @@ def _match(entry: ServicePort, address: str = "", port: int = 0) -> str:
 
 
 def host_cidr(ip: str) -> str:
-    """The address as a CIDR, as in listed rules."""
+    """Return the address as a CIDR, as in listed rules."""
     return f"{ip}/128" if ":" in ip else f"{ip}/32"
 
 
@@ -237,7 +238,7 @@ def _is_external(entry: ServicePort) -> bool:
 
 
 def _portals(entry: ServicePort) -> list[str]:
-    """Rules in nat KUBE-SERVICES, from the Service's addresses to its chains."""
+    """Return the rules in nat KUBE-SERVICES, from the Service's addresses to its chains."""
     rules = []
     if entry.cluster_endpoints:
         chain = _chain("SVL" if entry.internal_local else "SVC", entry)
@@ -255,7 +256,9 @@ def _portals(entry: ServicePort) -> list[str]:
 
 
 def _firewall(entry: ServicePort) -> list[str]:
-    """Rules in filter KUBE-PROXY-FIREWALL, which drop packets that source ranges do not allow."""
+    """Return the rules in filter KUBE-PROXY-FIREWALL, which drop packets that source ranges do not
+    allow.
+    """
     if not entry.source_ranges or not entry.endpoints:
         return []
     comment = _comment(f"{entry.key} traffic not accepted by {_chain('FW', entry)}")
@@ -409,7 +412,8 @@ def _endpoint_rules(entry: ServicePort, endpoint: Endpoint, comments: bool) -> t
 def changes(
     old: Chains, new: Chains, names: Collection[Name] | None = None, at_once: int = CHAINS_AT_ONCE
 ) -> list[str]:
-    """Inputs for `iptables-restore --noflush` that turn the old chains into the new ones.
+    """Return the inputs for `iptables-restore --noflush` that turn the old chains into the new
+    ones.
 
     `names`: chains that may differ; None: any. Only changed chains are written. Each input is one
     transaction per table. Usually there is one, but very large changes are split, since the tool's
@@ -436,8 +440,9 @@ def changes(
 
 
 def _callees_first(table: str, changed: Chains) -> list[str]:
-    """The changed chains of a table, each after those that it jumps to, and near them. The tool
-    must ask the kernel about chains that are not in its input.
+    """Return the changed chains of a table, each after those that it jumps to, and near them.
+
+    The tool must ask the kernel about chains that are not in its input.
     """
     order: dict[str, None] = {}
 

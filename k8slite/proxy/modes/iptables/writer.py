@@ -31,7 +31,7 @@ FIRST_CHAINS_AT_ONCE: Final = 100
 class IptablesWriter:
     """Implements Services with iptables rules.
 
-    `cluster_cidr`: the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
+    `cluster_cidr` gives the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
     `command` precedes every program, to enter a namespace in tests.
     """
 
@@ -122,7 +122,7 @@ class _Side:
             await self._restore("\n".join([*lines, ""]))
 
     async def _read(self) -> tuple[Chains, list[tuple[str, str, str]]]:
-        """Our existing chains (with unknown contents), and our jumps."""
+        """Return our existing chains (with unknown contents), and our jumps."""
         chains: Chains = {}
         present: list[tuple[str, str, str]] = []
         for table in TABLES:
@@ -150,7 +150,7 @@ class _Side:
 
 
 def _leads_in(line: str) -> bool:
-    """Whether the rule is a jump from another chain into ours."""
+    """Return whether the rule is a jump from another chain into ours."""
     return (
         line.startswith("-A ")
         and not line.startswith(f"-A {PREFIX}")

@@ -78,7 +78,7 @@ class Kernel:
                 path.write_text(value)
 
     def servers(self) -> dict[VirtualServer, Live]:
-        """All virtual servers by address, including those of others."""
+        """Return all virtual servers by address, including those of others."""
         found = {}
         for message in self._balancer.service("dump"):
             nla = message.get("service")
@@ -98,7 +98,7 @@ class Kernel:
     def connections(
         self, servers: Iterable[VirtualServer]
     ) -> dict[tuple[VirtualServer, Destination], int]:
-        """The number of connections of each endpoint, including closing ones."""
+        """Return the number of connections of each endpoint, including closing ones."""
         return {
             (where, end): connections
             for where in servers
@@ -115,7 +115,7 @@ class Kernel:
             yield end, int(nla.get("weight") or 0), connections
 
     def addresses(self) -> dict[str, None]:
-        """The addresses of the interface."""
+        """Return the addresses of the interface."""
         found = self._links.link_lookup(ifname=INTERFACE)
         if not found:
             return {}
@@ -149,9 +149,7 @@ class Kernel:
 
 
 def _ip(value: Any, family: int) -> str:
-    """An address in any of the forms in which pyroute2 returns it, which depend on the order of
-    attributes.
-    """
+    """Normalize an address from pyroute2, whose format depends on the order of attributes."""
     if isinstance(value, str):
         if value.count(":") != UNREAD_COLONS:
             return value

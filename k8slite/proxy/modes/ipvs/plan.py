@@ -99,7 +99,10 @@ class IpvsPlan:
 def make_plan(
     table: Table, node_addresses: Sequence[str], families: Collection[str] = (IPV4,)
 ) -> IpvsPlan:
-    """The plan for a table in these IP families. Node ports are served at `node_addresses`."""
+    """Return the plan for a table in these IP families.
+
+    Node ports are served at `node_addresses`.
+    """
     plan = IpvsPlan()
     own = {
         family: [_plain(ip) for ip in node_addresses if family_of(ip) == family]
@@ -114,7 +117,7 @@ def make_plan(
 
 
 def _plain(ip: str) -> str:
-    """An address in the kernel's notation, since IPv6 addresses have several."""
+    """Return an address in the kernel's notation, since IPv6 addresses have several."""
     return str(ipaddress.IPv6Address(ip)) if ":" in ip else ip
 
 
@@ -179,7 +182,7 @@ def _outer_fronts(entry: ServicePort, node_addresses: Sequence[str]) -> Iterator
 
 
 def static_rules(family: str, cluster_cidr: str) -> str:
-    """The table of an IP family with empty sets, replacing an existing one.
+    """Return the table of an IP family with empty sets, replacing an existing one.
 
     Packets are marked before IPVS changes their destination, and masqueraded afterwards. Ports
     without a Service are rejected first, as IPVS would pass these packets to programs on the node.
@@ -242,7 +245,9 @@ table {table} {{
 
 
 def set_changes(old: IpvsPlan, new: IpvsPlan) -> str:
-    """Input for `nft -f -` that updates the elements of the sets; "" if nothing differs."""
+    """Return the input for `nft -f -` that updates the elements of the sets, or "" if nothing
+    differs.
+    """
     lines = []
     for family, name in itertools.product(WORDS, SETS):
         table = f"{WORDS[family][0]} {TABLE}"

@@ -108,7 +108,7 @@ def steps(
 
 
 def draining(there: Mapping[VirtualServer, Live]) -> dict[VirtualServer, list[Destination]]:
-    """Draining endpoints by server."""
+    """Return the draining endpoints by server."""
     found = {
         where: [end for end, weight in live.weights.items() if not weight]
         for where, live in there.items()
@@ -143,7 +143,7 @@ def apply(there: dict[VirtualServer, Live], step: Step) -> None:
 
 
 def intact(there: Mapping[VirtualServer, Live], known: Mapping[VirtualServer, Live]) -> bool:
-    """Whether the kernel still has what was written. Draining endpoints may be missing."""
+    """Return whether the kernel still has what was written. Draining endpoints may be missing."""
     return {where: _lasting(live) for where, live in there.items()} == {
         where: _lasting(live) for where, live in known.items()
     }

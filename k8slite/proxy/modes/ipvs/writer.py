@@ -71,7 +71,7 @@ def open_kernel(enter: Enter = nullcontext) -> Iterator[Kernel]:
 
 
 def why_unusable(scheduler: str = SCHEDULER, enter: Enter = nullcontext) -> str:
-    """What the kernel lacks, found by trying in a temporary namespace; "" if nothing."""
+    """Return what the kernel lacks, found by trying in a temporary namespace, or "" if nothing."""
     if not shutil.which("nft"):
         return "nft is not installed"
     if not BALANCER.exists():
@@ -111,7 +111,7 @@ class _Written:
 class IpvsWriter:
     """Implements Services with IPVS.
 
-    `cluster_cidr`: the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
+    `cluster_cidr` gives the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
     `node_addresses`: addresses for node ports. `command` and `enter` lead into a namespace, for
     tests.
     """

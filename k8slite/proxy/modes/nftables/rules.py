@@ -48,9 +48,11 @@ Items = dict[Item, tuple[bytes, ...]]
 
 
 class RulesetBuilder:
-    """Builds the ruleset of one address family for a table. Results for unchanged ports are cached.
+    """Builds the ruleset of one address family for a table.
 
-    `cluster_cidr`: the pods' range, whose packets to cluster IPs are not masqueraded. If several
+    Results for unchanged ports are cached.
+
+    `cluster_cidr` is the pods' range, whose packets to cluster IPs are not masqueraded. If several
     ports claim the same external address, the first one keeps it.
     """
 
@@ -119,7 +121,7 @@ class RulesetBuilder:
 
 
 def build_ruleset(table: Table, cluster_cidr: str, family: str = IPV4) -> Items:
-    """The ruleset for a table, without a cache."""
+    """Return the ruleset for a table, without a cache."""
     return RulesetBuilder(cluster_cidr, family).build(table)
 
 
@@ -206,7 +208,7 @@ class _Port:
         return self._chain(f"cluster-{self._name}", (*mark, wire.go(wire.GOTO, chain)))
 
     def _sticky(self, kind: str, endpoints: Sequence[Endpoint]) -> str:
-        """A chain that leads a client to its previous endpoint, or else to any."""
+        """Return a chain that leads a client to its previous endpoint, or else to any."""
         source = wire.load_source(self._family)
         back, any_ = [], []
         for place, endpoint in enumerate(endpoints):
@@ -230,7 +232,7 @@ class _Port:
     # --- items ----------------------------------------------------------------------------------
 
     def _front(self, ip: str) -> bytes:
-        """The key for an address of the Service."""
+        """Return the key for an address of the Service."""
         return self._family.pack(ip) + pack(">B3xH2x", self._protocol, self._entry.port)
 
     def _chain(self, name: str, rules: tuple[bytes, ...]) -> str:
@@ -279,7 +281,7 @@ def _from(family: Family, network: str, inside: bool = True) -> bytes:
 
 
 class InvalidRange(ValueError):
-    """The text is not a valid address range."""
+    """Raised when the text is not a valid address range."""
 
 
 def _mark_outsiders(family: Family, cluster_cidr: str) -> Iterator[bytes]:
@@ -386,10 +388,10 @@ def _not_loopback(family: Family) -> bytes:
 def changes(
     family: Family, old: Items, new: Items, items: Collection[Item] | None = None
 ) -> Iterator[Message]:
-    """The messages that turn the old ruleset into the new one, in one transaction.
+    """Yield the messages that turn the old ruleset into the new one, in one transaction.
 
-    `items`: those that may differ; None: any. Targets are created before references to them, and
-    deleted after these.
+    `items` holds those that may differ; None: any. Targets are created before references to them,
+    and deleted after these.
     """
     if items is None:
         items = old.keys() | new.keys()

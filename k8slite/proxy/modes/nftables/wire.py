@@ -364,7 +364,7 @@ def list_rules(family: Family, table: str, chain: str) -> bytes:
 
 
 def is_rule(answer: bytes) -> bool:
-    """Whether the first response to `list_rules` is a rule; otherwise the chain is empty."""
+    """Return whether the first response to `list_rules` is a rule; otherwise the chain is empty."""
     return len(answer) > 6 and bool(unpack_from("=H", answer, 4)[0] == SUBSYSTEM << 8 | NEW_RULE)
 
 

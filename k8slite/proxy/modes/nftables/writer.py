@@ -44,7 +44,7 @@ Enter = Callable[[], AbstractContextManager[None]]
 class NftablesWriter:
     """Implements Services with nftables rules. It must be closed after use.
 
-    `cluster_cidr`: the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
+    `cluster_cidr` gives the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
     `enter` leads into a namespace, for tests.
     """
 

@@ -28,7 +28,7 @@ RETRY_SECONDS: Final = 5.0
 
 
 def pod_ports(pods: Iterable[Obj], node_addresses: Sequence[str], *, ready: bool) -> Table:
-    """The host ports of pods, as a table of Services. Pure.
+    """Return the host ports of pods, as a table of Services. Pure.
 
     `ready`: only include ready pods. A pod that shares the machine's addresses needs its port
     itself, and would find it taken.

@@ -51,8 +51,9 @@ MakeSocket = Callable[[int, int], socket.socket]
 def bind(
     kind: socket.SocketKind, ip: str, port: int, make_socket: MakeSocket = socket.socket
 ) -> trio.socket.SocketType:
-    """A socket that several processes can bind to the same address. The kernel distributes
-    connections between them. Raises OSError.
+    """Bind a socket to an address that several processes can share. Raises OSError.
+
+    The kernel distributes connections between them.
     """
     sock = make_socket(socket.AF_INET6 if ":" in ip else socket.AF_INET, kind)
     try:
@@ -98,7 +99,7 @@ class Balancer:
             self._clients.clear()
 
     def candidates(self, client: str, now: float) -> list[Endpoint]:
-        """All endpoints, in the order in which to try them."""
+        """Return all endpoints, in the order in which to try them."""
         endpoints = self.endpoints
         if not endpoints or not self._admits(client):
             return []
@@ -202,7 +203,10 @@ class _Flow(NamedTuple):
 
 
 def _as_source(received: Ancillary) -> Ancillary:
-    """The packet information of a datagram, changed for its answer. Routes choose the interface."""
+    """Return the packet information of a datagram, changed for its answer.
+
+    Routes choose the interface.
+    """
     level, kind, info = received
     if level == socket.IPPROTO_IP:  # struct in_pktinfo: interface, local address, destination
         local = info[4:8] if any(info[4:8]) else info[8:12]  # unset if it arrived before the option

@@ -59,8 +59,9 @@ DEFAULT_SYSCTLS: Final = (
 
 
 def find_oci(handler: str = "") -> str:
-    """The path of the preferred OCI runtime, or of the one named `handler`. Raises RuntimeFailure
-    if there is none.
+    """Return the path of the preferred OCI runtime, or of the one named `handler`.
+
+    Raises RuntimeFailure if there is none.
     """
     if handler and handler not in RUNTIMES:
         raise RuntimeFailure(f'no runtime for "{handler}" is configured')
@@ -279,7 +280,7 @@ def _hidden(binary: str) -> list[str]:
 
 
 def _pid_namespace(directory: Path, config: ContainerConfig, sandbox: SandboxView) -> str:
-    """The PID namespace of the pod or the target container to join; "" for a new one."""
+    """Return the PID namespace of the pod or the target container to join, or "" for a new one."""
     if sandbox.config.share_process_namespace and not sandbox.config.host_pid:
         return f"/proc/{sandbox.pid}/ns/pid"
     if not config.target_id:

@@ -112,8 +112,9 @@ SYSTEM_MOUNTS = [
 def capabilities_of(
     security: Security, there: Collection[str] = frozenset(ALL_CAPABILITIES)
 ) -> list[str]:
-    """The container's capabilities as in containerd: the defaults, plus `add`, minus `drop`. `ALL`
-    means all in `there`, and is applied before the single names.
+    """Return the container's capabilities as in containerd: the defaults, plus `add`, minus `drop`.
+
+    `ALL` means all in `there`, and is applied before the single names.
     """
     everything = [c for c in ALL_CAPABILITIES if c in there]
     if security.privileged:
@@ -128,7 +129,7 @@ def capabilities_of(
 
 
 def capabilities_in(mask: int) -> frozenset[str]:
-    """The capabilities in a mask from /proc/PID/status."""
+    """Return the capabilities in a mask from /proc/PID/status."""
     return frozenset(name for bit, name in enumerate(ALL_CAPABILITIES) if mask >> bit & 1)
 
 
@@ -202,7 +203,8 @@ def make_bundle(
 ) -> dict[str, Any]:
     """Build the OCI config.json for a container that joins `namespaces_pid`'s namespaces.
 
-    `nodes`: the devices in OCI format. `seccomp`: the filter. `there`: the available capabilities.
+    `nodes` gives the devices in OCI format. `seccomp` is the filter. `there` gives the available
+    capabilities.
     """
     security = config.security
     open_proc = security.privileged or security.unmasked_proc
@@ -260,7 +262,9 @@ def make_bundle(
 def _namespaces(
     namespaces_pid: int, pid_namespace: str, host_pid: bool, own_cgroups: bool
 ) -> list[dict[str, str]]:
-    """The namespaces that the container joins, which have a path, and those that it gets anew."""
+    """Return the namespaces that the container joins, which have a path, and those that it gets
+    anew.
+    """
     joined = {"network": "net", "ipc": "ipc", "uts": "uts"}
     namespaces: list[dict[str, str]] = [
         {"type": kind, "path": f"/proc/{namespaces_pid}/ns/{file}"} for kind, file in joined.items()
@@ -276,7 +280,7 @@ def _namespaces(
 
 
 def _mounts(config: ContainerConfig) -> list[dict[str, Any]]:
-    """The system's mounts that no volume replaces, and then the volumes."""
+    """Return the system's mounts that no volume replaces, and then the volumes."""
     access = "rw" if config.security.privileged else "ro"
     mounts = [
         *SYSTEM_MOUNTS,

@@ -34,7 +34,7 @@ weight_of = container_weight
 
 
 def parent_of(root_dir: str | Path) -> str:
-    """The parent cgroup for a directory, such as `k8slite-1f2e3d4c`."""
+    """Return the parent cgroup for a directory, such as `k8slite-1f2e3d4c`."""
     digest = hashlib.sha256(f"{_container()}{Path(root_dir).absolute()}".encode()).hexdigest()
     return f"k8slite-{digest[:8]}"
 
@@ -54,18 +54,18 @@ def _container() -> str:
 
 
 def place_of(root_dir: str | Path) -> str:
-    """The path of that group; for ordinary users, it is below their delegated group."""
+    """Return the path of that group; for non-root users, it is below their delegated group."""
     prefix = delegated_group() if os.geteuid() != 0 or not own_ids().is_whole else ""
     return f"{prefix}/{parent_of(root_dir)}".strip("/")
 
 
 def is_one_tree(base: Path = BASE) -> bool:
-    """Whether the host uses only cgroup version 2."""
+    """Return whether the host uses only cgroup v2."""
     return (base / "cgroup.controllers").exists()
 
 
 def trees() -> list[Path]:
-    """The roots of the cgroup hierarchies."""
+    """Return the roots of the cgroup hierarchies."""
     if is_one_tree():
         return [BASE]
     with contextlib.suppress(FileNotFoundError):
@@ -74,7 +74,7 @@ def trees() -> list[Path]:
 
 
 def can_make(group: str) -> bool:
-    """Whether this user may create the group in every hierarchy."""
+    """Return whether this user may create the group in every hierarchy."""
     return bool(trees()) and all(os.access((tree / group).parent, os.W_OK) for tree in trees())
 
 
@@ -113,7 +113,9 @@ def _allow_limits_below(group: Path) -> None:
 
 
 def why_no_limits(parent: str) -> str:
-    """Why the groups below this one cannot have limits, found by making one; "" if they can."""
+    """Return why the groups below this one cannot have limits, found by making one, or "" if they
+    can.
+    """
     if not own_ids().is_whole and not can_make(parent):
         return f"no cgroup can be made in {BASE}"
     group = f"{parent}/trial-{os.urandom(4).hex()}"
@@ -127,7 +129,7 @@ def why_no_limits(parent: str) -> str:
 
 
 def oom_files(group: str) -> tuple[str, ...]:
-    """The files with the number of the group's out-of-memory kills."""
+    """Return the files with the number of the group's out-of-memory kills."""
     return (
         str(BASE / "memory" / group / "memory.oom_control"),
         str(BASE / group / "memory.events"),
@@ -135,7 +137,7 @@ def oom_files(group: str) -> tuple[str, ...]:
 
 
 def groups_below(parent: str) -> list[Path]:
-    """All groups with this name and their descendants, deepest first."""
+    """Return all groups with this name and their descendants, deepest first."""
     found: list[Path] = []
     tops = [tree / parent for tree in trees()]
     if not own_ids().is_whole or os.geteuid() != 0:
@@ -169,8 +171,9 @@ def pids_of(group: Path) -> list[int]:
 def set_limits(
     group: str, resources: Resources, base: Path = BASE, weight: Callable[[int], int] = weight_of
 ) -> None:
-    """Change the CPU and memory limits of a running group. `weight`: converts CPU shares, by
-    default those of a container. Raises OSError.
+    """Change the CPU and memory limits of a running group.
+
+    `weight` converts CPU shares, by default those of a container. Raises OSError.
     """
     if is_one_tree(base):
         quota = resources.cpu_quota_us or "max"

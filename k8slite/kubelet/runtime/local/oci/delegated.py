@@ -51,8 +51,9 @@ def delegated_group(base: Path = BASE, own: str | None = None) -> str:
 
 
 def _is_given(group: Path) -> bool:
-    """Whether systemd has delegated the group. Users own other groups too, such as their login
-    session's, but must not create groups there.
+    """Return whether systemd has delegated the group.
+
+    Users own other groups too, such as their login session's, but must not create groups there.
 
     Only the system's manager marks a group; the user's must be asked. Processes in the user
     namespace need not ask again, since they find the group that `settle` has made.
@@ -73,7 +74,7 @@ def _is_given(group: Path) -> bool:
 
 
 def settle(base: Path = BASE, own: str | None = None) -> bool:
-    """Prepare the delegated group for containers' groups; return whether limits work."""
+    """Prepare the delegated group for containers' groups, and return whether limits work."""
     path = delegated_group(base, own)
     if not path:
         return False
@@ -108,18 +109,20 @@ def enable_controllers(group: Path) -> None:
 
 
 def is_containers_root(base: Path = BASE) -> bool:
-    """Whether the top of the hierarchy is only that of a cgroup namespace, as in a container."""
+    """Return whether the top of the hierarchy is only that of a cgroup namespace, as in a
+    container.
+    """
     return (base / "cgroup.type").exists()  # the machine's root has no type
 
 
 def find_groups(name: str, base: Path = BASE, uid: int | None = None) -> list[Path]:
-    """The user's cgroups with that name, below any of the user's scopes."""
+    """Return the user's cgroups with that name, below any of the user's scopes."""
     top = base / "user.slice" / f"user-{_machines_uid() if uid is None else uid}.slice"
     return sorted(path for path in top.glob(f"**/{name}") if path.is_dir())
 
 
 def _machines_uid() -> int:
-    """Our user ID outside of our user namespace."""
+    """Return our user ID outside of our user namespace."""
     own = os.getuid()
     for line in Path("/proc/self/uid_map").read_text().splitlines():
         first, outside, count = map(int, line.split())

@@ -17,7 +17,7 @@ OWN: Final = ("pts", "shm", "mqueue", "console", "ptmx", "tty")
 
 
 def machine_devices() -> tuple[Device, ...]:
-    """All devices of the host, for privileged containers."""
+    """Return all devices of the host, for privileged containers."""
     found = []
     for top, folders, files in os.walk("/dev"):
         folders[:] = [name for name in folders if name not in OWN]
@@ -31,7 +31,7 @@ def machine_devices() -> tuple[Device, ...]:
 
 
 def device_nodes(devices: Iterable[Device]) -> list[dict[str, Any]]:
-    """The devices in OCI format. Raises ConfigFailure for a path that is not a device."""
+    """Return the devices in OCI format. Raises ConfigFailure for a path that is not a device."""
     found = []
     for device in devices:
         try:

@@ -19,8 +19,10 @@ __all__ = ["make_volumes"]
 
 
 def make_volumes(image: StoredImage, mounts: Iterable[Mount], directory: Path) -> list[Mount]:
-    """Create the image's volumes in `directory`, except at the paths of `mounts`; return their
-    mounts. Raises OSError.
+    """Create the image's volumes in `directory`, except at the paths of `mounts`, and return their
+    mounts.
+
+    Raises OSError.
     """
     taken = {"/", *(_clean(mount.container_path) for mount in mounts)}
     root = root_of(image.layers)

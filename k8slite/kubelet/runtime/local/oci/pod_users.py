@@ -28,8 +28,9 @@ directory. Commands run in the container check whether its root's directory exis
 
 
 def choose_block(pod_uid: str, taken: Collection[int]) -> int:
-    """The first ID of a free block. The start depends on the pod, so that several nodes on one host
-    rarely choose the same. Pure.
+    """Return the first ID of a free block.
+
+    The start depends on the pod, so that several nodes on one host rarely choose the same. Pure.
     """
     start = int.from_bytes(pod_uid.encode()[-8:], "big")
     for step in range(len(BLOCKS)):
@@ -48,7 +49,7 @@ def take_block(sandbox: Path, pod_uid: str) -> int:
 
 
 def first_user(sandbox: Path) -> int:
-    """The host ID of the pod's root user; 0 without a user namespace."""
+    """Return the host ID of the pod's root user, or 0 without a user namespace."""
     found = read_json(sandbox / "users.json")
     return found["first"] if found else 0
 
@@ -56,8 +57,8 @@ def first_user(sandbox: Path) -> int:
 def with_users(
     bundle: dict[str, Any], first: int, pid: int, layers: Sequence[str], cluster: Path
 ) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The bundle of a container in the user namespace of process `pid`, and the mounts that its
-    shim must create with mapped IDs (see `show_mapped`).
+    """Return the bundle of a container in the user namespace of process `pid`, and the mounts that
+    its shim must create with mapped IDs (see `show_mapped`).
     """
     free = [each for each in PLACES if os.path.isdir(each) and not cluster.is_relative_to(each)]
     if len(free) < 2:

@@ -1,4 +1,4 @@
-"""Adapts containers for ordinary users, who are root only in a user namespace.
+"""Adapts containers for non-root users, who are root only in a user namespace.
 
 Pure. The namespace's available IDs vary: a range of subordinate IDs, or root only.
 """
@@ -19,8 +19,9 @@ TERMINALS_GROUP: Final = 5
 
 
 def check_identity(identity: Identity, ids: Ids) -> Identity:
-    """The identity without supplementary groups that do not exist in the namespace. Raises
-    ConfigFailure if the user or primary group does not exist.
+    """Return the identity without supplementary groups that do not exist in the namespace.
+
+    Raises ConfigFailure if the user or primary group does not exist.
     """
     for word, each, there in (
         ("user", identity.uid, ids.has_user(identity.uid)),
@@ -36,7 +37,10 @@ def check_identity(identity: Identity, ids: Ids) -> Identity:
 
 
 def adapt(bundle: dict[str, Any], ids: Ids, *, limited: bool) -> dict[str, Any]:
-    """The bundle without unavailable features. `limited`: whether cgroups are available."""
+    """Return the bundle without unavailable features.
+
+    `limited` says whether cgroups are available.
+    """
     mounts = bundle["mounts"]
     if not ids.has_group(TERMINALS_GROUP):
         mounts = [

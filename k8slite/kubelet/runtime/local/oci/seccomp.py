@@ -49,7 +49,7 @@ ALSO_ADMIN: Final = ("CAP_BPF", "CAP_PERFMON", "CAP_SYSLOG")
 
 
 def usual_filter(capabilities: Iterable[str]) -> dict[str, Any]:
-    """The default filter in OCI format, for a container with these capabilities. Pure."""
+    """Return the default filter in OCI format, for a container with these capabilities. Pure."""
     there = set(capabilities)
     if "CAP_SYS_ADMIN" in there:
         there.update(ALSO_ADMIN)

@@ -15,7 +15,10 @@ FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 def read_in_layers(layers: tuple[Path, ...], name: str) -> list[list[str]]:
-    """The colon-separated lines of a file of the image; empty if there is none. Raises OSError."""
+    """Return the colon-separated lines of a file of the image; empty if there is none.
+
+    Raises OSError.
+    """
     entry = root_of(layers).find(name) if layers else None
     if entry is None or not stat.S_ISREG(entry.info.st_mode):
         return []
@@ -47,7 +50,9 @@ def refuse_root(security: Security, user: str) -> None:
 
 
 def identity_of(security: Security, image_user: str, layers: tuple[Path, ...]) -> Identity:
-    """User, group and supplementary groups. Raises ConfigFailure for an unknown user, OSError.
+    """Return the user, group and supplementary groups.
+
+    Raises ConfigFailure for an unknown user, OSError.
 
     Of the image's `USER name:group`, only the user counts, as that is all that a kubelet learns
     from containerd. The group is the user's in /etc/passwd, or else 0.
@@ -69,7 +74,10 @@ def identity_of(security: Security, image_user: str, layers: tuple[Path, ...]) -
 
 
 def _groups_of(user: str, layers: tuple[Path, ...]) -> list[int]:
-    """The groups that list the user. One with the user's name is taken for the primary group."""
+    """Return the groups that list the user.
+
+    One with the user's name is taken for the primary group.
+    """
     rows = [row for row in read_in_layers(layers, "etc/group") if _has_id(row)]
     return [int(row[2]) for row in rows if row[0] != user and user in row[3].split(",")]
 

@@ -1,4 +1,4 @@
-"""Converts CPU shares (cgroup version 1) to weights (version 2). Pure.
+"""Converts cgroup v1 CPU shares to cgroup v2 weights. Pure.
 
 Weights count only among siblings, so containers and pods can have different scales.
 """
