@@ -1,4 +1,4 @@
-"""Measures one API server's throughput, with three store members, TLS and JSON.
+"""Requests per second of one API server, with three store members, TLS and JSON.
 
 Members, API server and load generators are separate processes. Each part of the benchmark gets
 fresh servers. With `--compare kubernetes`, the same part then runs against kube-apiserver, so that

@@ -1,4 +1,4 @@
-"""Measures a cluster's memory before, during and after a long series of tests.
+"""Memory of a cluster before many tests, at its peak, and some time after them.
 
 Each test makes a namespace, a CustomResourceDefinition, custom objects, ConfigMaps and a Deployment
 on fake nodes, changes them, and deletes them all. Tests run until the store has made the given

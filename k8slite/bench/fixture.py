@@ -1,4 +1,4 @@
-"""Measures how long a test takes to get a clean fake-node cluster and to advance its clock.
+"""Time for a test to get a clean cluster with fake nodes, and to move its time.
 
 Each run opens a new light cluster. `ready`: until its API has answered a request. `pod`: from then
 until a new pod is ready, which includes the start of all controllers unless that was done in

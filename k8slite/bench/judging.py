@@ -1,4 +1,4 @@
-"""Measures the time and memory that `k8slite chaos report` needs for a large journal.
+"""Time and memory to check and report on a large journal, as `k8slite chaos report` does.
 
 The journal is made up. All its operations are reads and writes with a watch, which cost most to
 judge, and the store's leader is killed every 20 seconds. The targets are for a million operations.

@@ -1,4 +1,4 @@
-"""Repeatedly kills the store's leader under API write load, and counts the failures.
+"""Kills the store's leader again and again under writes to the API, and counts what went wrong.
 
 No write is repeated, and each has a value of its own. So a value that the watch shows at two
 revisions was applied twice.

@@ -1,4 +1,4 @@
-"""Measures the CPU time that the experiment runner spends generating load.
+"""The CPU time that the runner of an experiment needs for its load.
 
 Each kind of load runs alone, without faults, on a real cluster with one control plane. The time is
 that of the runner's whole process, with its observers and its journal. The target is 1,000 requests

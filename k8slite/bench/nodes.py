@@ -1,4 +1,4 @@
-"""Measures pod startup time on many fake nodes, and the memory per node and pod.
+"""Time until many pods run on many fake nodes, and the memory per node and pod.
 
 Each run starts a fresh cluster with `k8slite up --runtime fake`. Its kubelets are real, and its
 containers are timers. Pods are created over several connections and counted by a watch of running

@@ -1,7 +1,6 @@
-"""Benchmarks the Service proxy.
-
-Measures how long a node takes to write all Service rules, and to update them after one endpoint
-changes. Then measures connections per second in each mode (see `k8slite.bench.proxy_connections`).
+"""Measures how long a node takes to write the rules of Services: all at first, then after changes
+of one endpoint. Then measures connections per second in each mode
+(`k8slite.bench.proxy_connections`).
 
 Each measurement is a separate process in a fresh network namespace (`k8slite.bench.proxy_rules`),
 without a cluster. Requires root, `unshare`, and the tools that write the rules.

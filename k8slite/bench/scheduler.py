@@ -1,4 +1,4 @@
-"""Measures scheduler throughput on fake nodes, both through the API and for decisions alone.
+"""Pods bound per second on fake nodes through the API, and the time of scheduling decisions alone.
 
 Each run starts a fresh cluster of one control plane, adds Node objects without kubelets, creates
 pods over several connections, and watches until every pod is bound. The rate is measured from the

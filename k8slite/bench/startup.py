@@ -1,4 +1,4 @@
-"""Measures a cluster's startup time, and its memory, CPU time and wake-ups when idle.
+"""Time until a cluster is ready, and its memory, CPU time and wake-ups when idle.
 
 Each run starts a fresh cluster with `k8slite up --detach` and deletes it. `up` waits until every
 node is Ready and the service account `default` exists. Memory is the sum of the proportional set

@@ -25,7 +25,7 @@ USER_ROUTES: Final = (
 
 
 def user_methods() -> dict[str, Method]:
-    """Methods that refuse every request with `NO_USERS`. Kept for callers of release 1.0."""
+    """Build methods that reject every request with `NO_USERS`. Kept for release 1.0 callers."""
 
     async def refuse(call: Any, request: Any) -> Any:
         raise GrpcError(Status.UNIMPLEMENTED, NO_USERS)

@@ -225,7 +225,7 @@ class RaftLog:
 
 
 def _restored_entries(restored: Restored) -> tuple[int, int, list[Entry]]:
-    """(offset, term at offset, entries after it) of the restored state.
+    """Return the restored state's offset, the term at that offset, and the entries after it.
 
     Entries up to the snapshot were kept for slow followers. The first of them becomes the offset,
     as the term before it is unknown. If the log lacks the snapshot's entry, the snapshot has

@@ -64,7 +64,7 @@ def encode(configuration: Configuration, context: bytes = b"") -> bytes:
 
 
 def decode(data: bytes) -> tuple[Configuration, bytes]:
-    """(configuration, context) of a MEMBERSHIP entry."""
+    """Decode a MEMBERSHIP entry into its configuration and context."""
     voters, learners, context = msgpack.unpackb(data)
     assert isinstance(context, bytes)
     return Configuration(tuple(voters), tuple(learners)), context

@@ -85,7 +85,7 @@ class Reads:
         return bool(self._rounds)
 
     def fail_all(self) -> None:
-        """Leadership was lost. Reads that are confirmed already remain valid."""
+        """Fail all unconfirmed reads after losing leadership. Confirmed reads remain valid."""
         self.failed.extend(self._waiting)
         for _, reads in self._rounds:
             self.failed.extend(read_id for read_id, _ in reads)

@@ -119,7 +119,9 @@ def nudge(core: Core, member: int, peer: Progress) -> None:
 
 
 def _begin_read_round(core: Core) -> None:
-    """Under load, ask only a bare majority: every other answer costs two wake-ups for nothing.
+    """Start a round of heartbeats to confirm the pending reads.
+
+    Under load, only a bare majority is asked, since each further answer wastes two wake-ups.
 
     An idle leader asks every member, so that the round serves as its next heartbeat.
     """

@@ -156,7 +156,7 @@ class Accounts:
             self._queue(caller, request_id, compare_and_answer)
 
     def _user(self, name: str) -> User:
-        """The user, if it can log in. Raises AuthNotEnabled, AuthFailed."""
+        """Look up a user who may log in. Raises AuthNotEnabled or AuthFailed."""
         table = self._replica.machine.auth
         if not table.enabled:
             raise AuthNotEnabled

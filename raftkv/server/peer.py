@@ -130,7 +130,7 @@ class Peer:
         self.alternative = order[(place + 1) % len(order)]
 
     def take_offer(self) -> trio.abc.Stream | None:
-        """The stream that it has offered, if any. The caller must close it."""
+        """Take the stream that the peer has offered, if any. The caller must close it."""
         offer = self.offer
         if offer is not None:
             offer.is_taken = True

@@ -115,7 +115,7 @@ class Snapshots:
         return self._bytes > max(self._every_bytes, 2 * self._size)
 
     def begin(self, node: RaftNode, applied: int, machine: Machine) -> None:
-        """Fix the state at `applied`; `run` does the rest."""
+        """Capture the state at index `applied`, for `run` to write as a snapshot."""
         meta = node.snapshot_meta(applied)
         if meta is None:
             return

@@ -38,7 +38,7 @@ class SnapshotEnds(Protocol):
     """The source of a member's outgoing snapshots, and the destination of incoming ones."""
 
     def open_for(self, peer: int) -> contextlib.AbstractAsyncContextManager[Stored | None]:
-        """The newest snapshot, which is about to be sent to that member. Raises SnapshotDamaged."""
+        """Open the newest snapshot for sending to a peer. Raises SnapshotDamaged."""
         ...
 
     async def accept(self, message: InstallSnapshot, data: AsyncIterator[bytes]) -> None:

@@ -280,7 +280,7 @@ def _string(message: bytes, number: int) -> bytes:
 
 
 def _fields(message: bytes) -> dict[int, int | bytes]:
-    """Integers and byte strings by field number."""
+    """Decode a message's integers and byte strings, keyed by field number."""
     return dict(_each_field(message))
 
 
