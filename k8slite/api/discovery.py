@@ -31,7 +31,7 @@ def api_versions(server_address: str) -> Obj:
 
 
 class Remote(NamedTuple):
-    """A group and version of an aggregated API server. `resources`: in aggregated form."""
+    """A group and version of an aggregated API server. `resources` is in aggregated form."""
 
     group: str
     version: str

@@ -49,10 +49,11 @@ with a struct.
 
 
 class Field:
-    """One field. `shape`: "" (one value), "[" (list), "{" (map), "[{", "{[": nested.
+    """A field of a built-in type.
 
-    `code` is the element's scalar code (see k8slite/codegen/schema.py) or "@" for a struct, `type`
-    below.
+    `shape` is "" for a single value, "[" for a list, "{" for a map, or "[{" or "{[" if they are
+    nested. `code` is the element's scalar code (see k8slite/codegen/schema.py), or "@" for the
+    struct given by `type`.
     """
 
     __slots__ = (

@@ -49,7 +49,7 @@ _WITHOUT_VALUE = frozenset((REQUIRED, FORBIDDEN, TOO_LONG, INTERNAL))
 class FieldError(NamedTuple):
     """One invalid field.
 
-    `type`: one of the constants above. `field` is a path such as "spec.ports[0].name".
+    `type` is one of the constants above. `field` is a path such as "spec.ports[0].name".
     """
 
     type: str

@@ -1,6 +1,6 @@
 """Frees the memory held by old revisions and deleted CRDs.
 
-The store and the watch cache keep the history of one `compact_seconds`, and up to a fifth more.
+The store and the watch cache keep between 1 and 1.2 times `compact_seconds` of history.
 """
 
 from __future__ import annotations

@@ -163,7 +163,7 @@ class Metrics:
     ) -> None:
         """Count a call of an admission webhook, by its name, the operation and its type.
 
-        `code`: that of the refusal, or 200. `failed`: it gave no valid response.
+        `code` is the status of the refusal, or 200. `failed` means that it gave no valid response.
         """
         rejected = str(code != 200).lower()
         self._webhook_seconds.observe(seconds, *labels, rejected)

@@ -1,10 +1,11 @@
 """Aborts requests that block the server's only thread too long or use too much memory.
 
-Three megabytes can ask for a lot: a million items that each get a large default, or an error with a
-long path. Known cases have limits of their own; this is for the others. A timer of processor time
-interrupts the process, and its handler raises TooCostly in the code that is running.
+A 3 MB request can cause far more work than its size suggests, such as a million items that each get
+a large default, or an error with a long path. Known cases have their own limits, and this watchdog
+catches the rest. A CPU timer interrupts the process, and the signal handler raises TooCostly in the
+running code.
 
-Owns SIGPROF, so it is only for processes that are nothing but an API server.
+It takes over SIGPROF, so use it only in a process that runs nothing but an API server.
 """
 
 from __future__ import annotations

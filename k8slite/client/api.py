@@ -65,7 +65,7 @@ class Api(Protocol):
     ) -> ObjList:
         """Return one page of at most `limit` objects (0: all of them).
 
-        `labels`, `fields`: selectors as in kubectl. `query`: further query parameters.
+        `labels` and `fields` are selectors as in kubectl. `query` holds further query parameters.
         """
         ...
 

@@ -63,14 +63,13 @@ REASONS = {
 
 @frozen(kw_only=True)
 class ClientConfig:
-    """The addresses of the API servers, and the credentials of the client.
+    """The API server addresses, credentials and timeouts of a client.
 
-    `patience_seconds`: how long a request may take without any response before its connection
-    counts as dead. `silence_seconds`: the same for a watch, on which at least bookmarks arrive.
-    `ping_seconds`: after how much silence a server is pinged, to leave a dead one much earlier than
-    that (0: never). `spare_endpoints`: addresses at which further servers may appear. `ordered`:
-    begin with the first endpoint, not with a random one. `connect_seconds`: the limit for each
-    attempt to connect.
+    A connection counts as dead if a request gets no response for `patience_seconds`, or a watch
+    gets not even a bookmark for `silence_seconds`. To fail over sooner, the client pings a server
+    that is silent for `ping_seconds` (0 disables this). `connect_seconds` limits each connection
+    attempt. `spare_endpoints` lists addresses where more servers may appear. If `ordered` is true,
+    the client starts with the first endpoint instead of a random one.
     """
 
     endpoints: tuple[Address, ...]

@@ -18,7 +18,7 @@ __all__ = ["Dialler"]
 
 
 class Dialler:
-    """Opens the connections of one client; `tls` None: without TLS."""
+    """Opens one client's connections, using TLS unless `tls` is None."""
 
     def __init__(self, net: Net, tls: ssl.SSLContext | None) -> None:
         self._net = net

@@ -57,7 +57,7 @@ class _Server:
 class Endpoints:
     """Interchangeable API servers in order of preference. A failed one moves to the end.
 
-    `spare`: addresses at which further servers may appear. Errors do not mention them.
+    `spare` holds addresses at which further servers may appear. Errors do not mention them.
     """
 
     def __init__(

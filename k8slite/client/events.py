@@ -85,7 +85,7 @@ class EventCorrelator:
 
         Returns the event to write and whether it updates an existing one, or None to drop it.
 
-        `event` has no name and count yet. `now`: wall-clock seconds.
+        `event` has no name and count yet. `now` is the wall-clock time in seconds.
         """
         where = _where(event)
         event = self._combine(where, event, now)

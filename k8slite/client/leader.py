@@ -8,7 +8,7 @@ the candidate's monotonic clock*. The update contains the resourceVersion, so on
 candidates succeeds. A leader that could not renew for `renew_seconds` stops its work (`run` is
 cancelled) before others may take over, since renew_seconds < lease_seconds.
 
-A starved leader writes a longer duration into the Lease, and renews it less often.
+A CPU-starved leader writes a longer duration into the Lease, and renews it less often.
 
 If a leader's process was suspended (SIGSTOP, swapping), or its clock is too slow, it may not notice
 that it is no longer the leader. So it gets a fenced API (`fence`), whose writes carry the Lease as

@@ -40,7 +40,7 @@ class Proxy:
 
 
 def proxy_for(target: Address, environ: Mapping[str, str], scheme: str = "https") -> Proxy | None:
-    """Return the proxy for a server of this scheme; None: connect directly.
+    """Return the proxy for a server of this scheme, or None to connect directly.
 
     Pure. Raises ValueError if the variable is not a valid URL.
     """

@@ -21,8 +21,8 @@ __all__ = ["LocalMachines", "MachineProvider", "NodeAddresses", "RouteProvider",
 class VirtualMachine:
     """A machine as the cloud provider describes it.
 
-    `addresses`: pairs such as ("InternalIP", "10.89.7.11"). `marks` holds the `labels` and `taints`
-    that its owner wants on its node.
+    `addresses` holds pairs such as ("InternalIP", "10.89.7.11"). `marks` holds the `labels` and
+    `taints` that its owner wants on its node.
     """
 
     provider_id: str

@@ -156,7 +156,7 @@ class ServiceController:
 
 @attrs.frozen
 class Cloud:
-    """The features of a cloud; None: not supported."""
+    """A cloud's providers. Features that it does not support are None."""
 
     balancers: BalancerProvider
     machines: MachineProvider | None = None

@@ -36,9 +36,9 @@ def cluster_dns_address(service_cidr: str) -> str:
 class DnsConfig:
     """The configuration of a node's DNS server.
 
-    `listen` is an address of the node; port 0: any free port. `ttl` is the time to live of records
-    in seconds. `high_port`: see `objects.Place`. `open_socket` creates the sockets for queries to
-    external name servers, which `resolv_conf` lists.
+    `listen` is an address of the node, where port 0 picks any free port. `ttl` is the time to live
+    of records in seconds. See `objects.Place` for `high_port`. `open_socket` creates the sockets
+    for queries to external name servers, which `resolv_conf` lists.
     """
 
     node_name: str
@@ -75,8 +75,9 @@ async def open_dns(
     informers: SharedInformers,
     on_add_on: Callable[[bool], None] = lambda _: None,
 ) -> AsyncIterator[Dns]:
-    """Run a DNS server, which knows all Services from the start. Raises OSError if the address is
-    not available. `on_add_on`: see `Keeper`.
+    """Run a DNS server, which knows all Services from the start.
+
+    Raises OSError if the address is not available. See `Keeper` for `on_add_on`.
     """
     datagrams, connections = bind(config.listen.host, config.listen.port)
     zone = Zone(config.domain, config.cluster_ip)

@@ -51,7 +51,7 @@ class Place:
     """Where a node's server listens, and the address of the Service.
 
     `high_port` is an additional port of the Service for rootless clusters, which cannot use port
-    53; 0: none.
+    53, or 0 for none.
     """
 
     node: str

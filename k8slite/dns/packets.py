@@ -38,7 +38,10 @@ RESPONSE_BIT: Final = 0x80
 
 @attrs.frozen
 class Question:
-    """A query. `name`: lower case, without final dot. `bytes_max`: limit for the response."""
+    """A parsed DNS query.
+
+    `name` is in lower case without a trailing dot. `bytes_max` limits the size of the response.
+    """
 
     message: dns.message.QueryMessage
     name: str

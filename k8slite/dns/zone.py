@@ -66,7 +66,10 @@ NO_DATA: Final = Answer(exists=True)
 
 
 class _Service(NamedTuple):
-    """A service's records. `names`: below its own name. `addresses`: to full names (PTR)."""
+    """A Service's DNS records.
+
+    `names` are relative to the Service's name. `addresses` maps IPs to full names for PTR records.
+    """
 
     names: dict[str, Records]
     addresses: dict[str, list[str]]

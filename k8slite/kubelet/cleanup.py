@@ -42,7 +42,7 @@ def leftovers(root_dir: str | Path) -> list[str]:
 def cleanup(root_dir: str | Path, *, delete: bool = False) -> None:
     """Kill containers and their shims, remove cgroups, unmount.
 
-    `delete`: also delete the directory. Raises OSError if something cannot be removed.
+    If `delete` is true, also delete the directory. Raises OSError if something cannot be removed.
     """
     root = Path(root_dir).absolute()
     ends_at = time.monotonic() + PATIENCE_SECONDS

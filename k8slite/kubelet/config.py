@@ -65,8 +65,8 @@ class KubeletConfig:
     """The configuration of a kubelet.
 
     `root_dir` is the directory for all files of the kubelet. `tls` is the HTTPS server's context,
-    which requests client certificates. `capacity`: None for the host's. `pod_cidr`: one range, or
-    one for each IP family, separated by a comma; written to the Node when it is registered. If
+    which requests client certificates. `capacity` is None for the host's. `pod_cidr` is one range,
+    or one for each IP family, separated by a comma; written to the Node when it is registered. If
     empty, the controller manager allocates it. `second_node_ip` is the node's address in the other
     IP family.
     """

@@ -41,7 +41,7 @@ class Devices(Protocol):
         ...
 
     def keep_only(self, pods: Container[str]) -> None:
-        """Release the devices of all other pods; `pods`: uids."""
+        """Release the devices of all pods whose UIDs are not in `pods`."""
         ...
 
     def release(self, pod: str) -> None:
@@ -114,7 +114,7 @@ class Claims(Protocol):
         ...
 
     async def keep_only(self, pods: Container[str]) -> None:
-        """Release the claims of all other pods; `pods`: uids."""
+        """Release the claims of all pods whose UIDs are not in `pods`."""
         ...
 
 

@@ -307,8 +307,10 @@ async def open_kubelet(
 
 
 def _make_directories(paths: Paths, shared: bool) -> None:
-    """Create the directories that pods may mount. `shared`: make mounts that drivers create there
-    from their pods visible to the kubelet.
+    """Create the directories that pods may mount.
+
+    If `shared` is true, make mounts that drivers create there from their pods visible to the
+    kubelet.
     """
     drivers = paths.pods, paths.plugins
     for path in (*drivers, paths.logs, paths.log_links, paths.node_logs / "pods"):

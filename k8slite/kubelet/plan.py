@@ -60,7 +60,7 @@ class StartContainer:
 class KillContainer:
     """Stop the container; `message` says why. The next plan decides whether it starts again.
 
-    `polite`: run its `preStop` hook first, and respect its grace period.
+    If `polite` is true, run its `preStop` hook first, and respect its grace period.
     """
 
     id: str
@@ -81,9 +81,11 @@ Action = (
 
 @attrs.frozen
 class Waiting:
-    """Why a container does not run yet, as its status shows it. `reason` "": the usual one,
-    ContainerCreating or PodInitializing. `trying`: it is being started, and this is the reason of
-    the previous failure."""
+    """Why a container is not running yet, as shown in its status.
+
+    An empty `reason` stands for ContainerCreating or PodInitializing. If `trying` is true, the
+    container is being started and this is the reason for the previous failure.
+    """
 
     reason: str
     message: str = ""
@@ -177,10 +179,10 @@ def plan(
     since: float = 0.0,
     restart: Collection[str] = (),
 ) -> Plan:
-    """Return the next actions for a pod that should run.
+    """Return the next actions for a pod that should be running.
 
-    `backoff` is not changed. `since`: containers that were created earlier must all be restarted.
-    `restart`: IDs from `Plan.replaced`; these containers start again whatever their exit code.
+    `backoff` is not modified. All containers created before `since` must be restarted. `restart`
+    holds IDs from `Plan.replaced`, whose containers start again whatever their exit code.
     """
     draft = _Draft(pod, observed, now, backoff, failures, health, since, restart)
     if observed.sandbox is None:

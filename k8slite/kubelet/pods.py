@@ -138,7 +138,7 @@ def host_ports(pod: Obj) -> tuple[HostPort, ...]:
 def unsupported(pod: Obj, features: Features, *, binds_ports: bool) -> list[str]:
     """Return the requested features that have no effect, as texts for events.
 
-    `binds_ports`: see `PodNetwork.host_ports`.
+    See `PodNetwork.host_ports` for `binds_ports`.
     """
     found = []
     if pod["spec"].get("shareProcessNamespace") and not features.shared_processes:

@@ -53,9 +53,9 @@ OWN_FIELDS = (
 class Facts:
     """The inputs for the status besides the pod and its containers.
 
-    `waiting` is keyed by container name. `ready`, `started`: container IDs. `messages`: termination
-    messages by container ID. `ending` means that the pod is being stopped and all its containers
-    have exited.
+    `waiting` is keyed by container name. `ready` and `started` are container IDs. `messages` holds
+    termination messages by container ID. `ending` means that the pod is being stopped and all its
+    containers have exited.
     """
 
     now: float

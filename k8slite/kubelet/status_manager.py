@@ -31,8 +31,9 @@ REFUSED = (400, 422)  # retrying would fail again
 class _Entry:
     """The state of one pod's status updates.
 
-    `known` is the newest known version of the pod. `wanted` gives the status to send; None: nothing
-    to do. `last` is the last wanted status. `mirror` is the mirror pod of a static pod.
+    `known` is the newest known version of the pod. `wanted` gives the status to send, or None if
+    there is nothing to do. `last` is the last wanted status. `mirror` is the mirror pod of a static
+    pod.
     """
 
     @property

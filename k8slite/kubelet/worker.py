@@ -71,7 +71,10 @@ ENOUGH = 200  # the maximum number of planning rounds without a pause, in case t
 
 @attrs.frozen
 class _Ending:
-    """Why the pod is stopped. `grace` None: its own. `disrupted`: not caused by the pod."""
+    """Why a pod is being stopped.
+
+    `grace` overrides its grace period unless None. `disrupted` means that the pod is not at fault.
+    """
 
     reason: str = ""
     message: str = ""

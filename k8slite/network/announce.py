@@ -81,7 +81,7 @@ def plan(
 
 
 class Announcer:
-    """Maintains a node's addresses until cancelled. `netns` None: the current namespace."""
+    """Maintains a node's load balancer addresses in `netns`, or in our own namespace if None."""
 
     def __init__(
         self, informers: SharedInformers, node: str, pool: str, *, netns: str | None = None

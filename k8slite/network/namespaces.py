@@ -54,7 +54,7 @@ def path_of(name: str) -> str:
 
 @contextlib.contextmanager
 def inside(namespace: str | None) -> Iterator[None]:
-    """Run the calling thread in another network namespace, given by its path; None: stay here.
+    """Run the calling thread in another network namespace, given by its path, unless that is None.
 
     Do not await within the context. Sockets and processes created in it remain in that namespace.
     """

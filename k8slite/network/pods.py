@@ -45,8 +45,8 @@ def attach_pod(
 
     `more` is an IPv6 address and gateway.
 
-    `node_netns` None: the current namespace. An existing connection is kept, unless the pod has a
-    new namespace because its sandbox was recreated. Raises OSError.
+    A `node_netns` of None means the current namespace. An existing connection is kept, unless the
+    pod has a new namespace because its sandbox was recreated. Raises OSError.
     """
     interface = pod_interface(pod_id)
     with Rtnl(pod_netns) as pod, Rtnl(node_netns) as node:

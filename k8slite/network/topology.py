@@ -124,7 +124,9 @@ class NodeNetwork:
 
 
 def create_switch(cluster: str, subnet: str | None = None) -> Switch:
-    """Create the switch and the host's interface to it. `subnet` None: a free /24 in 10.89.0.0/16.
+    """Create the switch and the host's interface to it.
+
+    The default `subnet` is a free /24 in 10.89.0.0/16.
 
     Raises OSError after undoing everything.
     """

@@ -40,8 +40,8 @@ def is_staying(node: Obj | None) -> bool:
 class OwnHealth:
     """Serves the proxy's own health checks, and is notified after each successful sync.
 
-    `health_address`, `status_address`: where to listen after the first table. `node` returns the
-    proxy's own Node, if known.
+    `health_address` and `status_address` are where to listen after the first table. `node` returns
+    the proxy's own Node, if known.
     """
 
     def __init__(

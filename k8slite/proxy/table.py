@@ -65,7 +65,7 @@ def by_family(ranges: str) -> dict[str, str]:
 
 
 class Endpoint(NamedTuple):
-    """An endpoint. `local`: it is on this node; `remote`: it is known to be on another."""
+    """A Service endpoint, `local` if on this node and `remote` if known to be on another."""
 
     ip: str
     port: int
@@ -81,10 +81,10 @@ class ServicePort:
     """One port of a Service in one IP family.
 
     `external_ips` include those of the load balancer. `balancer_ips` are only the latter, and
-    restricted to `source_ranges`, if there are any. `node_port` and `affinity_seconds`: 0 if there
-    is none. `cluster_endpoints` serve the cluster IP, `external_endpoints` everything else; with
-    the external policy Local, these are on this node. At `health_port` (0: none), load balancers
-    can read `ready_here`, the number of ready endpoints on this node.
+    restricted to `source_ranges`, if there are any. `node_port` and `affinity_seconds` are 0 if
+    there is none. `cluster_endpoints` serve the cluster IP, `external_endpoints` everything else;
+    with the external policy Local, these are on this node. At `health_port` (0: none), load
+    balancers can read `ready_here`, the number of ready endpoints on this node.
     """
 
     namespace: str
@@ -351,7 +351,7 @@ def _balancer_ips(service: Obj, family: str) -> Iterator[str]:
 
 
 def _source_ranges(service: Obj, family: str) -> tuple[str, ...]:
-    """Return the allowed sources; empty: all. The annotation is the predecessor of the field."""
+    """Return the allowed source ranges from the field or legacy annotation. Empty allows all."""
     ranges = service["spec"].get("loadBalancerSourceRanges")
     if not ranges:
         text = (service["metadata"].get("annotations") or {}).get(SOURCE_RANGES_ANNOTATION) or ""

@@ -200,6 +200,6 @@ EXTENSION_POINTS: Final[dict[str, type]] = {
 
 
 def wakes_of(plugin: Plugin) -> tuple[QueueingHint, ...] | None:
-    """Return the changes after which a rejected pod is tried again; None: any change."""
+    """Return the changes after which a rejected pod is tried again, or None for any change."""
     found = getattr(plugin, "wakes", None)
     return found if found is None else tuple(found)

@@ -32,7 +32,10 @@ class Measures:
         self.incoming = metrics.counter("scheduler_queue_incoming_pods_total", ("event", "queue"))
 
     def watch_queue(self, count: Callable[[str], int], places: Mapping[str, str]) -> None:
-        """Export the number of pods in each part of the queue. `places`: kube-scheduler's names."""
+        """Export the number of pods in each part of the queue.
+
+        `places` holds kube-scheduler's names.
+        """
         self._metrics.gauge(
             "scheduler_pending_pods",
             ("queue",),

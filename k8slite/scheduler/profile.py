@@ -61,8 +61,8 @@ def _always(pod: PodInfo, snapshot: Snapshot) -> bool:
 class Profile:
     """Plugins by extension point, in the order in which they are called.
 
-    `percentage` says how many of the nodes must pass the filters before the search ends; 0: chosen
-    like kube-scheduler.
+    `percentage` says how many of the nodes must pass the filters before the search ends, or is 0
+    for kube-scheduler's default.
     """
 
     scheduler_name: str = "default-scheduler"

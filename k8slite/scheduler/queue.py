@@ -26,7 +26,7 @@ BACKOFF_SECONDS_MIN = 1.0
 BACKOFF_SECONDS_MAX = 10.0
 UNSCHEDULABLE_SECONDS_MAX = 300.0
 CHANGES_MAX = 4096
-"""How many changes are kept for pods in hand. If there are more, these pods are retried."""
+"""How many changes are kept for in-flight pods. If there are more, these pods are retried."""
 PLACES = ("active", "backoff", "unschedulable", "gated", "in hand")
 
 
@@ -35,7 +35,7 @@ class Waiting:
     """A pod in the queue.
 
     `seen` is the number of changes when it was popped. `refusals` says how often no node fit.
-    `errors`: consecutive failures for other reasons.
+    `errors` holds consecutive failures for other reasons.
     """
 
     info: PodInfo

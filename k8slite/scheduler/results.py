@@ -39,7 +39,7 @@ class BindFailed(Exception):
 
 
 class Rejection(NamedTuple):
-    """Why a pod is rejected. `resolvable`: evicting other pods could help."""
+    """Why a pod is rejected. `resolvable` means that evicting other pods could help."""
 
     reasons: tuple[str, ...]
     resolvable: bool = False

@@ -1,6 +1,6 @@
 """The scheduler's loop: it decides for one pod at a time, while bindings run in parallel.
 
-`watchers` keeps the snapshot and the queue up to date. `_schedule_one` decides, assumes the pod on
+`handlers` keeps the snapshot and the queue up to date. `_schedule_one` decides, assumes the pod on
 its node, and starts the binding (`binding`). For pods without a node, status and events are written
 in the background.
 """

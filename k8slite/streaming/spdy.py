@@ -115,7 +115,7 @@ class GoAway(NamedTuple):
 
 
 class Data(NamedTuple):
-    """A part of a data frame; `fin`: the last part of the stream."""
+    """A part of a data frame. `fin` marks the end of the stream."""
 
     stream_id: int
     fin: bool

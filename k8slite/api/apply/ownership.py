@@ -160,9 +160,9 @@ def track_update(
     schema: Obj | None = None,
     elsewhere: Elsewhere = _NOWHERE,
 ) -> None:
-    """Update managedFields in `new` after a create (`old` None), update or patch.
+    """Update managedFields in `new` after a create (when `old` is None), update or patch.
 
-    Call it after decoding, defaults and patching, and before admission. `now`: formatted.
+    Call it after decoding, defaults and patching, and before admission. `now` is a formatted time.
     `elsewhere` is the same change in other versions of the kind that have owners.
     """
     shape = shape_of(kind, schema)

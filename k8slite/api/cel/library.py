@@ -90,8 +90,8 @@ def new_environment(
 ) -> Environment:
     """Create an environment with dynamically typed `variables` and statically `typed` ones.
 
-    `patches`: add the functions for creating patches. `messages` (a FileDescriptorProto): add these
-    types.
+    `patches` adds the functions for creating patches, and `messages` is a FileDescriptorProto of
+    further types.
     """
     known = dict(_MESSAGES)
     if messages is not None:

@@ -1,7 +1,7 @@
 """Computes the runtime cost of a CEL function call as Kubernetes does. Pure.
 
-Where its amount is uncertain, this is lower, so that nothing is refused that Kubernetes accepts.
-Functions that are not listed cost 1.
+Where the upstream cost is uncertain, this one errs low, so that no expression is rejected that
+Kubernetes accepts. Functions that are not listed cost 1.
 """
 
 from __future__ import annotations

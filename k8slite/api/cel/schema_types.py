@@ -2,8 +2,7 @@
 
 Types are only used for checking, which finds errors before any object exists, and for estimating
 costs. Rules are evaluated on plain maps and lists. Values without a static type (int-or-string,
-unknown fields, lists of lists) are dynamic, as in the original.
-Pure.
+unknown fields, lists of lists) are dynamic, as upstream. Pure.
 """
 
 from __future__ import annotations
@@ -58,9 +57,9 @@ class SchemaTypes:
     # --- checking -------------------------------------------------------------------------------
 
     def check(self, place: Obj, source: str, *, optional_old: bool = False) -> Checked:
-        """Check a rule. `optional_old`: oldSelf is a list with at most one item.
+        """Type-check a rule. Raises CompileError.
 
-        Raises CompileError.
+        If `optional_old` is true, `oldSelf` is a list with at most one item.
         """
         number = self._numbers[id(place)]
         old = _old_list(number) if optional_old else _old(number)

@@ -1,7 +1,7 @@
 """Derives types for CEL's checker from structural schemas: protobuf messages, lists and maps.
 
-Values without a static type (int-or-string, unknown fields, lists of lists) are dynamic, as in the
-original. Pure.
+Values without a static type (int-or-string, unknown fields, lists of lists) are dynamic, as
+upstream. Pure.
 """
 
 from __future__ import annotations

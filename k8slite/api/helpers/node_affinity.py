@@ -23,7 +23,7 @@ def matches_term(term: Obj, labels: Mapping[str, str], node_name: str) -> bool:
 
 
 def required_terms(spec: Obj) -> Sequence[Obj] | None:
-    """Return the required terms, of which one must match; None: no restriction."""
+    """Return the required terms, of which one must match, or None for no restriction."""
     affinity = (spec.get("affinity") or {}).get("nodeAffinity") or {}
     required = affinity.get(REQUIRED)
     return None if required is None else required.get("nodeSelectorTerms") or ()

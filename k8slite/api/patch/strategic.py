@@ -58,7 +58,7 @@ def _unknown_directive(patch: Obj) -> ApiError:
 
 
 def _merge_map(type_: Type | None, original: Obj, patch: Obj) -> Obj:
-    """Merge `patch` into `original`. `type_` None: a map or data without a schema."""
+    """Merge `patch` into `original`. `type_` is None for a map or for schemaless data."""
     if _PATCH in patch:
         if patch[_PATCH] == "replace":
             return {k: v for k, v in patch.items() if k != _PATCH}

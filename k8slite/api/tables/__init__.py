@@ -38,7 +38,7 @@ _AGE = Column("Age", "string", "", 0)
 def columns_of(kind: Kind, printer_columns: Sequence[Obj] | None = None) -> list[Obj]:
     """Return the Table's columnDefinitions.
 
-    `printer_columns`: additionalPrinterColumns of a definition.
+    `printer_columns` holds additionalPrinterColumns of a definition.
     """
     described = [(c, "") for c in kind.columns or (_NAME, _AGE)]
     if printer_columns:

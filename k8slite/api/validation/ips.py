@@ -59,9 +59,9 @@ def check_ip(
     kept: Container[str] = (),
     canonical: bool = False,
 ) -> bool:
-    """Return whether the address is valid.
+    """Validate an IP address, and return whether it is valid.
 
-    `canonical`: for newer fields, which require canonical form.
+    `canonical` also requires the canonical form, as newer fields do.
     """
     if value in kept:
         return True

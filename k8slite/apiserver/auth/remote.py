@@ -23,8 +23,8 @@ class RemoteError(Exception):
 class Remote:
     """A server. Its certificate must be signed by `ca` (PEM), or by a CA of the system.
 
-    `identified`: present the client certificate of `backends`. A `webhook` is called as by
-    client-go. Other URLs are requested as they are, through HTTPS_PROXY. Raises ValueError for
+    If `identified` is true, present the client certificate of `backends`. A `webhook` is called as
+    by client-go. Other URLs are requested as they are, through HTTPS_PROXY. Raises ValueError for
     invalid URLs.
     """
 

@@ -23,7 +23,7 @@ __all__ = ["CpuThrottle"]
 T = TypeVar("T")
 
 LONG_SECONDS = 0.005
-"""Of processor time, for a step: what a request does between two waits. Shorter ones are free."""
+"""The CPU time that a request may use between two awaits without being throttled."""
 REST_SHARE = 0.25
 """Of the time that a long step took."""
 REST_SECONDS_MAX = 1.0

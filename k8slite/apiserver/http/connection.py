@@ -1,9 +1,9 @@
 """Serves one connection: reads and parses requests, calls the handler, writes responses in order.
 
-Owns the stream from the handshake to its end. One task per connection calls the handler. The
-socket is read by the crowd's poller, and responses are written by its flusher: under load, the
-server then reads many requests, handles them, and writes all responses. Each of these steps finds
-its code in the processor's caches, which is much faster than taking each request through all three.
+Owns the stream from the handshake to its end. One task per connection calls the handler. The socket
+is read by the connection tracker's poller, and responses are written by its flusher: under load,
+the server then reads many requests, handles them, and writes all responses. Each of these steps
+finds its code in the CPU caches, which is much faster than taking each request through all three.
 
 All waits for a client are limited: the handshake, receiving a request, sending a response, and idle
 time. The handler must return a response for every request.
@@ -165,7 +165,7 @@ class _Connection:
         self._handler = handler
         self._parser = RequestParser(peer, body_bytes_max)
         self._scope = trio.CancelScope()
-        """Cancelled by the crowd, when it closes a connection that waits for a request."""
+        """Cancelled by the tracker when it closes a connection that waits for a request."""
         self._streaming = trio.CancelScope()
         self._news = Wakeup()
         self._resume_reading = Wakeup()

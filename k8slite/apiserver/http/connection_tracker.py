@@ -73,7 +73,7 @@ class ConnectionTracker:
     def quiet(self, scope: trio.CancelScope, seconds: float = inf, *, idle: bool = False) -> int:
         """Register a connection that waits for its client for at most `seconds`, inside `scope`.
 
-        `idle`: no request is on its way, as far as is known. Returns a number for `busy`.
+        `idle` means that no request is on its way, as far as is known. Returns a number for `busy`.
         """
         self._next += 1
         self._wait(self._next, scope, seconds)

@@ -92,9 +92,9 @@ _NONE: Mapping[bytes, list[bytes]] = {}
 class Request:
     """One request with its complete body. Header names are lower case.
 
-    `received_at`: seconds since 1970. `audit` is set if the request is audited. `answer_type` is
-    the negotiated media type, if it is not JSON. `seconds` is the client's timeout, 0 if there is
-    none. The values of a repeated header are joined by commas in `headers`, and separate in
+    `received_at` is in seconds since 1970. `audit` is set if the request is audited. `answer_type`
+    is the negotiated media type, if it is not JSON. `seconds` is the client's timeout, 0 if there
+    is none. The values of a repeated header are joined by commas in `headers`, and separate in
     `repeated`.
     """
 
@@ -250,7 +250,10 @@ def head(
     *,
     close: bool,
 ) -> bytes:
-    """Encode status line and headers. `length` None: chunked; empty `content_type`: no body."""
+    """Encode the status line and headers of a response.
+
+    A `length` of None selects chunked encoding, and an empty `content_type` means no body.
+    """
     given = b"\r\n".join([_first_lines(status, content_type, close), *map(b": ".join, headers)])
     if given.find(b"\nCache-Control: ") < 0:
         given += b"\r\nCache-Control: no-cache, private"

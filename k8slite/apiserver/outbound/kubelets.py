@@ -42,7 +42,7 @@ async def forward_to_pod(
 ) -> None:
     """Turn a connection to a kubelet into one to a port of a pod on its node.
 
-    `inside`: connect from the pod's own network. Raises an error in BROKEN.
+    If `inside` is true, connect from the pod's own network. Raises an error in BROKEN.
     """
     path = f"/podDial/{quote(pod.namespace)}/{quote(pod.name)}?port={address.port}"
     if inside:

@@ -56,7 +56,10 @@ _INCLUDED = ("Metadata", "Object", "None")
 
 @frozen
 class NegotiatedFormat:
-    """The negotiated format. `style`: "json", "table" or "metadata"; `version`: of meta.k8s.io."""
+    """The negotiated response format.
+
+    `style` is "json", "table" or "metadata", and `version` is the version of meta.k8s.io.
+    """
 
     style: str = "json"
     version: str = "v1"

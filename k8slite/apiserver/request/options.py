@@ -93,7 +93,7 @@ class Selection(NamedTuple):
 
 
 class ListOptions(NamedTuple):
-    """The options of list, watch and deletecollection. `resource_version` None: not given."""
+    """The options of list, watch and deletecollection. `resource_version` may be None."""
 
     selection: Selection
     resource_version: int | None

@@ -77,7 +77,7 @@ class Page(NamedTuple):
 
 
 class Change(NamedTuple):
-    """A key after a commit. `value` None: it was deleted."""
+    """The state of a key after a commit. `value` is None if the key was deleted."""
 
     key: bytes
     value: bytes | None

@@ -78,7 +78,7 @@ class Strategy:
         return ()
 
     def grace_seconds(self, obj: Obj, asked: int | None) -> int:
-        """Return how long a deletion waits for confirmation; 0: it does not wait."""
+        """Return a deletion's grace period in seconds, or 0 to delete immediately."""
         return 0
 
     def is_finished(self, obj: Obj) -> bool:

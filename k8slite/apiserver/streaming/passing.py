@@ -70,9 +70,9 @@ async def pass_on(
     change: Callable[[bytes, bytes], bytes] = lambda name, value: value,
     links: Callable[[], LinkRewriter] | None = None,
 ) -> Answer:
-    """Send the request and return the response. `change`: may modify its header values.
+    """Send the request and return the response. `change` may modify its header values.
 
-    `links`: rewrites uncompressed HTML pages.
+    `links` rewrites uncompressed HTML pages.
 
     Raises ApiError 503 if the backend disconnects before its response.
     """

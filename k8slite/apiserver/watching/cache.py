@@ -28,7 +28,7 @@ OLDER_LISTS_MAX = 2
 
 
 def _end(prefix: str) -> str | None:
-    """Return the first key after all of a namespace, as "0" follows "/". None: there is no end."""
+    """Return the first key after a namespace's keys ("0" follows "/"), or None if unbounded."""
     return prefix[:-1] + "0" if prefix else None
 
 

@@ -39,7 +39,7 @@ class Event:
 
     `previous` is the object before it, for watchers whose selector no longer matches.
 
-    `encoded` caches the event's encodings by form; None: no caching. `at` gives the total bytes of
+    `encoded` caches the event's encodings by form, unless it is None. `at` gives the total bytes of
     events up to this one.
     """
 
@@ -94,7 +94,7 @@ def seen_as(chosen: Filter | None, event: Event) -> str | None:
 class Interest(NamedTuple):
     """The events that a watcher asked for. Watchers with equal interests get the same bytes.
 
-    `scope`: one of an entry's `scopes`. `form`: whatever determines the encoding.
+    `scope` is one of an entry's `scopes`. `form` is whatever determines the encoding.
     """
 
     scope: str = ""

@@ -1,7 +1,7 @@
-"""Finds the objects of a cache by their contents, such as pods by node or bindings by subject.
+"""Secondary indexes for the watch cache, such as pods by node or bindings by subject.
 
-An index catches up from the cache's history when it is read. So it is never behind the cache, a
-change costs the same however many objects exist, and nothing if nobody reads.
+An index catches up from the cache's event history whenever it is read, so it is never stale. The
+cost of a change does not depend on the number of objects, and an unread index costs nothing.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ One watch of the store serves all resources, so a single revision says how fresh
 (kube-apiserver has one watch for each resource, and needs progress requests for each.)
 
 A read that must be up to date (`wait_fresh`) asks the store for its current revision, and waits
-until the watch cache has reached it. Only one such question is sent at a time; reads that arrive
+until the watch cache has reached it. Only one such query is sent at a time; reads that arrive
 meanwhile share the next one. An API server without contact to a majority therefore refuses such
 reads instead of answering from old data.
 """

@@ -1,6 +1,6 @@
 """The watchers of a kind, grouped by what they want to see.
 
-An event is matched and encoded once for each group, however many members that has. Audiences are
+An event is matched and encoded once for each group, however many members that has. Groups are
 indexed by what their selectors require, so the pod of one node costs nothing for the kubelets of
 the others. The Dispatcher decides when they are served. Nothing here waits for a client.
 """

@@ -19,8 +19,9 @@ NAMESPACE = "kube-system"
 
 
 def expires_in(secret: Obj, now: float) -> float | None:
-    """Return the seconds until the token expires (0: now, or the time is invalid); None: never
-    (pure).
+    """Return the seconds until a token expires, or None if it never does (pure).
+
+    The result is 0 if it has expired or its expiry time is invalid.
     """
     if secret.get("type") != TYPE or namespace(secret) != NAMESPACE or deleting(secret):
         return None

@@ -251,7 +251,7 @@ def approvals(request: Obj) -> list[tuple[str, str]]:
 
 
 def expires_in(request: Obj, now: float) -> float:
-    """Return the seconds until the request is to be deleted; 0: now (pure)."""
+    """Return the seconds until a request should be deleted, or 0 if it is due now (pure)."""
     status, created = request.get("status") or {}, request["metadata"]["creationTimestamp"]
     certificate = status.get("certificate")
     stay = {"Approved": HOUR if certificate else DAY, "Denied": HOUR, "Failed": HOUR}

@@ -13,7 +13,7 @@ __all__ = ["expires_in", "run_ttl_after_finished_controller"]
 
 
 def expires_in(job: Obj, now: float) -> float | None:
-    """Return the seconds until a finished Job is to be deleted; None: never (pure)."""
+    """Return the seconds until a finished Job should be deleted, or None for never (pure)."""
     seconds = job["spec"].get("ttlSecondsAfterFinished")
     if seconds is None or deleting(job):
         return None

@@ -41,8 +41,8 @@ def results_of(claim: Obj) -> Iterator[Obj]:
 
 
 def eviction_due(claim: Obj, taints: Taints) -> float:
-    """Return when the pods using the claim must be evicted (seconds since 1970);
-    infinity: never.
+    """Return when the pods using the claim must be evicted (seconds since 1970), or infinity for
+    never.
     """
     due = NEVER
     for result in results_of(claim):

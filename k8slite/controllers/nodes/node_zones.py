@@ -80,7 +80,8 @@ class Zones:
     ) -> dict[str, State]:
         """Update the states from all nodes. Returns zones whose state has changed.
 
-        `silent`: names of nodes that are unreachable although their status does not show it yet.
+        `silent` holds names of nodes that are unreachable although their status does not show it
+        yet.
         """
         by_zone: dict[str, list[Obj]] = {}
         for node in nodes:

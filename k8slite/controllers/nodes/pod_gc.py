@@ -46,7 +46,7 @@ def plan(
 ) -> list[list[Action]]:
     """Return the pods to delete, with a list of actions for each (pure).
 
-    `gone_nodes`: names of nodes that certainly do not exist.
+    `gone_nodes` holds names of nodes that certainly do not exist.
     """
     plans: list[list[Action]] = []
     finished = [p for p in pods if is_terminal(p) and not deleting(p)]

@@ -56,7 +56,7 @@ def evicting(taints: Sequence[Obj], before: Sequence[Obj], now: float) -> list[O
 def eviction_time(
     tolerations: Sequence[Obj], taints: Sequence[Obj], now: float, placed: float = 0.0
 ) -> float:
-    """Return when the pod must be evicted (wall clock); infinity: never.
+    """Return when the pod must be evicted (wall clock), or infinity for never.
 
     `taints` come from `evicting`. If several tolerations match a taint, the first one applies.
     `placed` is when the pod was bound.

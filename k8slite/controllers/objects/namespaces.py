@@ -49,8 +49,9 @@ CONTENT_KINDS = _content_kinds()
 def plan(
     space: Obj, remaining: Sequence[Remaining], now: float, failures: Sequence[str] = ()
 ) -> list[Action]:
-    """Report what remains in the status, or complete the deletion (pure). `failures`: kinds that
-    could not be deleted, and why.
+    """Report what remains in the status, or complete the deletion (pure).
+
+    `failures` holds kinds that could not be deleted, and why.
     """
     finalizers = (space.get("spec") or {}).get("finalizers") or []
     if not deleting(space) or FINALIZER not in finalizers:

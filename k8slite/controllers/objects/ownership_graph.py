@@ -149,11 +149,11 @@ class OwnerState(Enum):
 
 
 class Decision(NamedTuple):
-    """What to do with an object. At most one field is set.
+    """The garbage collector's decision about an object. At most one field is set.
 
-    `delete`: delete it with this propagation policy. `keep_owners`: replace its owner references by
-    these. `drop_finalizer`: remove this finalizer. `look`: check these dependents first. `orphan`:
-    remove the reference to this object from these dependents, then the finalizer `orphan`.
+    `delete` deletes it with that propagation policy, `keep_owners` replaces its owner references,
+    and `drop_finalizer` removes a finalizer. `look` lists dependents to check first. `orphan` lists
+    dependents that must lose their reference to it before its `orphan` finalizer is removed.
     """
 
     delete: str = ""

@@ -31,7 +31,7 @@ WHOLE = ("pods", "services", "persistentvolumeclaims", "resourcequotas")
 
 
 def plan(quota: Obj, objects: Iterable[tuple[Kind, Obj]], now: float = 0.0) -> list[Action]:
-    """Update the status with the usage of these objects (pure). `now`: wall-clock time."""
+    """Update the status with the usage of these objects (pure). `now` is the wall-clock time."""
     if deleting(quota):
         return []
     hard = dict(quota["spec"].get("hard") or {})

@@ -113,8 +113,9 @@ def plan_node(
 ) -> tuple[list[Action], float | None]:
     """Plan which volumes to attach to and detach from a node, and when to check again.
 
-    `attachments`: our own ones for the node. `attachable` says whether a driver needs attachments.
-    `is_elsewhere` says whether another node has exclusive use of a volume.
+    `attachments` holds this controller's attachments for the node. `attachable` says whether a
+    driver needs attachments. `is_elsewhere` says whether another node has exclusive use of a
+    volume.
     """
     actions: list[Action] = [
         Create(ATTACHMENTS, new_attachment(each, node_name))

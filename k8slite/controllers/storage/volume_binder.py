@@ -58,7 +58,7 @@ def plan_claim(
     """Plan the next step in binding a PersistentVolumeClaim.
 
     `volumes` holds all volumes. `storage_class` is the claim's class, if it exists. `default` is
-    the class for claims without one. `consumers`: unscheduled pods that use the claim.
+    the class for claims without one. `consumers` holds unscheduled pods that use the claim.
     """
     volumes = [*volumes]
     named = claim["spec"].get("volumeName")

@@ -70,7 +70,7 @@ def plan_provision(
 ) -> list[Action]:
     """Create the volume for a waiting claim.
 
-    `node` is the selected node, if it exists. `source`: see `VolumeProvider.source`.
+    `node` is the selected node, if it exists. See `VolumeProvider.source` for `source`.
     """
     data = claim["spec"].get("dataSourceRef")
     if (

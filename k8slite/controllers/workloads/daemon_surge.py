@@ -16,7 +16,7 @@ __all__ = ["leavers", "max_surge", "nodes_to_surge", "surplus"]
 
 
 def max_surge(daemon_set: Obj, desired: int) -> int:
-    """Return the limit as a number of nodes; 0: no surge. Percentages are rounded up."""
+    """Return the limit as a number of nodes, or 0 for no surge. Percentages are rounded up."""
     strategy = daemon_set["spec"].get("updateStrategy") or {}
     if strategy.get("type", "RollingUpdate") != "RollingUpdate":
         return 0
@@ -50,7 +50,7 @@ def nodes_to_surge(
 ) -> list[str]:
     """Return the nodes with an old pod that get a new one now.
 
-    `by_node`: pods on suitable nodes.
+    `by_node` holds pods on suitable nodes.
     """
     coming = 0
     at_once: list[str] = []

@@ -66,8 +66,9 @@ FAILURE_SECONDS = (1.0, 900.0)
 
 @define
 class Plan:
-    """Pods to delete and to create, and after how many seconds to plan again. `notes`: events.
-    `failed`: nodes on which a failed pod is replaced.
+    """Pods to delete and to create, and after how many seconds to plan again.
+
+    `notes` holds events. `failed` holds nodes on which a failed pod is replaced.
     """
 
     deletions: list[Action] = field(factory=list)

@@ -43,7 +43,7 @@ def status_of(
 ) -> Obj:
     """Return the complete status.
 
-    `progress`: also update the condition Progressing (not while paused).
+    If `progress` is true, also update the condition Progressing (not while paused).
     """
     status = _counts(deployment, replica_sets, new)
     _note_availability(deployment, status, now)

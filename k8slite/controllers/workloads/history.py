@@ -33,7 +33,7 @@ def plan_history(
 ) -> list[Action]:
     """Make the current template the newest revision, and delete old ones beyond the history limit.
 
-    `revisions` holds those of the owner. `live`: hashes that are still in labels of pods.
+    `revisions` holds those of the owner. `live` holds hashes that are still in labels of pods.
     """
     digest = revision_hash(owner)
     newest = max((r.get("revision", 0) for r in revisions), default=0)

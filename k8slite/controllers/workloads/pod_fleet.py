@@ -57,7 +57,7 @@ class PodFleet:
         """Set up the work queue and the informers for pods and their owners.
 
         `created`, `deleted` and `failed` are event messages with the placeholders {pod} and
-        {owner}; `failed` also has {error}, {do} ("create") and {doing} ("creating"). `finalizer`:
+        {owner}; `failed` also has {error}, {do} ("create") and {doing} ("creating"). `finalizer` is
         added to all pods.
         """
         self._finalizer = finalizer

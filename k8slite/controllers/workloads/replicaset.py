@@ -66,8 +66,8 @@ def plan(
 ) -> Plan:
     """Plan which pods to create or delete to reach the desired replica count.
 
-    `pods` holds those of this set. `related`: also those of its siblings. `now`: wall-clock
-    seconds.
+    `pods` holds those of this set. `related` also includes those of its siblings. `now` is the
+    wall-clock time in seconds.
     """
     wanted = replica_set["spec"].get("replicas", 1)
     active = [pod for pod in pods if is_active(pod)]

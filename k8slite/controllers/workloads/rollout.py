@@ -86,7 +86,7 @@ def pod_count(value: int | str, size: int, rounding: type[int] | object = math.c
 
 
 def new_size(deployment: Obj, replica_sets: Sequence[Obj], new: Obj) -> int:
-    """Return the next size of the newest ReplicaSet. `replica_sets`: all, including the newest."""
+    """Return the next size of the newest ReplicaSet, which `replica_sets` must include."""
     wanted = replicas(deployment)
     if replicas(new) >= wanted or not is_rolling(deployment):
         return wanted

@@ -84,8 +84,8 @@ def max_unavailable(stateful_set: Obj) -> int:
 class StatefulPlan:
     """The actions of one StatefulSet sync.
 
-    In order: claims to create, pods to delete, pods to create. `notes`: events, and patches that
-    restore identity labels.
+    In order: claims to create, pods to delete, pods to create. `notes` holds events, and patches
+    that restore identity labels.
     """
 
     notes: list[Action] = field(factory=list)
@@ -98,7 +98,7 @@ class StatefulPlan:
 def plan(
     stateful_set: Obj, pods: Sequence[Obj], templates: Mapping[str, Obj], now: float
 ) -> StatefulPlan:
-    """Plan the next step. `templates`: pod templates by revision name."""
+    """Plan the next step. `templates` holds pod templates by revision name."""
     result = StatefulPlan()
     if deleting(stateful_set):
         return result

@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 async def ensure_image(context: Context, pod: Obj, image: str, policy: str, name: str) -> None:
     """Make a container's image available, pulling it if the pull policy requires that.
 
-    `policy`: Always, IfNotPresent or Never. `name` is the container's name, for events.
+    `policy` is Always, IfNotPresent or Never. `name` is the container's name, for events.
 
     Raises StartProblem.
     """

@@ -39,8 +39,8 @@ Allocated = Mapping[str, Obj]
 class Resize:
     """The decision about an in-place pod resize.
 
-    `refused`: reason (Deferred, Infeasible) and message if nothing changes. `changed` gives the
-    containers with changed resources, and whether each must be restarted.
+    `refused` holds the reason (Deferred, Infeasible) and message if nothing changes. `changed`
+    gives the containers with changed resources, and whether each must be restarted.
     """
 
     refused: Rejection | None = None

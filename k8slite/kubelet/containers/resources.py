@@ -59,7 +59,7 @@ def security_of(
 ) -> Security:
     """Return the container's security context, with the pod's as default.
 
-    `profiles` is the directory of local seccomp profiles. `groups`: additional groups for the
+    `profiles` is the directory of local seccomp profiles. `groups` holds additional groups for the
     container's devices.
     """
     of_pod = pod["spec"].get("securityContext") or {}

@@ -44,7 +44,7 @@ BY_RESOURCES: Final = ""
 
 @attrs.frozen
 class Share:
-    """A device of a claim. `requests`: empty if it is for all requests."""
+    """A device of a claim. `requests` is empty if it is for all requests."""
 
     requests: tuple[str, ...]
     cdi: tuple[str, ...]

@@ -27,8 +27,8 @@ class NoDevices(Exception):
 class Ledger:
     """Tracks a node's devices and the containers that they are allocated to.
 
-    `devices` maps each resource and device ID to its health. `sick`: devices reported as unhealthy
-    by their plugin, also while it is disconnected.
+    `devices` maps each resource and device ID to its health. `sick` holds devices reported as
+    unhealthy by their plugin, also while it is disconnected.
     """
 
     devices: dict[str, dict[str, bool]] = attrs.field(factory=dict)

@@ -296,7 +296,7 @@ async def listen_in(directory: Path) -> AsyncIterator[tuple[_Handle, trio.Socket
 async def open_device_manager(
     directory: Path, cdi: tuple[Path, ...] = DIRECTORIES, gpus: Gpus | None = None
 ) -> AsyncIterator[DeviceManager]:
-    """Run a device manager with its socket in `directory`. `cdi`: see `KubeletConfig`.
+    """Run a device manager with its socket in `directory`. See `KubeletConfig` for `cdi`.
 
     Raises OSError.
     """

@@ -53,7 +53,7 @@ class Gpus:
         return found
 
     def grant(self, uuids: Sequence[str], specs: Sequence[Obj]) -> Grant:
-        """Return what a container needs for these GPUs. `specs`: of CDI. Raises ConfigFailure."""
+        """Return what a container needs for these GPUs, given CDI `specs`. Raises ConfigFailure."""
         visible = Grant(env=(("CUDA_VISIBLE_DEVICES", ",".join(uuids)),))
         if not self.isolated:
             return visible

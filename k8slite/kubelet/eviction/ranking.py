@@ -24,7 +24,7 @@ CRITICAL_PRIORITY: Final = 2_000_000_000
 
 @attrs.frozen
 class Using:
-    """A pod's resource usage, by container where known. `disk`: including volumes."""
+    """A pod's resource usage, by container where known. `disk` includes volumes."""
 
     memory: Mapping[str, int] = attrs.field(factory=dict)
     disk: Mapping[str, int] = attrs.field(factory=dict)

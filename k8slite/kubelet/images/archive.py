@@ -64,7 +64,7 @@ class ImageSource:
     """An image of an archive.
 
     `config` is the parsed configuration. `id` is its digest. `digests` holds those of the indexes
-    and manifests that lead to the image; `digest` is one of them. `tags`: tags without a
+    and manifests that lead to the image; `digest` is one of them. `tags` holds tags without a
     repository, by which an OCI layout may tell its images apart.
     """
 

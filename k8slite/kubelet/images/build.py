@@ -52,10 +52,10 @@ LOADER_CACHE: Final = "/etc/ld.so.cache"
 class Recipe:
     """The contents and settings of an image to build.
 
-    `root` is a directory or a tar file (`docker export`); None: the built-in image. `files`: files
-    of this host, each with its absolute path in the image. `includes`: files and directories that
-    keep their paths. `packages` lists the only Python packages to take, if any. `uses` is what a
-    Python program uses, which selects packages in addition to those.
+    `root` is a directory or a tar file (`docker export`), or None for the built-in image. `files`
+    holds files of this host, each with its absolute path in the image. `includes` holds files and
+    directories that keep their paths. `packages` lists the only Python packages to take, if any.
+    `uses` is what a Python program uses, which selects packages in addition to those.
     """
 
     root: Path | None = None

@@ -69,7 +69,7 @@ def is_static(program: Path) -> bool:
 
 
 def make_builtin(layers: Path, temporary: Path, *, busybox: Path | None = None) -> BuiltinLayer:
-    """Create the layer unless it exists. `busybox`: for tests; otherwise it is searched for."""
+    """Create the built-in layer unless it exists. Tests can pass the path of `busybox`."""
     program = busybox or find_busybox()
     if program is None:
         version = b"shims 1 " + sys.executable.encode()

@@ -34,9 +34,9 @@ class BadCredentials(ValueError):
 class Credential:
     """A credential for an image registry.
 
-    `identity_token`: exchanged for an access token at the registry's token server.
-    `registry_token`: sent as it is. `only_for`: "" if it is for the image's registry; otherwise the
-    key of another host, which a mirror or a redirect may lead to.
+    `identity_token` is exchanged for an access token at the registry's token server.
+    `registry_token` is sent as it is. `only_for` is "" if it is for the image's registry; otherwise
+    the key of another host, which a mirror or a redirect may lead to.
     """
 
     username: str = ""

@@ -20,7 +20,7 @@ MISSING: Final = re.compile(r"(\S+) => not found|loading shared librar(?:y|ies:)
 class Libraries(NamedTuple):
     """The shared libraries that an ELF file needs, both found and missing.
 
-    `search_path`: directories that the loader knows only from this machine's `ld.so.cache` or
+    `search_path` holds directories that the loader knows only from this machine's `ld.so.cache` or
     LD_LIBRARY_PATH.
     """
 

@@ -28,7 +28,7 @@ class Policy:
 
 
 class Candidate(NamedTuple):
-    """An unused image. `here_since`: wall-clock seconds."""
+    """An unused image. `here_since` is the wall-clock time in seconds."""
 
     id: str
     size_bytes: int

@@ -35,9 +35,9 @@ class CannotBuild(Exception):
 class HostFiles:
     """Collects the host files to copy into an image.
 
-    `path`, `library_path`, `env`: what the files need in the image's environment.
+    `path`, `library_path` and `env` are what the files need in the image's environment.
 
-    `consulted`: paths that have decided which files there are, also those that do not exist.
+    `consulted` holds paths that have decided which files there are, also those that do not exist.
     """
 
     path: list[str] = attrs.field(factory=list)

@@ -55,8 +55,8 @@ def unpack_layer(
 
     `below` gives the image's layers below this one, uppermost first.
 
-    `owners`: set owners and extended attributes as in the layer; requires root. Raises BadArchive,
-    tarfile.TarError (damaged) and OSError (disk full).
+    If `owners` is true, set owners and extended attributes as in the layer; requires root. Raises
+    BadArchive, tarfile.TarError (damaged) and OSError (disk full).
     """
     layer = _Layer(str(directory), [str(each) for each in below], owners)
     total = 0

@@ -46,9 +46,9 @@ class BadHosts(Exception):
 class Host:
     """A registry host to try.
 
-    `root` is the base URL of its repositories, without a trailing slash; "": the registry's default
-    address. `stands_for` is the registry that it mirrors; "" for the registry itself. Paths of
-    certificates are absolute.
+    `root` is the base URL of its repositories, without a trailing slash, or "" for the registry's
+    default address. `stands_for` is the registry that it mirrors; "" for the registry itself. Paths
+    of certificates are absolute.
     """
 
     root: str
@@ -92,7 +92,7 @@ def own_host(domain: str) -> Host | None:
 
 
 def ways_to(domain: str, environ: Mapping[str, str] = os.environ) -> list[Host | None]:
-    """Return the hosts to try for a registry's images, in order; None: the registry's default
+    """Return the hosts to try for a registry's images, in order, or None for the registry's default
     address.
 
     Raises BadHosts.

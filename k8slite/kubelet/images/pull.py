@@ -54,8 +54,8 @@ DEPENDS_ON_USER: Final = (401, 403, 404, 429)
 class Patience(NamedTuple):
     """The timeouts of an image pull.
 
-    `contact_seconds`, `contact_attempts`: for the first response of each host. `wait_seconds`: for
-    all pauses between the attempts of a request that makes no progress.
+    `contact_seconds` and `contact_attempts` limit the wait for each host's first response.
+    `wait_seconds` limits the total backoff of a request that makes no progress.
     """
 
     contact_seconds: float
@@ -82,7 +82,7 @@ class PullFailed(Exception):
 
 
 class Progress(NamedTuple):
-    """The progress of one layer in bytes. `total` 0: unknown."""
+    """The download progress of one layer in bytes. `total` is 0 if it is unknown."""
 
     digest: str
     done: int
@@ -311,7 +311,9 @@ class _Pull:
 
 
 def _pause(error: RegistryError, failures: int, patience: Patience) -> float | None:
-    """Return the seconds until the next attempt, after so many failures in a row; None: give up."""
+    """Return the seconds until the next attempt, after so many failures in a row, or None to give
+    up.
+    """
     if not error.transient:
         return None
     if error.retry_after is not None:

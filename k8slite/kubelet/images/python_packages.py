@@ -1,6 +1,7 @@
-"""Finds the files of a Python environment that some of its packages do not need.
+"""Finds the files of a Python environment that a chosen set of packages does not need.
 
-It names what belongs to other packages, so a file whose owner is not recorded stays in the image.
+Only files known to belong to other packages are listed, so a file with no recorded owner stays in
+the image.
 """
 
 from __future__ import annotations

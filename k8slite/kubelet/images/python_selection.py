@@ -106,7 +106,7 @@ def choose(uses: Uses, wanted: Sequence[str], sites: list[str], others: list[str
     """Return what a program needs of the site-packages `sites`, and of the `others` on its search
     path.
 
-    `wanted`: more packages, perhaps with extras as for pip. Raises CannotBuild or OSError.
+    `wanted` holds more packages, perhaps with extras as for pip. Raises CannotBuild or OSError.
     """
     packages = [package for site in sites for package in _packages_in(site)]
     loose = [each for each in packages if not each.info]

@@ -1,7 +1,7 @@
 """Finds what Python source uses: by its imports, and by the names in its strings. Pure.
 
-The source is read with patterns, because it may be for a newer Python than ours. The patterns
-rather find too much, which only makes an image larger.
+The source is read with patterns, because it may be for a newer Python than ours. The patterns err
+towards finding too much, which only makes an image larger.
 """
 
 from __future__ import annotations

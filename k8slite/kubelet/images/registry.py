@@ -78,9 +78,9 @@ class Registry:
 
     All methods raise RegistryError.
 
-    `repository`: `DOMAIN/PATH`. `host` is the mirror or the settings to use, if any. `keyring`
-    gives the credentials for mirrors and for the targets of redirects. The other arguments: see
-    `Transport`.
+    `repository` is `DOMAIN/PATH`. `host` is the mirror or the settings to use, if any. `keyring`
+    gives the credentials for mirrors and for the targets of redirects. See `Transport` for the
+    other arguments.
     """
 
     def __init__(

@@ -69,10 +69,10 @@ Report = Callable[[int, int], None]
 class StoredImage:
     """An unpacked image in the local image store.
 
-    `layers`: directories, lowest first. `programs`: prepended to PATH for processes that run
+    `layers` holds directories, lowest first. `programs` is prepended to PATH for processes that run
     without the image's root (built-in image only). `pulled` says whether it came from a registry,
     where it has `digest`. `digests` holds those of all indexes and manifests that led to it.
-    `architecture`: "" if unknown.
+    `architecture` is "" if unknown.
     """
 
     id: str

@@ -39,9 +39,9 @@ class RegistryError(Exception):
 
     The message is shown to users.
 
-    `transient` means that a retry may succeed. `status` gives the HTTP status; 0: no response.
-    `retry_after` gives the seconds that the server asks us to wait. `unreachable` means that the
-    host has never responded.
+    `transient` means that a retry may succeed. `status` gives the HTTP status, or 0 for no
+    response. `retry_after` gives the seconds that the server asks us to wait. `unreachable` means
+    that the host has never responded.
     """
 
     def __init__(
@@ -92,9 +92,9 @@ class Response(NamedTuple):
 class Transport:
     """Sends the requests of one pull.
 
-    `context_for` returns the TLS context for a `HOST[:PORT]`. `offline`: refuse all hosts but
-    loopback addresses. `contact_seconds` is the timeout for a host's first response, including DNS
-    and TLS.
+    `context_for` returns the TLS context for a `HOST[:PORT]`. If `offline` is true, refuse all
+    hosts but loopback addresses. `contact_seconds` is the timeout for a host's first response,
+    including DNS and TLS.
     """
 
     net: Net

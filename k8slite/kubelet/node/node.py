@@ -105,9 +105,9 @@ def node_status(
 ) -> Obj:
     """Return the complete status.
 
-    `old` is the current one, for transition times. `pressures`: such as MemoryPressure. `devices`:
-    total and healthy number by resource. `volumes` holds those in use, which must not be detached.
-    `problem` says why no pod can run.
+    `old` is the current one, for transition times. `pressures` lists conditions such as
+    MemoryPressure. `devices` holds the total and healthy number by resource. `volumes` holds those
+    in use, which must not be detached. `problem` says why no pod can run.
     """
     before = {c["type"]: c for c in old.get("conditions") or ()}
     others = _advertised(old, {**machine.capacity, **devices})

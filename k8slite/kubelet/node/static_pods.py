@@ -61,7 +61,7 @@ def read_pod(body: bytes, path: str, node_name: str, now: float) -> Obj:
 
 
 def as_static(pod: Obj, uid: str, node_name: str, now: float) -> None:
-    """Turn the pod of a manifest into a static pod of the node; `now`: when it was first seen."""
+    """Turn the pod of a manifest into a static pod of the node. `now` is when it was first seen."""
     meta, spec = pod["metadata"], pod["spec"]
     meta["name"] = f"{meta['name']}-{node_name}"
     meta["uid"] = uid

@@ -31,7 +31,7 @@ async def open_runtime(
     """Open the runtime with that name (see RUNTIMES).
 
     `registry_way` is a command prefix that enters the network with access to registries, if it is a
-    different one. `endpoint`, `netns`: see `open_cri_runtime`.
+    different one. See `open_cri_runtime` for `endpoint` and `netns`.
 
     Raises RuntimeFailure if it is not available here, ValueError for an unknown name.
     """

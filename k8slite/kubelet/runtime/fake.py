@@ -54,8 +54,8 @@ NOTHING_RUNS = "the containers of the fake runtime are timers, no process runs i
 class Life:
     """The simulated behaviour of a container.
 
-    `run_seconds`: None: until it is stopped. `stop_seconds` is the time from the stop signal to the
-    exit; None: it ignores the signal. `ready_seconds` is the age from which its probes succeed.
+    It runs for `run_seconds`, or until stopped if that is None. It exits `stop_seconds` after the
+    stop signal, or ignores the signal if that is None. Its probes succeed after `ready_seconds`.
     """
 
     start_seconds: float = 0.0

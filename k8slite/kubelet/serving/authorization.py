@@ -57,7 +57,7 @@ class Refusal(Exception):
 
 @define
 class Gate:
-    """Authorizes requests. `always`: users and groups that are allowed without a request."""
+    """Authorizes kubelet requests. The users and groups in `always` need no access review."""
 
     api: Api
     node_name: str

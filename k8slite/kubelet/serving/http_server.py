@@ -35,7 +35,7 @@ Handler = Callable[[Request], Awaitable[Answer | Takeover]]
 
 
 async def serve(listener: Listener, handler: Handler, tls: ssl.SSLContext | None) -> None:
-    """Serve connections until the listener is closed. `tls` None: plain HTTP."""
+    """Serve connections until the listener is closed, in plain HTTP if `tls` is None."""
 
     async def handle(request: Request) -> Answer | Upgrade:
         answer = await handler(request)

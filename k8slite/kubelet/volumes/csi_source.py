@@ -26,9 +26,9 @@ ACCESS_MODES: Final = {
 class Source:
     """The parameters for mounting a CSI volume.
 
-    `name`: of the volume's directory. `persistent` marks a PersistentVolume, which may be staged
-    and attached. `secrets`: namespace and name by use (stage, publish, expand). `grows_to` is the
-    requested size if the claim `claim` does not have it yet. `block` means that the pod gets a
+    `name` names the volume's directory. `persistent` marks a PersistentVolume, which may be staged
+    and attached. `secrets` holds namespace and name by use (stage, publish, expand). `grows_to` is
+    the requested size if the claim `claim` does not have it yet. `block` means that the pod gets a
     block device.
     """
 

@@ -151,7 +151,7 @@ def write_files(
 ) -> bool:
     """Write exactly these files to the directory, and return whether anything changed."""
     data = directory / "..data"
-    # An ordinary user cannot read files of mode 0 to compare them, so they are written again.
+    # A non-root user cannot read files of mode 0 to compare them, so they are written again.
     with contextlib.suppress(PermissionError):
         if data.is_dir() and _read_files(data) == {p: c for p, (c, _) in entries.items()}:
             return False

@@ -25,8 +25,10 @@ DEFAULT_MODE = 0o644
 
 @attrs.frozen
 class Files:
-    """Relative paths with content and mode. `owners`: users of files that do not belong to root.
-    `secret`: kept in memory (tmpfs) where possible.
+    """The files of a volume, as relative paths with content and mode.
+
+    `owners` gives the UIDs of files not owned by root. If `secret` is true, the files are kept on a
+    tmpfs where possible.
     """
 
     entries: Mapping[str, tuple[bytes, int]]

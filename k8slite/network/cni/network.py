@@ -50,7 +50,7 @@ def make_room() -> None:
 
 @attrs.frozen
 class CniNetwork:
-    """Implements the kubelet's `PodNetwork`. `binaries`: directories like in PATH."""
+    """A `PodNetwork` that calls CNI plugins. `binaries` is a search path, like PATH."""
 
     conf: NetworkConf
     binaries: str

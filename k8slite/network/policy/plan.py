@@ -23,7 +23,7 @@ TERMINAL: Final = ("Succeeded", "Failed")
 
 
 class PodView(NamedTuple):
-    """The parts of a pod that policies depend on. `ports`: numbers by (name, protocol)."""
+    """The parts of a pod that policies depend on. `ports` holds numbers by (name, protocol)."""
 
     namespace: str
     ip: str
@@ -58,7 +58,7 @@ class Ports(NamedTuple):
 
 
 class Allowed(NamedTuple):
-    """Allows any of `peers` on any of `ports`. `ports` None: everything, with any protocol."""
+    """Allows any of `peers` on any of `ports`, or on all ports and protocols if that is None."""
 
     peers: tuple[Peers, ...]
     ports: tuple[Ports, ...] | None

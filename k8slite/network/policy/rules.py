@@ -73,7 +73,8 @@ def in_family(family: str, text: str) -> str:
 class Ruleset:
     """The nftables objects that enforce network policies.
 
-    `chains`: rules by name. `sets`: (definition, elements). `elements`: chain by (map, key).
+    `chains` maps names to rules, `sets` maps names to (definition, elements), and `elements` maps
+    (map, key) to a chain.
     """
 
     chains: dict[str, tuple[str, ...]] = attrs.Factory(dict)
@@ -167,7 +168,7 @@ def changes(old: Ruleset | None, new: Ruleset) -> str:
     """Return the input for `nft -f -` that turns the old rules into the new ones, in one
     transaction.
 
-    `old` None: replace whatever exists. Empty if nothing differs.
+    If `old` is None, all existing rules are replaced. The result is empty if nothing differs.
     """
     lines: list[str] = [STATIC] if old is None else []
     was = old or Ruleset()

@@ -162,8 +162,8 @@ class VolumeBinder:
     def _is_bound(self, where: str, own: str, node: str, asked: set[str]) -> bool:
         """Return whether the claim has a volume that the node can access.
 
-        `asked`: claims for which our own write is already in the cache. Raises BindFailed if that
-        is no longer possible.
+        `asked` holds claims for which our own write is already in the cache. Raises BindFailed if
+        that is no longer possible.
         """
         info, storage = self._snapshot.node(node), self._snapshot.storage
         claim = self._claim(where)

@@ -131,7 +131,7 @@ class Counters:
                 del self.claims[claim]
 
     def set_space(self, name: str, labels: dict[str, str] | None) -> None:
-        """Set a namespace's labels; None: it was deleted."""
+        """Set a namespace's labels, or forget a deleted namespace if they are None."""
         if self.spaces.get(name) == labels:
             return
         if labels is None:

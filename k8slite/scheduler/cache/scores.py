@@ -28,8 +28,8 @@ Look = Callable[[NodeInfo], tuple[Verdict | None, int]]
 class Memo:
     """Cached filter results and scores for all nodes.
 
-    `totals`: for each node the sum of its absolute scores, or UNKNOWN, or REFUSED (with the reason
-    in `refusals`). `ranking` holds all other nodes, sorted by score.
+    `totals` holds for each node the sum of its absolute scores, or UNKNOWN, or REFUSED (with the
+    reason in `refusals`). `ranking` holds all other nodes, sorted by score.
     """
 
     __slots__ = ("nodes", "position", "ranking", "refusals", "totals", "unknown")

@@ -66,7 +66,7 @@ class Choice:
 
 @frozen(cache_hash=True)
 class Term:
-    """One affinity term of a pod. `weight`: 0 if it is required, negative for anti-affinity."""
+    """One affinity term of a pod. `weight` is 0 if it is required, negative for anti-affinity."""
 
     side: str
     topology_key: str

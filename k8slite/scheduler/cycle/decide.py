@@ -36,7 +36,7 @@ NO_NODES = "no nodes available to schedule pods"
 class Feasible:
     """The result of filtering.
 
-    `totals` is the sum of absolute scores for each node that fits. `refused`: set if a plugin
+    `totals` is the sum of absolute scores for each node that fits. `refused` is set if a plugin
     excludes all nodes.
     """
 
@@ -298,7 +298,7 @@ def choose(
     profile: Profile,
     more: Mapping[str, int] | None = None,
 ) -> Decision:
-    """Return the best of the nodes that fit. `more`: scores that extenders add."""
+    """Return the best of the nodes that fit. `more` holds scores that extenders add."""
     nodes = feasible.nodes
     if len(nodes) == 1:
         return Decision(nodes[0].name, looked_at=feasible.looked_at)

@@ -48,7 +48,7 @@ class Unallocatable(Exception):
 
 @frozen(eq=False)
 class DeviceRequest:
-    """A request or one of its alternatives. `name`: as in results ("gpu", "gpu/big")."""
+    """A request or one of its alternatives. `name` is as in results ("gpu", "gpu/big")."""
 
     name: str
     body: Obj
@@ -114,8 +114,8 @@ def busy(devices: Devices) -> Busy:
 class Search:
     """The state of a search.
 
-    `now`: devices used by the current attempt. `before` holds those used by others. `settled` says
-    whether the candidates are complete.
+    `now` holds devices used by the current attempt. `before` holds those used by others. `settled`
+    says whether the candidates are complete.
     """
 
     devices: Devices
@@ -390,7 +390,7 @@ def allocation_of(
 
 
 def node_selector(chosen: Sequence[Device], node: str, labels: Mapping[str, str]) -> Obj | None:
-    """Return a selector for nodes that can use all of these devices; None: all nodes."""
+    """Return a selector for nodes that can use all of these devices, or None for all nodes."""
     merged: dict[str, list[Obj]] = {}
     for device in chosen:
         own = device.place

@@ -57,8 +57,8 @@ RESERVED_MAX = 256
 class State:
     """The DynamicResources plugin's state for one pod.
 
-    `allocated`: node selectors of allocated claims. `waiting` gives the other claims. `before`:
-    devices in use. `extended`: resources that devices may have to provide.
+    `allocated` holds node selectors of allocated claims. `waiting` gives the other claims. `before`
+    holds devices in use. `extended` holds resources that devices may have to provide.
     """
 
     devices: Devices

@@ -27,8 +27,8 @@ __all__ = ["Evaluation", "Invocation", "invocations"]
 class Invocation(NamedTuple):
     """A policy with one of its bindings, and the version of the kind that it matches.
 
-    `parameters` are the objects to evaluate it with, one after the other; None: without parameter.
-    `error` says why there are none.
+    `parameters` are the objects to evaluate it with, one after the other, where None means no
+    parameter. `error` says why there are none.
     """
 
     policy: Entry

@@ -22,7 +22,8 @@ def matching_kind(
 ) -> Kind | None:
     """Return the version of the kind to send, or None if the request does not match.
 
-    `match` has the selectors and the match policy. `every`: without rules, all requests match.
+    `match` has the selectors and the match policy. `every` means that without rules, all requests
+    match.
     """
     rules, exclude = list(rules), list(exclude)
     exact = match.get("matchPolicy") == "Exact"

@@ -59,7 +59,7 @@ JOBS_WARNING = (
 
 
 class DeleteOptions(NamedTuple):
-    """The options of a deletion; None: not given."""
+    """The options of a deletion. Fields that were not given are None."""
 
     grace_seconds: int | None = None
     policy: str | None = None
@@ -156,7 +156,7 @@ def deletion_answer(call: Call, done: Deletion) -> Response:
 async def delete_object(
     call: Call, namespace: str, name: str, options: DeleteOptions, *, admitted: bool = False
 ) -> Deletion:
-    """Delete or mark one object. `admitted`: skip admission. Raises ApiError."""
+    """Delete or mark one object. If `admitted` is true, skip admission. Raises ApiError."""
     watch_cache, kind = call.context.watch_cache, call.kind
     cache = watch_cache.cache(kind)
     await watch_cache.wait_fresh()

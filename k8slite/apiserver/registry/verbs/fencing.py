@@ -2,8 +2,8 @@
 `k8slite.api.fencing`).
 
 The watch cache gives the revision at which the Lease was as claimed. The write's transaction
-requires that revision. So the store decides, in the order of its log. An outdated mirror can cause
-a retry, but never a write by a former leader.
+requires that revision. So the store decides, in the order of its log. A stale cache can cause a
+retry, but never a write by a former leader.
 """
 
 from __future__ import annotations

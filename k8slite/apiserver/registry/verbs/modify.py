@@ -57,12 +57,14 @@ async def modify(
     applied: bool = False,
     replaced: bool = False,
 ) -> Change:
-    """Change a stored object. Raises ApiError.
+    """Modify a stored object. Raises ApiError.
 
-    `part` is what may change: "main" (everything except the status), "scale" (the same, through
-    that subresource), "status", the name of another subresource whose handler leaves the rest as it
-    was, or "raw": the server itself makes the change, without strategy, admission and validation.
-    `applied` means that the new object contains the ownership of its fields. `replaced`:
+    `part` says what may change: "main" for everything except the status, "scale" for the same
+    through that subresource, "status", or the name of another subresource whose handler leaves the
+    rest untouched. "raw" is for the server's own changes, which skip the strategy, admission and
+    validation.
+
+    `applied` means that the new object already has its managedFields, and `replaced` means that
     `transform` ignores the old object.
     """
     watch_cache, kind = call.context.watch_cache, call.kind

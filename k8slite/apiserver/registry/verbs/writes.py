@@ -130,7 +130,7 @@ async def create(call: Call) -> Response:
 
 
 async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
-    """Store a new object. `applied`: it comes from server-side apply. Raises ApiError."""
+    """Store a new object. `applied` means that it comes from server-side apply. Raises ApiError."""
     kind, context = call.kind, call.context
     metadata = obj["metadata"]
     call.check_namespace(metadata)

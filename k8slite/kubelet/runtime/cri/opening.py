@@ -39,9 +39,9 @@ async def open_cri_runtime(
 ) -> AsyncGenerator[CriRuntime]:
     """Open the `cri` runtime, with all its running containers. Needs root.
 
-    `endpoint` is a socket such as `unix:///run/containerd/containerd.sock`; "": start a containerd
-    in ROOT_DIR. `netns` is the path of the node's network namespace; "" if it has none. Raises
-    RuntimeFailure if the runtime does not respond or does not support CRI.
+    `endpoint` is a socket such as `unix:///run/containerd/containerd.sock`, or "" to start a
+    containerd in ROOT_DIR. `netns` is the path of the node's network namespace; "" if it has none.
+    Raises RuntimeFailure if the runtime does not respond or does not support CRI.
     """
     root = Path(os.path.abspath(root_dir))  # noqa: ASYNC240
     (root / "runtime" / "sandboxes").mkdir(parents=True, exist_ok=True)

@@ -45,7 +45,7 @@ async def run_stream(
 ) -> int:
     """Connect the client's streams until the command has exited, and return its exit code.
 
-    `server` is a process in the streaming server's network namespace. `wants`: stdin, stdout,
+    `server` is a process in the streaming server's network namespace. `wants` holds stdin, stdout,
     stderr, tty. Raises RuntimeFailure or HangUp.
     """
     names = ["error", *(name for name in ("stdin", "stdout", "stderr") if wants[name])]

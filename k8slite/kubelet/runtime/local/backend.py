@@ -69,7 +69,7 @@ class Backend(Protocol):
 
 @attrs.frozen
 class SandboxView:
-    """The sandbox properties that backends need. `pid` 0: no process holds namespaces."""
+    """The sandbox properties that backends need. `pid` is 0 if no process holds namespaces."""
 
     id: str
     config: SandboxConfig

@@ -112,7 +112,7 @@ class Images:
         self.uses.note(mine, now)
 
     def collect(self, policy: Policy, in_use: Iterable[str], now: float) -> Plan:
-        """Remove unused images if disk usage is above the threshold. `in_use`: as for `note`.
+        """Remove unused images if disk usage is above the threshold. `in_use` is as for `note`.
 
         Raises OSError.
         """

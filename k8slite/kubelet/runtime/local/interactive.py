@@ -161,7 +161,7 @@ async def _end(process: trio.Process, how: Exec) -> None:
 
 
 async def _pid_inside(process: trio.Process, pid_file: str) -> int:
-    """Return the command's pid in the container, which may just be starting. 0: none."""
+    """Return the PID of a command that may still be starting in the container, or 0."""
     with trio.move_on_after(QUIET_SECONDS):
         while process.poll() is None:
             with contextlib.suppress(OSError, ValueError):

@@ -415,11 +415,11 @@ def changes(
     """Return the inputs for `iptables-restore --noflush` that turn the old chains into the new
     ones.
 
-    `names`: chains that may differ; None: any. Only changed chains are written. Each input is one
-    transaction per table. Usually there is one, but very large changes are split, since the tool's
-    time grows with the square of the number of chains. References to Services' chains come last, so
-    each Service always has its complete old or new rules. Obsolete chains are flushed and deleted
-    after all references to them.
+    `names` holds chains that may differ, or None for any. Only changed chains are written. Each
+    input is one transaction per table. Usually there is one, but very large changes are split,
+    since the tool's time grows with the square of the number of chains. References to Services'
+    chains come last, so each Service always has its complete old or new rules. Obsolete chains are
+    flushed and deleted after all references to them.
     """
     if names is None:
         names = old.keys() | new.keys()

@@ -66,7 +66,7 @@ class IptablesWriter:
 
 
 class _Side:
-    """One address family. `written` None: the existing rules are unknown."""
+    """The rules of one IP family. `written` is None while the existing rules are unknown."""
 
     def __init__(self, tool: str, builder: ChainBuilder, command: list[str]) -> None:
         self._tool = tool

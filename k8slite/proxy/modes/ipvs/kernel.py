@@ -61,7 +61,7 @@ SYSCTLS: Final = {
 class Kernel:
     """Reads and changes the kernel's IPVS state.
 
-    `balancer`, `links`: pyroute2's IPVS and IPRoute for one network namespace.
+    `balancer` and `links` are pyroute2's IPVS and IPRoute for one network namespace.
     """
 
     def __init__(self, balancer: Any, links: Any) -> None:

@@ -72,7 +72,7 @@ class VirtualServer(NamedTuple):
 
 
 class Server(NamedTuple):
-    """The configuration of a virtual server. `persistence`: in seconds; 0: none."""
+    """A virtual server's configuration. `persistence` is in seconds, and 0 disables it."""
 
     persistence: int
     endpoints: tuple[Destination, ...]

@@ -36,7 +36,7 @@ GRACEFUL: Final = ("TCP",)
 
 @attrs.define
 class Live:
-    """A virtual server in the kernel. `weights`: 0 while an endpoint drains."""
+    """A virtual server in the kernel. A draining endpoint has the weight 0."""
 
     scheduler: str
     persistence: int

@@ -112,8 +112,8 @@ class IpvsWriter:
     """Implements Services with IPVS.
 
     `cluster_cidr` gives the pods' ranges, one for each IP family to serve, like kube-proxy's flag.
-    `node_addresses`: addresses for node ports. `command` and `enter` lead into a namespace, for
-    tests.
+    `node_addresses` holds addresses for node ports. `command` and `enter` lead into a namespace,
+    for tests.
     """
 
     def __init__(

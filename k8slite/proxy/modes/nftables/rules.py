@@ -390,8 +390,8 @@ def changes(
 ) -> Iterator[Message]:
     """Yield the messages that turn the old ruleset into the new one, in one transaction.
 
-    `items` holds those that may differ; None: any. Targets are created before references to them,
-    and deleted after these.
+    `items` holds those that may differ, or None for any. Targets are created before references to
+    them, and deleted after these.
     """
     if items is None:
         items = old.keys() | new.keys()

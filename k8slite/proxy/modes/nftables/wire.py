@@ -48,7 +48,7 @@ COMMENT_BYTES: Final = 127
 
 
 class Family(NamedTuple):
-    """Constants for matching an address family. `kind`: nft's number of the address type."""
+    """Constants for matching an address family. `kind` is nft's number of the address type."""
 
     number: int
     name: str
@@ -171,7 +171,7 @@ def change_bits(mask: bytes, flip: bytes, of: int = 0) -> bytes:
 
 
 def find(set_name: str, of: int = 0, to: int | None = None) -> bytes:
-    """Continue if the set contains the key. `to`: load the value of a map."""
+    """Continue if the set contains the key. For a map, load its value into `to`."""
     target = () if to is None else (register(3, to),)
     return expression("lookup", text(1, set_name), register(2, of), *target)
 

@@ -1,7 +1,7 @@
 """Relays `hostPort`s of pods for clients on the machine.
 
 With root these ports are rules in the node's namespace, which the machine can reach. Nodes of
-ordinary users and nodes that are processes can only be reached at loopback addresses, which need
+non-root users and nodes that are processes can only be reached at loopback addresses, which need
 relays.
 """
 
@@ -30,8 +30,8 @@ RETRY_SECONDS: Final = 5.0
 def pod_ports(pods: Iterable[Obj], node_addresses: Sequence[str], *, ready: bool) -> Table:
     """Return the host ports of pods, as a table of Services. Pure.
 
-    `ready`: only include ready pods. A pod that shares the machine's addresses needs its port
-    itself, and would find it taken.
+    If `ready` is true, only include ready pods. A pod that shares the machine's addresses needs its
+    port itself, and would find it taken.
     """
     table: dict[Key, ServicePort] = {}
     for pod in pods:

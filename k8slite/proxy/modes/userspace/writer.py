@@ -3,7 +3,7 @@
 For nodes that are processes on one machine, with loopback addresses for Services. The proxies of
 all nodes listen on the same cluster IPs, and the kernel distributes the connections. Addresses
 without endpoints are not bound, so clients are refused at once. Ports below 1024 may not be
-available to ordinary users: they are reported and retried at the next sync.
+available to non-root users: they are reported and retried at the next sync.
 
 Endpoints see the proxy's address instead of the client's.
 """
