@@ -64,7 +64,7 @@ class Kv:
             return False
         member = self._member
         try:
-            _, key, _, _, revision, _, count_only = translate.range_operation(request)
+            _, key, _, _, revision, _, count_only = translate.to_range(request)
         except KvError:
             return False
         return member.submit(
@@ -76,7 +76,7 @@ class Kv:
 
     def start_put(self, call: Call, request: Any) -> bool:
         try:
-            command = translate.put_command(request)
+            command = translate.to_put(request)
             size = _checked_size(request)
         except (KvError, GrpcError):
             return False
@@ -96,7 +96,7 @@ class Kv:
     def start_txn(self, call: Call, request: Any) -> bool:
         member = self._member
         try:
-            command = translate.txn_command(request)
+            command = translate.to_txn(request)
             size = _checked_size(request)
         except (KvError, GrpcError):
             return False
@@ -112,16 +112,16 @@ class Kv:
         return await self._lists.answer(request)
 
     async def put(self, call: Call, request: Any) -> Any:
-        command = translate.put_command(request)
+        command = translate.to_put(request)
         size = _checked_size(request)
         return self._put_response(await self._member.execute(command, size=size))
 
     async def delete_range(self, call: Call, request: Any) -> Any:
-        result = await self._member.execute(translate.delete_command(request))
+        result = await self._member.execute(translate.to_delete(request))
         return translate.delete_response(result, self._member.header(result[0]))
 
     async def txn(self, call: Call, request: Any) -> Any:
-        command = translate.txn_command(request)
+        command = translate.to_txn(request)
         size = _checked_size(request)
         if translate.writes(command):
             result = await self._member.execute(command, size=size)

@@ -48,7 +48,7 @@ class Lists:
 
     async def _attempt(self, request: Any) -> Parts:
         response, arrangement = Parts(), Arrangement(request)
-        pages = self._member.pages(translate.range_operation(request), request.serializable)
+        pages = self._member.pages(translate.to_range(request), request.serializable)
         try:
             async with contextlib.aclosing(pages):
                 async for page in pages:

@@ -78,7 +78,7 @@ def event(row: results.Event) -> Any:
 # --- ranges -------------------------------------------------------------------------------------
 
 
-def range_operation(request: Any) -> Range:
+def to_range(request: Any) -> Range:
     """Convert a RangeRequest. Raises KvError.
 
     With a sort target, values are read even if only keys are requested.
@@ -140,7 +140,7 @@ def _add_pairs(response: Any, pairs: Iterable[Kv], keys_only: bool) -> None:
 # --- writes -------------------------------------------------------------------------------------
 
 
-def put_command(request: Any) -> Put:
+def to_put(request: Any) -> Put:
     """Convert a PutRequest. Raises KvError, GrpcError."""
     if not request.key:
         raise EmptyKey
@@ -165,7 +165,7 @@ def put_response(result: PutResult, header: Any) -> Any:
     return PutResponse(header=header, prev_kv=None if previous is None else key_value(previous))
 
 
-def delete_command(request: Any) -> Delete:
+def to_delete(request: Any) -> Delete:
     """Convert a DeleteRangeRequest. Raises EmptyKey."""
     if not request.key:
         raise EmptyKey
@@ -183,7 +183,7 @@ def delete_response(result: DeleteResult, header: Any) -> Any:
 # --- transactions -------------------------------------------------------------------------------
 
 
-def txn_command(request: Any) -> Txn:
+def to_txn(request: Any) -> Txn:
     """Convert a TxnRequest. Raises KvError, GrpcError."""
     if max(len(request.compare), len(request.success), len(request.failure)) > OPS_MAX:
         raise TooManyOps
@@ -209,13 +209,13 @@ def _compare(compare: Any) -> Compare:
 def _operation(operation: Any) -> Operation | Txn:
     kind = operation.WhichOneof("request")
     if kind == "request_range":
-        return range_operation(operation.request_range)
+        return to_range(operation.request_range)
     if kind == "request_put":
-        return put_command(operation.request_put)
+        return to_put(operation.request_put)
     if kind == "request_delete_range":
-        return delete_command(operation.request_delete_range)
+        return to_delete(operation.request_delete_range)
     if kind == "request_txn":
-        return txn_command(operation.request_txn)
+        return to_txn(operation.request_txn)
     raise KeyNotFound
 
 
@@ -247,3 +247,30 @@ def _part(operation: Any, row: OperationResult) -> Any:
         return ResponseOp(response_delete_range=delete_response(cast("DeleteResult", row), header))
     nested = txn_response(operation.request_txn, cast("TxnResult", row), Header())
     return ResponseOp(response_txn=nested)
+
+
+# --- released names, which return lists instead of typed tuples ---------------------------------
+
+
+def _as_list(row: Iterable[Any]) -> list[Any]:
+    return [_as_list(each) if isinstance(each, tuple | list) else each for each in row]
+
+
+def range_operation(request: Any) -> list[Any]:
+    """Return the result of `to_range` as a list."""
+    return _as_list(to_range(request))
+
+
+def put_command(request: Any) -> list[Any]:
+    """Return the result of `to_put` as a list."""
+    return _as_list(to_put(request))
+
+
+def delete_command(request: Any) -> list[Any]:
+    """Return the result of `to_delete` as a list."""
+    return _as_list(to_delete(request))
+
+
+def txn_command(request: Any) -> list[Any]:
+    """Return the result of `to_txn` as a list."""
+    return _as_list(to_txn(request))

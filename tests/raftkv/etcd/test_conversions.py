@@ -26,7 +26,7 @@ from raftkv.cli.member import config_of
 from raftkv.cli.output import UsageError
 from raftkv.etcd.outcomes import rpc_error
 from raftkv.etcd.ranges import arranged, needs_all
-from raftkv.etcd.translate import range_operation, txn_command
+from raftkv.etcd.translate import delete_command, put_command, range_operation, txn_command
 
 
 @given(st.lists(st.binary(max_size=40)), st.integers(1, 7))
@@ -154,3 +154,12 @@ def test_port_that_the_others_could_not_know_is_refused() -> None:
     arguments = ["serve", "--data-dir", "d", "--etcd-listen", "127.0.0.1:0"]
     with pytest.raises(UsageError, match="--etcd-listen: the other members have to know"):
         config_of(build_parser().parse_args(arguments))
+
+
+def test_the_released_converters_return_lists():
+    request = MESSAGES["TxnRequest"]()
+    put = request.success.add(request_put={"key": b"a", "value": b"1"}).request_put
+    delete = request.failure.add(request_delete_range={"key": b"a"}).request_delete_range
+    assert put_command(put) == ["put", b"a", b"1", 0, False]
+    assert delete_command(delete) == ["delete", b"a", None, False]
+    assert txn_command(request) == ["txn", [], [put_command(put)], [delete_command(delete)]]
