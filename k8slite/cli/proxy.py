@@ -50,12 +50,12 @@ def add_commands(commands: Any) -> None:
 def _cleanup(arguments: argparse.Namespace) -> int:
     import trio
 
+    places = {"here": "/proc/self/ns/net"} if arguments.here else _nodes(arguments)
     if os.geteuid():
         raise CommandFailed("only root can change the kernel's packet rules")
     from k8slite.network.namespaces import command_inside, inside
     from k8slite.proxy.cleanup import cleanup
 
-    places = {"here": "/proc/self/ns/net"} if arguments.here else _nodes(arguments)
     failed = []
     for place, netns in places.items():
         enter = functools.partial(inside, netns)

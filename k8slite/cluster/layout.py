@@ -185,11 +185,8 @@ class Layout:
         except (FileNotFoundError, NotADirectoryError):
             return ""
 
-    def claim(self, cluster: str) -> None:
-        """Make the cluster the owner of the directory.
-
-        Raises InvalidSpec if it is used otherwise, OSError.
-        """
+    def check_claim(self, cluster: str) -> None:
+        """Raise InvalidSpec if the path is in use by anything other than this cluster."""
         owner = self.owner()
         if owner and owner != cluster:
             raise InvalidSpec(f"{self.root} is the directory of cluster {owner!r}")
@@ -197,6 +194,10 @@ class Layout:
             raise InvalidSpec(f"{self.root} is not empty: {NEW_DIRECTORY}")
         if self.root.exists() and not self.root.is_dir():
             raise InvalidSpec(f"{self.root} is not a directory")
+
+    def claim(self, cluster: str) -> None:
+        """Make the cluster the owner of the directory. Raises InvalidSpec, OSError."""
+        self.check_claim(cluster)
         self.root.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not self.exists():
             self.marker.write_text(f"{cluster}\n")

@@ -51,6 +51,8 @@ def start(
             f"the restore of cluster {name!r} is not complete: run `k8slite restore` again, or "
             f"undo it with `k8slite down --name {name}`"
         )
+    with contextlib.suppress(OSError):  # the host checks explain an inaccessible directory
+        layout.check_claim(name)
     add_system_directories()
     if problem := requirements.why_no_start(layout, new):
         raise CannotStart(_could_not(name, problem))
