@@ -24,7 +24,7 @@ LONG_SUITE_TOOLS = frozenset({
 PRIVILEGES = "needs root with CAP_SYS_ADMIN and CAP_NET_ADMIN"
 MISSING_TOOL = re.compile(r"needs (.+) on PATH")
 ADVICE = {
-    PRIVILEGES: "run `sudo make test`, or start the container with --privileged",
+    "CAP_": "run `sudo make test`, or start the container with --privileged",
     "user namespaces": "`k8slite doctor` says how to allow them",
     "on PATH": "the set-up, at the top of this output, says how to install them",
 }

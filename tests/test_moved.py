@@ -39,7 +39,8 @@ def test_a_former_name_is_the_present_one():
             home, _, found = present.rpartition(":")
             if owner:
                 owner = getattr(module, owner)
-                assert re.search(rf"\b{present}\b", "".join(map(getsource, owner.__mro__[:-1])))
+                ours = (c for c in owner.__mro__ if c.__module__.startswith(("k8slite", "raftkv")))
+                assert re.search(rf"\b{present}\b", "".join(map(getsource, ours)))
                 assert getattr(owner, member).fget(SimpleNamespace(**{present: 7})) == 7
             else:
                 assert getattr(module, former) is getattr(import_module(home or name), found)

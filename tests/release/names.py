@@ -72,7 +72,8 @@ def _is_ours(value: object) -> bool:
 
 def _use(value: object, skip: int = 0) -> str:
     """`class`, `def` or `async` with the parameters after the first `skip`; empty for a value."""
-    if not (inspect.isclass(value) or inspect.isroutine(value)) or not _is_ours(value):
+    is_function = inspect.isroutine(value) and callable(value)  # unlike a cached_property
+    if not (inspect.isclass(value) or is_function) or not _is_ours(value):
         return ""
     kind = "async" if inspect.iscoroutinefunction(value) else "def"
     if inspect.isclass(value):

@@ -18,7 +18,12 @@ from k8slite.lab.faults.effects import LinkState
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import make_fault
 from k8slite.lab.injection.processes.addresses import Pattern, hosts_of, patterns_of, source_of
-from k8slite.lab.injection.processes.faulty_net import SO_ATTACH_FILTER, FaultyNet, program
+from k8slite.lab.injection.processes.faulty_net import (
+    SO_ATTACH_FILTER,
+    FaultyNet,
+    can_filter,
+    program,
+)
 from k8slite.lab.injection.processes.links import dropped_by_switch, links_of, switch_rules
 from k8slite.lab.targets.resolution import Process, Snapshot
 from raftkv.base.host import Address
@@ -119,6 +124,7 @@ def connects(listener: socket.socket, source: str) -> bool:
         return True
 
 
+@pytest.mark.skipif(not can_filter(), reason="needs CAP_NET_ADMIN to filter TCP sockets")
 def test_a_filter_drops_what_comes_from_there_and_nothing_else() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as taken:
         taken.bind(("127.0.0.9", 0))

@@ -52,6 +52,7 @@ def test_processes_are_still_to_be_had(user: pytest.MonkeyPatch) -> None:
 def test_root_needs_no_user_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.geteuid", lambda: 0)
     monkeypatch.setattr(capabilities, "why_no_containers", lambda directory: "")
+    monkeypatch.setattr(capabilities.requirements, "limits_problem", lambda: None)
     monkeypatch.setattr("k8slite.network.egress.egress_unavailable_reason", lambda: "")
     assert choose("auto", "auto", Path("/root")) == ("oci", "iptables", "", False)
     monkeypatch.setattr("k8slite.network.egress.egress_unavailable_reason", lambda: "no tunnel")

@@ -15,6 +15,10 @@ from k8slite.kubelet.images.merge import merge_layers
 from k8slite.kubelet.images.python_app import find_python, python_recipe
 from k8slite.kubelet.images.python_packages import Selection, select
 from k8slite.kubelet.images.store import ImageStore
+from tests.needs import can_chown
+
+# Outside a user namespace, a non-root user has no containers, so layers are only verified.
+unpacks_layers = pytest.mark.skipif(not can_chown(), reason="needs CAP_CHOWN to unpack layers")
 
 
 def tree(path: Path) -> Path:
@@ -26,6 +30,7 @@ def tree(path: Path) -> Path:
 
 
 @pytest.mark.parametrize("form", ["directory", "tar", "tar.gz"])
+@unpacks_layers
 def test_a_root_becomes_an_image(tmp_path: Path, form: str) -> None:
     root = tree(tmp_path / "root")
     if form != "directory":
@@ -120,6 +125,7 @@ def test_a_package_needs_its_requirements_and_those_of_its_extras(tmp_path):
 
 
 @pytest.mark.slow
+@unpacks_layers
 def test_an_image_has_the_chosen_packages_and_the_included_files(tmp_path):
     venv.create(tmp_path / "env", symlinks=True)
     (site,) = (tmp_path / "env").glob("lib/*/site-packages")

@@ -39,7 +39,7 @@ def test_resets_are_not_tried_where_sockets_cannot_be_copied(tmp_path, monkeypat
     monkeypatch.setattr(os, "environ", dict(os.environ))
     monkeypatch.setattr(full, "_on_cluster", succeed)
     assert resets() == "ok"
-    monkeypatch.setattr(connections, "PIDFD_GETFD", 9999)  # the kernel refuses an unknown call
+    monkeypatch.setattr(connections, "SYS_PIDFD_GETFD", 9999)  # an unknown syscall
     assert resets() == "missing"
 
 

@@ -76,6 +76,7 @@ def test_the_profile_for_ubuntu_is_valid_and_applies_to_k8slite(no_user_namespac
     try:
         sh(re.search(r"To fix containers:\n(.*?)\n\n", said, re.DOTALL)[1].replace("sudo ", ""))
         sh(f"k8slite up {SMALL} --runtime fake")
-        assert "k8slite (unconfined)" in sh("cat /proc/$(pgrep -o k8slite-zygote)/attr/current")
+        profile = sh("cat /proc/$(pgrep -o k8slite-zygote)/attr/current")
+        assert re.match(r"k8slite-\w+ \(unconfined\)", profile)
     finally:
-        sh("k8slite down; apparmor_parser -R /etc/apparmor.d/k8slite; rm /etc/apparmor.d/k8slite")
+        sh("k8slite down; cd /etc/apparmor.d && apparmor_parser -R k8slite-* && rm k8slite-*")

@@ -87,6 +87,7 @@ def test_a_broken_transaction_is_unknown_only_after_its_commit(name, step, commi
                 repeated(lambda: reader("txn", [["r", 1, None]]), ok([["r", 1, elements]]).__eq__)
 
 
+@pytest.mark.tool("redis-server")
 def test_redis_has_written_whatever_its_wait_answers():
     def refuse(near):
         near.sendall(b"-LOADING Redis is loading the dataset in memory\r\n")
