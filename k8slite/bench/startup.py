@@ -2,7 +2,7 @@
 
 Each run starts a fresh cluster with `k8slite up --detach` and deletes it. `up` waits until every
 node is Ready and the service account `default` exists. Memory is the sum of the proportional set
-sizes (PSS) of all processes of the cluster, including the supervisor. Processor time and wake-ups
+sizes (PSS) of all processes of the cluster, including the supervisor. CPU time and wake-ups
 are those of the same processes, over `--measure` seconds. A wake-up is a thread that had gone to
 sleep by itself, as Linux counts it.
 """

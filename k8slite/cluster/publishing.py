@@ -83,7 +83,7 @@ def _why(port: Port, error: OSError) -> str:
 
 
 def first_unprivileged() -> int:
-    """The lowest port on which an ordinary user may listen."""
+    """The lowest port on which a non-root user may listen."""
     try:
         return int(Path("/proc/sys", *UNPRIVILEGED.split(".")).read_text())
     except (OSError, ValueError):

@@ -114,7 +114,7 @@ class ClusterSpec(UpOptions):
     etcd_servers: str = ""
     """The URLs of --store etcd=URL,... `store` is then just "etcd"."""
     user_namespace: bool = False
-    """Whether the nodes are in a user namespace, for ordinary users (`user_namespace.py`)."""
+    """Whether the nodes are in a user namespace, for non-root users (`user_namespace.py`)."""
     node_settings: tuple[NodeSettings, ...] = ()
     """The settings of node 1, 2, ... There may be fewer than nodes, or after `scale` more."""
     vacant: tuple[int, ...] = ()

@@ -149,7 +149,7 @@ def _write(
     if manifest.volumes or manifest.images:
         step(" and ".join(tree for tree in archive.TREES if getattr(manifest, tree)))
         entries = (e for e in archive.entries(file) if e[0].name.partition("/")[0] in archive.TREES)
-        # Pods that are processes of an ordinary user could not read the files of others.
+        # Pods that are processes of a non-root user could not read the files of others.
         owners = spec.bridged or not user_namespace.is_needed()
         user_namespace.as_root(lambda: _unpack(entries, layout.root, owners=owners))
     for name in contents.volumes():

@@ -1,7 +1,7 @@
 """Copies the directories of volumes and images into a backup, and back.
 
 Owners, modes, times, links, pipes and extended attributes are kept, and so are overlayfs' whiteouts
-and opaque directories. Sockets and devices are left out. An ordinary user calls these functions in
+and opaque directories. Sockets and devices are left out. A non-root user calls these functions in
 a user namespace, so that the owners in a backup are always those that containers see.
 """
 

@@ -40,7 +40,7 @@ PROXY_SYNC_SECONDS: Final = 0.1
 """The least time between two syncs of the proxy. They are cheap, and users watch rollouts."""
 DNS_PORT: Final = 53
 HIGH_DNS_PORT: Final = 10053
-"""The DNS port of nodes with loopback addresses, as ordinary users cannot listen on port 53."""
+"""The DNS port of nodes with loopback addresses, as non-root users cannot listen on port 53."""
 RETRY_SECONDS: Final = 5.0
 
 

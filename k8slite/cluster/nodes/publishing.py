@@ -201,7 +201,7 @@ class _Relays:
         if port not in self._aimed:
             self._aimed.add(port)
             self._nursery.start_soon(relay.run, self._nursery)
-        # Where an ordinary user's pods are processes, their nodes serve low ports higher up.
+        # Where a non-root user's pods are processes, their nodes serve low ports higher up.
         usable = [
             Endpoint(each.ip, each.port + PRIVILEGED_OFFSET) if each.port < self._lowest else each
             for each in found

@@ -1,7 +1,7 @@
 """Holds the published ports of a cluster, and hands them to the process that relays them.
 
 The supervisor holds them so that none is lost while that process restarts. It cannot relay them
-itself, since it is outside of the user namespace in which an ordinary user's nodes are.
+itself, since it is outside of the user namespace in which a non-root user's nodes are.
 """
 
 from __future__ import annotations

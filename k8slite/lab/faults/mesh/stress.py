@@ -37,7 +37,7 @@ class _Memory(_Stressor):
 
 @attrs.frozen(kw_only=True)
 class Stressors:
-    cpu: _Cpu | None = option(record(_Cpu), "takes processor time", None)
+    cpu: _Cpu | None = option(record(_Cpu), "consumes CPU time", None)
     memory: _Memory | None = option(record(_Memory), "takes memory", None)
 
     def __attrs_post_init__(self) -> None:

@@ -61,7 +61,7 @@ SCRATCH: Final = Path("/sys")
 
 def _enter_pod(pid: int) -> None:
     """Join the network of the pod's process, with a mount namespace of our own."""
-    # An ordinary user has the right to do so only in the cluster's user namespace.
+    # A non-root user has the right to do so only in the cluster's user namespace.
     names = ("user", "net", "uts") if os.geteuid() else ("net", "uts")
     for descriptor in [os.open(f"/proc/{pid}/ns/{name}", os.O_RDONLY) for name in names]:
         check(libc.setns(descriptor, 0), "enter the pod's namespaces")

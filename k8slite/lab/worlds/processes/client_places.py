@@ -73,7 +73,7 @@ class ProcessLauncher:
         """Translate a cluster process's PID into our PID namespace, or return 0 if it exited."""
         if not self._spec.user_namespace:
             return pid if alive(pid, start) else 0
-        # The cluster of an ordinary user has a PID namespace of its own.
+        # The cluster of a non-root user has a PID namespace of its own.
         for here in (each for each in _all_pids() if start_time(each) == start):
             if str(pid) in _status(here, "NSpid") and _descends(here, holder(self._layout.lock)):
                 return here

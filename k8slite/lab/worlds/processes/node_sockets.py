@@ -1,6 +1,6 @@
 """Creates sockets in node network namespaces, so that loads reach Services as nodes do.
 
-An ordinary user can enter those networks only from within the cluster's user namespace, which a
+A non-root user can enter those networks only from within the cluster's user namespace, which a
 process with threads cannot join. So a child process makes the sockets and passes them over.
 """
 

@@ -1,6 +1,6 @@
 """Applies faults in the relays of Services, for pods that are plain processes.
 
-Such pods use the machine's loopback interface, which an ordinary user cannot filter. But each
+Such pods use the machine's loopback interface, which a non-root user cannot filter. But each
 connection through a Service is relayed by a proxy. There a chunk of data stands for a packet, and
 one that is dropped is tried again later, as TCP would.
 """
