@@ -9,13 +9,18 @@ COMPILE := .venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit
 # The set-up does not precompile the libraries, so Python must be allowed to cache their bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup test-environments test test-long test-all test-failed test-machines test-campaigns quick lint docs site demo soak lock clean
+.PHONY: setup test-environments test test-long test-all test-failed test-machines test-campaigns bytecode quick lint docs site demo soak lock clean
 
 setup:
 	@.ci/setup
 
-test: lint
+test: setup
+	@$(MAKE) --no-print-directory --jobs=2 --assume-old=setup lint bytecode
 	$(LANES) short
+
+# Compiles the tests once, so that the workers do not each do it. They report any error.
+bytecode: setup
+	@$(WITH_VENV) python -m pytest --collect-only >/dev/null 2>&1 || true
 
 test-long:
 	@.ci/setup long
@@ -50,7 +55,7 @@ site: setup
 lint: setup
 	.venv/bin/ruff check $(PACKAGES) tests
 	.venv/bin/ruff format --check $(PACKAGES) tests
-	.venv/bin/mypy --num-workers 2
+	.venv/bin/mypy
 	.venv/bin/lint-imports --no-cache --no-logo
 
 demo:

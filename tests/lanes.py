@@ -108,7 +108,7 @@ def run(lanes):
     for name, (code, seconds) in results.items():
         print(f"{name:12}{'FAILED' if code else 'passed':8}{seconds / 60:.1f}")
     idle = (idle_seconds() - idle_before) / os.cpu_count() / (time.monotonic() - began)
-    print(f"The processors were idle for {idle:.0%} of the time.")
+    print(f"The CPUs were idle for {idle:.0%} of the time.")
     return not any(code for code, _ in results.values())
 
 

@@ -1,4 +1,4 @@
-"""Runs a command as an ordinary user, for tests run by root: `python ordinary.py UID COMMAND...`.
+"""Runs a command as a non-root user, for tests run by root: `python ordinary.py UID COMMAND...`.
 
 The interpreter and this project may be in a directory that only root can read (/root). So the
 command gets its own mounts, in which the path to them is accessible and the rest of such a
@@ -25,18 +25,20 @@ PROJECT: Final = Path(__file__).resolve().parent.parent
 
 
 def as_user(uid: int = UID, *, tun: bool = False) -> tuple[str, ...]:
-    """The prefix that runs a command as this user; empty if we are not root.
+    """The prefix that runs a command as this user; empty without the privileges for that.
 
     `tun`: the user can open /dev/net/tun, without which pods do not reach other machines.
     """
+    from tests.needs import is_privileged  # not importable when this file runs as a script
+
     flags = ("--tun",) if tun else ()
-    return (sys.executable, __file__, *flags, str(uid)) if os.geteuid() == 0 else ()
+    return (sys.executable, __file__, *flags, str(uid)) if is_privileged() else ()
 
 
 def make_home(uid: int = UID) -> Path:
     """Create a directory that the user can access. The caller deletes it."""
     home = Path(tempfile.mkdtemp(prefix="k8slite-home-"))
-    if os.geteuid() == 0:
+    if as_user():
         os.chown(home, uid, uid)
     return home
 

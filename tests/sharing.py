@@ -87,7 +87,7 @@ QUICK: Final = (
     ),
     "tests/k8slite/dns/test_server.py",
     "tests/k8slite/network/test_policy_plan.py",
-    "tests/test_floors.py",
+    "tests/test_layers.py",
 )
 """What `make quick` runs, except for the tests in there that are slow or need root or a tool."""
 

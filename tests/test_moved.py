@@ -46,6 +46,7 @@ def test_a_former_name_is_the_present_one():
                 assert getattr(module, former) is getattr(import_module(home or name), found)
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     "module",
     [

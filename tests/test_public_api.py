@@ -32,6 +32,7 @@ def test_the_listed_names_are_the_exported_ones(module):
     assert [name for name in listed if not hasattr(found, name)] == []
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("module", SECTIONS)
 def test_an_example_prints_what_its_comments_say(module, tmp_path):

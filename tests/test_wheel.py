@@ -41,6 +41,7 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return directory / f"k8slite-{VERSION}"
 
 
+@pytest.mark.long
 @pytest.mark.tool("git")
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="needs a clone")
 def test_the_source_archive_has_the_files_of_the_repository(source: Path) -> None:
@@ -52,6 +53,7 @@ def test_the_source_archive_has_the_files_of_the_repository(source: Path) -> Non
     assert files_in(source) - not_added_yet == listed() - listed("--deleted") | {"PKG-INFO"}
 
 
+@pytest.mark.long
 def test_a_wheel_holds_every_file_of_the_packages(source: Path, tmp_path: Path) -> None:
     info = f"k8slite-{VERSION}.dist-info/"
     with zipfile.ZipFile(build("wheel", source, tmp_path)) as wheel:

@@ -38,6 +38,7 @@ def namespace(running: Cluster) -> str:
     return name
 
 
+@pytest.mark.long
 def test_kr8s(running: Cluster, namespace: str) -> None:
     kr8s = pytest.importorskip("kr8s")
     api = kr8s.api(kubeconfig=str(running.layout.kubeconfig), namespace=namespace)

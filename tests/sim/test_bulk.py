@@ -14,7 +14,7 @@ from tests.sim.bulk import KEYS, slow_down_steps
 from tests.sim.members import cluster
 
 
-@pytest.mark.parametrize("seeds", batches(seeds_of("BULK_SEEDS", "0:200"), 4, short=4, ci=12))
+@pytest.mark.parametrize("seeds", batches(seeds_of("BULK_SEEDS", "0:200"), 2, short=2, ci=12))
 def test_thresholds_change_no_result(seeds, pool):
     played = list(pool.play("bulk", seeds))
     if failures := [each.failure for each in played if each.failure]:

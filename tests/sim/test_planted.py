@@ -8,6 +8,7 @@ from tests.sim import scenario
 from tests.sim.planted import FOUND_BY, PLANTED, found_by
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_planted_bug_is_found(name: str) -> None:
     _, checker = FOUND_BY[name]

@@ -24,7 +24,7 @@ from tests.waiting import until
 SEEDS = seeds_of("STRANGERS_SEEDS", "0:12")
 
 
-@pytest.mark.parametrize("seeds", batches(SEEDS, 4, short=4, ci=4))
+@pytest.mark.parametrize("seeds", batches(SEEDS, 4, short=0, ci=4))
 def test_seeds(seeds, pool):
     if failures := [played.failure for played in pool.play("strangers", seeds) if played.failure]:
         pytest.fail("\n".join(failures), pytrace=False)
@@ -52,6 +52,7 @@ def test_members_that_forward_to_the_client_address_of_the_last_leader_are_caugh
     assert "has writes of another store" in first_failure()
 
 
+@pytest.mark.long
 def test_members_that_believe_every_refusal_are_caught(monkeypatch, caplog):
     monkeypatch.setattr(peers, "refusal_of", lambda *_, **__: None)
     monkeypatch.setattr(peers, "is_credible", lambda *_: True)

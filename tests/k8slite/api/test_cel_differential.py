@@ -116,6 +116,7 @@ def test_node_limit(item, most):
             env.compile(f"[{item * (most + 1)}]")
 
 
+@pytest.mark.sampled(6)
 @pytest.mark.parametrize("form", samples.NESTINGS)
 def test_nesting_limits(form):
     envs = environments()

@@ -46,6 +46,7 @@ def _object(kind: Kind, random: Random) -> Any:
     return decoded
 
 
+@pytest.mark.sampled(20)
 @pytest.mark.parametrize("kind", STORED, ids=lambda kind: kind.resource)
 def test_any_object_has_a_verdict(kind: Kind) -> None:
     random = Random(kind.resource)
@@ -63,6 +64,7 @@ def test_any_object_has_a_verdict(kind: Kind) -> None:
         orjson.dumps(invalid(kind, "a", errors).to_status())
 
 
+@pytest.mark.sampled(20)
 @pytest.mark.parametrize("kind", STORED, ids=lambda kind: kind.resource)
 def test_any_object_has_owners(kind: Kind) -> None:
     random = Random(kind.resource)

@@ -85,8 +85,9 @@ def test_what_cannot_be_is_told_in_one_line(
     assert words in told.err
     assert told.out == ""
     if line:
-        assert told.err.startswith("error: ")
-        assert told.err.count("\n") == 1
+        # Without privileges, a note about the choice of runtime can come first.
+        (error,) = (each for each in told.err.splitlines() if not each.startswith("note: "))
+        assert error.startswith("error: ")
     assert not own_home.exists()
 
 

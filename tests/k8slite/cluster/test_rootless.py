@@ -97,6 +97,7 @@ def test_a_paused_node_is_missed_and_comes_back(whole: Cluster) -> None:
     assert eventually(ready)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("target", ["", "node-9", "apiserver", "raftkv-4", "supervisor"])
 def test_a_target_that_is_none_is_refused_with_those_there_are(whole: Cluster, target: str) -> None:
     code, words = whole.run("chaos", "kill", target)

@@ -328,6 +328,7 @@ async def test_a_storm_changes_nothing(
     assert result.made == expected.made
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("scenario", BY_NAME)
 async def test_a_crash_after_any_write_changes_nothing(
     scenario: str, autojump_clock: trio.testing.MockClock

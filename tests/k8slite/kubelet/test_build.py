@@ -77,6 +77,7 @@ def test_what_is_not_there_is_told(tmp_path: Path) -> None:
     assert store.images() == []
 
 
+@pytest.mark.long
 @pytest.mark.root
 def test_a_python_program_comes_with_its_environment(tmp_path: Path) -> None:
     venv.create(tmp_path / "my env", symlinks=True)
@@ -124,6 +125,7 @@ def test_a_package_needs_its_requirements_and_those_of_its_extras(tmp_path):
         select(["shpo"], [str(tmp_path)])
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @unpacks_layers
 def test_an_image_has_the_chosen_packages_and_the_included_files(tmp_path):

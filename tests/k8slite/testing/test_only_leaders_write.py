@@ -83,6 +83,7 @@ def test_a_leader_that_comes_back_does_not_act(fault: str, acts: Acts, cluster_s
         assert len({act.author for act in acts.of(role)}) == 2, "both have led"
 
 
+@pytest.mark.long
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("role", LED)
 def test_a_leader_whose_clock_is_slow_does_not_act(role: str, acts: Acts) -> None:

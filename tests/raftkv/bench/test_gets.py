@@ -13,6 +13,8 @@ from raftkv.bench.scenarios.gets import Reads, measure
 OPTIONS = LoadOptions(op="get", seconds=1.5, connections=2, keys=50)
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_gets(tmp_path: Path) -> None:
     told = trio.run(measure, Reads([1], [4], OPTIONS, directory=str(tmp_path)))
     (result,) = told["results"]

@@ -33,6 +33,7 @@ def test_chance_is_rarely_called_a_difference_and_a_real_one_is():
     assert with_spread(2000, [1900, 2000, 2200]) == "2,000 ±10%"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 async def test_a_stall_shows_in_all_requests_that_were_due_during_it(tmp_path):
     async def stall(member):

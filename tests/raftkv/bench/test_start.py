@@ -11,6 +11,8 @@ from raftkv.bench.processes import BenchFailed
 from raftkv.bench.scenarios import catchup, start
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 def test_members_start_again_on_what_they_had(tmp_path: Path) -> None:
     starts = start.Starts([0, 50], runs=1, idle=0.0, directory=str(tmp_path))
     empty, filled = trio.run(start.measure, starts)["results"]

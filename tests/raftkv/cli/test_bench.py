@@ -12,6 +12,7 @@ from raftkv.bench.cells import LoadOptions
 from raftkv.bench.scenarios.quorum import Grid, add_arguments, run, run_quorum
 
 
+@pytest.mark.long
 def test_results_have_their_fields_and_the_directory_is_clean(tmp_path: Path) -> None:
     options = LoadOptions(seconds=1.5, connections=2)
     (result,) = run_quorum(Grid([3], [8], options, directory=str(tmp_path)))

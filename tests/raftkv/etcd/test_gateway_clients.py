@@ -85,6 +85,7 @@ def run(program, member):
     return ran.stdout.splitlines()
 
 
+@pytest.mark.long
 def test_patroni_hands_over_its_leader_key(members):
     assert run(PATRONI, members[0]) == ["3 {'ttl': 30}"]
 

@@ -228,6 +228,7 @@ def watch_pods(fronts: Fronts, revision: int) -> None:
         watched.close()
 
 
+@pytest.mark.long
 async def test_progress_is_never_ahead_of_events(tmp_path: Path) -> None:
     async with open_fronts(tmp_path, 3) as fronts:
 

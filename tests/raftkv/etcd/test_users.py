@@ -137,6 +137,7 @@ def test_a_lease_reveals_no_unreadable_keys(follower, ada, foreign_lease):
     assert refusal(follower, "Lease/LeaseLeases", ada) == DENIED
 
 
+@pytest.mark.long
 def test_a_certificate_names_its_user_and_a_member_lends_its_own_to_nobody(tmp_path):
     """CVE-2018-16886."""
     authority = Authority(tmp_path / "ca")
@@ -282,6 +283,7 @@ def test_a_learner_is_moved_and_promoted_through_a_follower(store, follower, ada
         store.must("member remove m4")
 
 
+@pytest.mark.long
 def test_a_login_ignores_an_old_token_and_a_storm_of_them_causes_no_election(store, follower):
     """lua-resty-etcd#122, apisix#2899."""
     old = [("token", "expired.1")]
@@ -300,6 +302,8 @@ def test_a_login_ignores_an_old_token_and_a_storm_of_them_causes_no_election(sto
     assert follower.call("KV/Put", ada, key=b"/app/a").header.raft_term == term
 
 
+@pytest.mark.long
+@pytest.mark.campaign
 @pytest.mark.parametrize("protocol", ["raftkv", "etcd"])
 def test_the_benchmark_logs_in_or_says_why_it_cannot(store, protocol):
     line = f"bench --endpoints {store.endpoints} --protocol {protocol} --rates 50 --seconds 0.2"

@@ -16,6 +16,7 @@ TABLES = {
 }
 
 
+@pytest.mark.sampled(2)
 @pytest.mark.parametrize("name", TABLES)
 def test_tables_are_read_as_people_save_them(tmp_path, name):
     (tmp_path / name).write_text(TABLES[name], "utf-16" if "tsv" in name else "utf-8", newline="")

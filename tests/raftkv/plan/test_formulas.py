@@ -57,6 +57,7 @@ def test_even_sizes_and_two_sites_are_warned_of_and_not_recommended():
     assert (three.warnings, recommend([two, three])) == ([], three)
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(4))
 def test_the_simulated_members_agree_with_the_formulas(seed):
     rng = random.Random(seed)

@@ -86,6 +86,7 @@ def test_thirty_equidistant_sites_take_a_bounded_number_of_assessments(monkeypat
     assert (len(found.placement.sites), len(seen) < 2500) == (5, True)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_distant_sites_are_left_unused():
     flags = "--sites london,frankfurt,washington,tokyo,sydney --client-sites london -o json"

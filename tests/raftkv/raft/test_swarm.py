@@ -99,6 +99,7 @@ def test_worlds_differ() -> None:
     assert len(set(worlds)) > 45
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", PLANTED)
 def test_planted_bugs_are_found(name: str) -> None:
     """This proves that the swarm detects bugs at all."""

@@ -112,6 +112,7 @@ def test_a_write_that_is_acknowledged_after_a_timeout_is_lost(chaos_run, monkeyp
     assert found["logs"]
 
 
+@pytest.mark.long
 def test_a_read_from_an_outdated_cache_is_not_linearizable(chaos_run, monkeypatch):
     find = reads.find
     monkeypatch.setattr(reads, "find", lambda call, version=None: find(call, version=0))

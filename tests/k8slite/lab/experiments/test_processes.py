@@ -152,6 +152,6 @@ def test_an_ordinary_user_gets_sockets_in_the_network_of_a_node():
     command = [*as_user(), sys.executable, "-c", FROM_A_NODE]
     ran = subprocess.run(command, cwd="/", capture_output=True, text=True, check=False)
     if ran.returncode == 77:
-        pytest.skip("ordinary users have no user namespaces here")
+        pytest.skip("needs user namespaces")
     # Only in the new network is the loopback interface down.
     assert ran.stdout == f"{{{errno.ENETUNREACH}}}\n", ran.stderr

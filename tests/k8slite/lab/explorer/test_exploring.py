@@ -84,6 +84,7 @@ def test_the_command_reports_a_bug_and_its_file_repeats_it(tmp_path):
     assert bug["text"] in done.stdout
 
 
+@pytest.mark.long
 def test_an_operator_that_does_not_start_is_inconclusive():
     exploration = explore(f"{PYTHON} -c 'import no_such_module'")
     assert exploration.verdict.exit_code == 3

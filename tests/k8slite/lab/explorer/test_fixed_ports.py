@@ -16,7 +16,7 @@ from tests.campaign.operators.cases import HERE, PLANTED, PYTHON
 pytestmark = [
     pytest.mark.long,
     pytest.mark.tool("kubectl"),
-    pytest.mark.skipif(bool(why_no_namespaces()), reason="needs network namespaces"),
+    pytest.mark.skipif(bool(why_no_namespaces()), reason="needs user namespaces"),
 ]
 
 EXAMPLE = Path(__file__).parents[4] / "examples" / "webhooks"

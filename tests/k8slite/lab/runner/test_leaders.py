@@ -164,6 +164,7 @@ def test_targets_are_resolved_when_their_step_fires():
     assert outcome.verdict.check("leader/db").text == "db-2 is the leader of db at the end"
 
 
+@pytest.mark.sampled(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("roles", "app", "words"),

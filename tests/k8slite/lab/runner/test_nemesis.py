@@ -162,6 +162,7 @@ async def a_class_with_an_effect_is_a_method_and_in_the_menu(run):
         run.cluster.cordon("node-1")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "story",
     [

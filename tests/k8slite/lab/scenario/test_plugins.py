@@ -147,6 +147,7 @@ def test_broken_entry_points_are_left_out_with_a_warning(tmp_path, monkeypatch, 
         assert re.match(f"warning: the entry point .* of points .*{reason}", line)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_file_that_a_plugin_leaves_open_is_flushed_at_the_exit(read, tmp_path):
     read("class Mine(Checker):\n  kind = 'mine'" + CHECK)

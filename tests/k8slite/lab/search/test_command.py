@@ -123,6 +123,7 @@ def test_a_failure_without_any_fault_is_reported_first(chaos, modelled):
     assert "loses writes without any fault" in found["headline"]
 
 
+@pytest.mark.long
 def test_an_interrupted_search_continues_with_the_same_trials(chaos, modelled):
     def interrupt(planned):
         if planned.number == 4:

@@ -34,6 +34,7 @@ def test_a_seed_decides_the_schedules():
     assert trials(0, 12) == searches()[0] != searches()[1]
 
 
+@pytest.mark.long
 def test_short_schedules_come_first():
     for search in searches():
         assert [len(each.schedule.faults) for each in search[:3]] == [1, 2, 4]
@@ -178,6 +179,7 @@ def test_a_schedule_says_what_it_does():
     )
 
 
+@pytest.mark.long
 def test_the_first_trials_leave_out_no_kind():
     for seed in range(30):
         kinds = [{each.kind for each in trial.schedule.faults} for trial in trials(seed, 6)]

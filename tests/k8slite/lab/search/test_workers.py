@@ -122,6 +122,8 @@ def test_trials_that_share_files_of_the_machine_run_alone(volume, is_alone, tmp_
         f"  - {{apiVersion: v1, kind: Pod, metadata: {{name: p}}, spec: {pod}}}\n"
     )
     experiment = plan(read_scenario(tmp_path / "s.yaml"))
-    confined = attrs.evolve(experiment, spec=attrs.evolve(experiment.spec, runtime="oci"))
+    confined = attrs.evolve(
+        experiment, spec=attrs.evolve(experiment.spec, runtime="oci", proxy="iptables")
+    )
     assert (jobs_of(confined) == 1) == is_alone
     assert jobs_of(attrs.evolve(confined, is_new=False)) == 1

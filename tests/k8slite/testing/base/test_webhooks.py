@@ -15,7 +15,7 @@ from k8slite.testing import ApiError, WaitFailed, open_light
 from tests.ordinary import UID, as_user, make_home
 
 pytestmark = pytest.mark.slow
-isolating = pytest.mark.skipif("namespaces.why_no_namespaces()", reason="needs network namespaces")
+isolating = pytest.mark.skipif("namespaces.why_no_namespaces()", reason="needs user namespaces")
 
 DENYING = """
 import http.server, json, ssl, sys, tempfile
@@ -156,7 +156,7 @@ def test_namespaces_keep_the_user_and_the_machine_as_they_are(is_ordinary):
             command = [*prefix, sys.executable, "-c", OUTSIDE, *arguments]
             with subprocess.Popen(command, cwd=home, stdout=subprocess.PIPE, text=True) as process:
                 if not (first := process.stdout.readline()) and process.wait() == 77:
-                    pytest.skip("ordinary users get no namespaces")
+                    pytest.skip("needs user namespaces")
                 with server.accept()[0] as connection:
                     connection.setsockopt(
                         socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)

@@ -414,6 +414,7 @@ async def the_former_spellings_keep_their_meaning(cluster):
     assert process.starts == 2
 
 
+@pytest.mark.long
 @pytest.mark.sampled(9)
 @pytest.mark.parametrize("function", STORIES, ids=lambda function: function.__name__)
 def test_story(outcomes, function):
