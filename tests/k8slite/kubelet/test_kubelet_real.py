@@ -182,7 +182,6 @@ async def test_labels_that_change_are_seen_at_once(root: Path) -> None:
         await node.until(lambda: "new" in log_of(root))
 
 
-@pytest.mark.long
 @ALL
 async def test_a_new_kubelet_adopts_without_restarting(kind: str, root: Path) -> None:
     api = KubeletApi()
@@ -356,7 +355,6 @@ async def test_a_lost_sandbox_is_made_anew(root: Path) -> None:
         await node.until(lambda: node.condition("Ready") == "True")
 
 
-@pytest.mark.long
 @ALL
 async def test_after_a_crash_of_the_machine_containers_have_been_restarted(
     kind: str, root: Path
