@@ -342,7 +342,8 @@ def run(arguments: argparse.Namespace) -> int:
     tune_collector()
     gc.callbacks.append(Freezer(memory_bytes))
     with stretching(Meter()):
-        trio.run(serve, config, retention, further, metrics)
+        allows_plain = getattr(arguments, "allow_plaintext_peers", False)
+        trio.run(serve, config, retention, further, metrics, allows_plain)
     return 0
 
 
@@ -360,6 +361,7 @@ async def serve(
     retention: Retention | None = None,
     further_addresses: Sequence[Address] = (),
     metrics: Sequence[tuple[Address, bool]] = (),
+    allow_plaintext_peers: bool = False,
 ) -> None:
     """Run a member until a signal arrives, then transfer leadership and stop."""
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals, direct_polling():
@@ -371,7 +373,7 @@ async def serve(
             gc.collect()
             gc.freeze()
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(peer_tls.follow, server)
+                nursery.start_soon(peer_tls.follow, server, allow_plaintext_peers)
                 if retention is not None:
                     nursery.start_soon(_compact, server, retention)
                 if config.priority:

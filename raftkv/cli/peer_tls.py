@@ -115,15 +115,18 @@ async def record_start(server: Server) -> Stage | None:
     return stage
 
 
-async def follow(server: Server) -> None:
-    """Finish a migration: once every peer uses TLS, require it from then on."""
+async def follow(server: Server, allow_plaintext_peers: bool = False) -> None:
+    """Finish a migration: once every peer uses TLS, require it from then on.
+
+    With `allow_plaintext_peers`, TLS is required only from the next start without that flag.
+    """
     config, stage = server.config, await record_start(server)
     if stage is Stage.PLAINTEXT and config.peer_tls is not None:
         log.warning("the peer URL is http, so other members connect without TLS")
     elif stage is Stage.MIGRATING:
         while not _all_have_tls(server):
             await trio.sleep(config.tick_seconds)
-        server.peers.encryption.allows_plain = False
+        server.peers.encryption.allows_plain = allow_plaintext_peers
         await _write_stage(config.data_dir, Stage.REQUIRED)
         log.info("all peers use TLS")
 

@@ -124,6 +124,18 @@ def test_a_migration_survives_restarts_and_is_undone_only_on_request(tmp_path):
         store.must("put a 4")
 
 
+@pytest.mark.long
+def test_plaintext_peers_stay_allowed_on_a_member_without_a_recorded_stage(tmp_path):
+    """Release 1.2 wrote no `peer-tls` file for a member that was founded with TLS."""
+    tls = peer_flags(*Authority(tmp_path / "pki").files("member"))
+    with open_store(tmp_path, 2, started=False) as store:
+        listed = store.initial_cluster.replace("http:", "https:")
+        store.start(flags=[*tls, "--initial-cluster", listed, "--allow-plaintext-peers"])
+        eventually(lambda: "all peers use TLS" in store.log("m1"))
+        restart(store, "m2", "http")
+        store.must("put a 1")
+
+
 def test_members_forward_whatever_their_client_urls_and_certificates_are(tmp_path):
     """No member has a certificate that another's client port accepts, nor its true address."""
     with open_store(tmp_path, 2, started=False) as store:
