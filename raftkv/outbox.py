@@ -181,11 +181,17 @@ class Outbox:
 class DirectOutbox(Outbox):
     """An outbox whose messages are not encoded: one task of this process takes them."""
 
-    __slots__ = ("_queue",)
+    __slots__ = ("_last_large", "_queue")
 
     def __init__(self) -> None:
         super().__init__()
         self._queue: deque[tuple[Sequence[Any], int]] = deque()
+        self._last_large: Sequence[Any] | None = None
+
+    @property
+    def holds_large(self) -> bool:
+        """Whether a message from `add_large` has not been taken yet."""
+        return self._last_large is not None
 
     @property
     def crowded(self) -> bool:
@@ -197,10 +203,17 @@ class DirectOutbox(Outbox):
         self._packed_bytes += size
         self._wakeup.set()
 
+    def add_large(self, message: Sequence[Any], size: int) -> None:
+        """Queue a message that may refer to far more memory than its `size`."""
+        self._last_large = message
+        self.add(message, size)
+
     async def take(self) -> Sequence[Any]:
         """Wait for the next message."""
         while not self._queue:
             await self._wakeup.wait()
         message, self._flying_bytes = self._queue.popleft()
+        if message is self._last_large:
+            self._last_large = None
         self._sent()
         return message

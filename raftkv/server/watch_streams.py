@@ -222,18 +222,28 @@ class WatchStreams:
         """Send long lists of events, except to watches that are cancelled between the steps."""
         stripped: dict[int, list[Event]] = {}
         packed: dict[int, bytes] = {}
+        value_bytes: dict[int, int] = {}
+        # Rows only refer to the store's values, but unread rows keep them alive after a compaction.
+        stalled = {
+            session
+            for session, _, _ in pushes
+            if isinstance(session, DirectSession) and session.outbox.holds_large
+        }
         for (session, identity, prev_kv), (matched, streams) in pushes.items():
             if not prev_kv and identity not in stripped:
                 stripped[identity] = yield from _without_previous(matched)
             rows = matched if prev_kv else stripped[identity]
             if not isinstance(session, DirectSession) and id(rows) not in packed:
                 packed[id(rows)] = yield from _pack_in_steps(rows)
+            if session in stalled and id(rows) not in value_bytes:
+                value_bytes[id(rows)] = yield from _count_value_bytes(rows)
             client_ids = [each.client_id for each in streams if each.watch.id in self._streams]
             if not client_ids:
                 continue
-            if isinstance(session, DirectSession):  # The rows only refer to the store's pairs.
+            if isinstance(session, DirectSession):
                 message = [0, client_ids, EVENTS, rows[-1][1][3], rows]
-                session.outbox.add(message, REFERENCE_BYTES * len(rows))
+                retained = value_bytes[id(rows)] if session in stalled else 0
+                session.outbox.add_large(message, REFERENCE_BYTES * len(rows) + retained)
             else:
                 session.outbox.add_packed(_push(client_ids, packed[id(rows)]))
                 yield
@@ -243,6 +253,9 @@ class WatchStreams:
         self._tell()
         for watch in self.hub.replace_machine(machine):
             self._lag(watch.id)
+        # The hub syncs a watch that has read all history, but `_step` may still be sending that.
+        for watch_id in self._behind:
+            self.hub.fall_behind(watch_id, self._streams[watch_id].watch.next_revision)
 
     def _lag(self, watch_id: int) -> None:
         self._behind[watch_id] = None
@@ -362,6 +375,14 @@ def _without_previous(events: Sequence[Event]) -> Steps[list[Event]]:
             yield
         rows += [(kind, pair, None) for kind, pair, _ in part]
     return rows
+
+
+def _count_value_bytes(events: Sequence[Event]) -> Steps[int]:
+    size = 0
+    for part in slices(events):
+        size += sum(len(pair[1]) + (len(old[1]) if old else 0) for _, pair, old in part)
+        yield
+    return size
 
 
 def _pack_in_steps(events: Sequence[Event]) -> Steps[bytes]:

@@ -6,15 +6,20 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
+import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from raftkv.base.streams import Flusher
 from raftkv.client import prefix_end
 from raftkv.mvcc.machine import Machine
-from raftkv.server.connections import Session
+from raftkv.mvcc.steps import finish
+from raftkv.outbox import CROWDED_BYTES
+from raftkv.server.connections import DirectSession, Session
 from raftkv.server.watch_streams import RECEIVER_SECONDS, WatchStreams
 from raftkv.wire.framing import unpack
+from raftkv.wire.protocol import PREV_KV
+from tests.raftkv.thresholds import shrink
 
 
 class Bench:
@@ -89,3 +94,41 @@ async def test_now_is_what_is_applied_not_what_was_told(mock_clock: MockClock) -
         await wait_all_tasks_blocked()
         assert pushes(early) == [(1, [2]), (1, [3])]
         assert pushes(late) == [(1, [3])]
+
+
+async def test_a_lagging_watch_survives_a_snapshot_at_the_same_revision(monkeypatch) -> None:
+    shrink(monkeypatch, history_events=1)
+    bench = Bench()
+    bench.put(b"k1", b"k2")
+    bench.streams.notify(bench.machine.apply(["delete", b"k", b"l", False])[1])
+    session = bench.session()
+    bench.streams.create(session, 1, [1, "watch", 7, b"k", b"l", 4, 0])
+    finish(bench.streams._step(session.watches[7]))
+    assert bench.streams.behind == 1
+
+    bench.streams.replace_machine(bench.machine)
+    finish(bench.streams._step(session.watches[7]))
+    bench.put(b"k3")
+    assert (pushes(session), bench.streams.behind) == ([(7, [4, 4]), (7, [5])], 0)
+
+
+@pytest.mark.parametrize(
+    ("options", "reads", "behind"), [(PREV_KV, False, 2), (PREV_KV, True, 0), (0, False, 0)]
+)
+async def test_only_unread_values_of_large_revisions_make_a_watch_fall_behind(
+    monkeypatch, options, reads, behind
+) -> None:
+    shrink(monkeypatch, step_keys=2)
+    bench, value = Bench(), bytes(CROWDED_BYTES // 4)
+    for number in range(30):
+        bench.streams.notify(bench.machine.apply(["put", b"k%02d" % number, value, 0, False])[1])
+    session = DirectSession(1, lambda *_: None)
+    for watch_id, end in enumerate((b"l", b"m")):
+        bench.streams.create(session, 1, [1, "watch", watch_id, b"k", end, 0, options])
+    for prefix in (b"k0", b"k1", b"k2"):
+        deletion = ["delete", prefix, prefix_end(prefix), False]
+        finish(bench.streams.notify_in_steps(finish(bench.machine.apply_in_steps(deletion))[1]))
+        bench.put(b"k")
+        while reads and session.outbox.unsent_bytes:
+            await session.receive()
+    assert bench.streams.behind == behind
