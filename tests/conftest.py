@@ -165,7 +165,7 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_terminal_summary(terminalreporter) -> None:
     skipped = terminalreporter.stats.get("skipped", ())
-    if reasons := [report.longrepr[2].removeprefix("Skipped: ") for report in skipped]:
+    if reasons := [needs.skip_reason(report) for report in skipped]:
         terminalreporter.section("skipped tests, and how to enable them")
         terminalreporter.line("\n".join(needs.summarize_skips(reasons)))
 

@@ -76,6 +76,12 @@ def missing_tool(name):
     pytest.skip(f"needs {name} on PATH")
 
 
+def skip_reason(report):
+    """Return why a test was skipped, or else its name, because pytest-trio can drop the reason."""
+    _, _, message = report.longrepr
+    return message.partition("Skipped: ")[2] or f"see {report.nodeid.partition('[')[0]}"
+
+
 def summarize_skips(reasons):
     """Return a line for each reason, most common first. All missing programs share one line."""
     tools = sorted({found[1] for each in reasons if (found := MISSING_TOOL.fullmatch(each))})
