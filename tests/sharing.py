@@ -22,6 +22,7 @@ ISOLATED: Final = (
             "publishing", "root", "services", "system_pods", "workloads",
         )
     ),
+    "tests/clients/test_kubectl.py",
     "tests/differential/test_recorded.py",
     "tests/examples/test_ml.py",
     "tests/examples/test_plugin.py",
@@ -34,6 +35,8 @@ ISOLATED: Final = (
     "tests/k8slite/lab/search/test_real.py",
     "tests/k8slite/lab/search/test_real_points.py",
     "tests/k8slite/network/test_policy_kernel.py",
+    "tests/raftkv/cli/",
+    "tests/raftkv/etcd/",
     "tests/test_lessons.py",
 )  # fmt: skip
 """The files whose long tests run in namespaces of their own, beside those of the lane `main`.

@@ -16,7 +16,11 @@ DEMO = (sys.executable, "-m", "k8slite.cli.main", "demo")
 @pytest.mark.slow
 @pytest.mark.machine
 @pytest.mark.parametrize(
-    "runtime", ["auto", pytest.param("process", marks=[pytest.mark.long, pytest.mark.root])]
+    "runtime",
+    [
+        "auto",
+        pytest.param("process", marks=[pytest.mark.long, pytest.mark.campaign, pytest.mark.root]),
+    ],
 )
 def test_the_demo_passes(runtime: str) -> None:
     """`auto` runs containers as root, and processes otherwise."""
