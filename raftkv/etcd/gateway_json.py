@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from google.protobuf.message import DecodeError
 
+from raftkv.base import base64url
 from raftkv.base.grpc.protocol import MESSAGE_BYTES_MAX, GrpcError, Status
 from raftkv.etcd.users import USER_ROUTES
 
@@ -202,7 +203,7 @@ def _base64(text: str) -> bytes | None:
     text = text.replace("\r", "").replace("\n", "")
     alphabet = b"-_" if "-" in text or "_" in text else b"+/"
     try:
-        data = base64.b64decode(text + "=" * (-len(text) % 4), alphabet)
+        data = base64url.decode(text)
     except ValueError:
         return None
     written = base64.b64encode(data, alphabet).decode()

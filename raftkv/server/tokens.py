@@ -19,6 +19,7 @@ from typing import Final, Protocol
 
 import attrs
 
+from raftkv.base import base64url
 from raftkv.errors import InvalidAuthToken, Unavailable
 from raftkv.mvcc.auth import AuthTable
 from raftkv.mvcc.permissions import Principal
@@ -94,7 +95,7 @@ class Tokens:
         body, _, signature = token.partition(".")
         if not hmac.compare_digest(signature, _signature(table.secret, body)):
             raise InvalidAuthToken
-        fields, revision, issued_at = unpack(base64.urlsafe_b64decode(body + "=="))
+        fields, revision, issued_at = unpack(base64url.decode(body))
         if revision > table.revision:
             raise Unavailable("etcdserver: this member lacks the latest users and roles")
         if issued_at is None:

@@ -6,7 +6,6 @@ Connect, webhook. Owns a cache of examined certificates.
 
 from __future__ import annotations
 
-import base64
 import hashlib
 from collections.abc import Callable
 from typing import Any
@@ -27,6 +26,7 @@ from k8slite.apiserver.http.message import Request
 from k8slite.apiserver.user import ANONYMOUS, User
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
+from raftkv.base import base64url
 
 __all__ = ["Authenticator", "Authenticators"]
 
@@ -144,7 +144,7 @@ def _websocket_token(request: Request) -> str:
         if protocol.strip().startswith(prefix):
             text = protocol.strip().removeprefix(prefix)
             try:
-                return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)).decode()
+                return base64url.decode(text).decode()
             except ValueError:
                 return ""
     return ""

@@ -35,6 +35,7 @@ from k8slite.apiserver.http.request_info import is_true
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.events import Attribute
+from raftkv.base import base64url
 
 __all__ = [
     "ListOptions",
@@ -237,7 +238,7 @@ def encode_continue(revision: int, start: str) -> str:
 def decode_continue(text: str) -> tuple[int, str]:
     """Return (revision, start). Raises ApiError 400."""
     try:
-        token = orjson.loads(base64.urlsafe_b64decode(text + "=" * (-len(text) % 4)))
+        token = orjson.loads(base64url.decode(text))
         revision, start = token["rv"], token["start"]
     except (ValueError, KeyError, TypeError, binascii.Error):
         revision = start = None
