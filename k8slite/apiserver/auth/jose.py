@@ -5,13 +5,14 @@ PyJWT reads keys and checks signatures. It is imported when the first token arri
 
 from __future__ import annotations
 
-import base64
 import binascii
 from typing import Any
 
 import orjson
 from attrs import frozen
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
+
+from raftkv.base import base64url
 
 __all__ = ["InvalidToken", "Token", "read_key_set", "read_keys", "read_token", "verifies"]
 
@@ -102,4 +103,4 @@ def verifies(key: PublicKey, token: Token) -> bool:
 
 
 def _decode(text: str) -> bytes:
-    return base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
+    return base64url.decode(text, validate=True)

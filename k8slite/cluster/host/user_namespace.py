@@ -19,6 +19,7 @@ import signal
 import stat
 import subprocess
 import tempfile
+import warnings
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, NoReturn
@@ -261,7 +262,9 @@ def as_root(work: Callable[[], None]) -> None:
 def _in_child(work: Callable[[], None], flags: int = 0) -> ProbeFailed | None:
     """Run a function in a child process, as root of new namespaces. Return its failure, if any."""
     reader, writer = os.pipe2(os.O_CLOEXEC)
-    parent, pid = os.getpid(), os.fork()
+    # A test runner may have threads and treat warnings as errors. The child needs no thread.
+    with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+        parent, pid = os.getpid(), os.fork()
     if pid == 0:
         try:
             try:
