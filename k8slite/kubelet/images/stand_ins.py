@@ -143,7 +143,7 @@ def rename(program: bytes, applets: Sequence[str], hidden: Collection[str]) -> b
     preserved.
     """
     names = [_hidden(name) if name in hidden else name for name in applets]
-    old, new = (b"\0" + "\0".join(each).encode() + b"\0" for each in (applets, names))
+    old, new = ("\0".join(each).encode() + b"\0" for each in (applets, names))
     if program.count(old) != 1 or names != sorted(set(names)):
         return None
     return program.replace(old, new)
