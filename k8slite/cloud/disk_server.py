@@ -134,7 +134,7 @@ class Server:
 
     def __init__(self, fuse: int, image: int, control: int, undo: int | None = None) -> None:
         self._fuse, self._control = fuse, control
-        self._image = Image(image, os.memfd_create("undo") if undo is None else undo)
+        self._image = Image(image, _libc.memfd_create(b"undo", 0) if undo is None else undo)
         self._power = ON
         self._has_committed = False
 

@@ -7,7 +7,6 @@ process is marked as one of the cluster, so whoever else cleans up ends it first
 from __future__ import annotations
 
 import contextlib
-import os
 import select
 import sys
 from pathlib import Path
@@ -16,12 +15,13 @@ from k8slite.cloud.disks import home_of
 from k8slite.cluster import lock
 from k8slite.cluster.launcher import cleanup
 from k8slite.cluster.layout import Layout
+from raftkv.base.linux.syscalls import pidfd_open
 
 
 def main(name: str, root: str) -> None:
     layout = Layout(Path(root))
     with contextlib.suppress(ProcessLookupError):
-        select.select([os.pidfd_open(lock.holder(layout.lock))], [], [])
+        select.select([pidfd_open(lock.holder(layout.lock))], [], [])
     if home_of(layout.volumes).exists():
         cleanup.clean(name, layout)
 

@@ -23,7 +23,7 @@ from k8slite.cluster.balancer import balance
 from k8slite.cluster.processes.protocol import SetRotation
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.timings import Timings
-from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, syscall
+from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, pidfd_open, syscall
 
 __all__ = ["balance_apiservers"]
 
@@ -96,7 +96,7 @@ def _is_stopped(pid: int) -> bool:
 
 def _end_connections(pid: int, port: int) -> None:
     """Shut down the connections that a process has accepted on a port. Raises OSError."""
-    process = os.pidfd_open(pid)
+    process = pidfd_open(pid)
     try:
         for path in Path(f"/proc/{pid}/fd").iterdir():
             if not path.is_socket():

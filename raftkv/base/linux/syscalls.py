@@ -90,3 +90,14 @@ def checked(result: int, action: str = "") -> int:
 def syscall(number: int, *arguments: object) -> int:
     """Make a syscall by its number, and return its result. Raises OSError."""
     return checked(libc.syscall(ctypes.c_long(number), *arguments))
+
+
+def pidfd_open(pid: int) -> int:
+    """Open a process. Portable Python builds, such as conda-forge's, lack `os.pidfd_open`."""
+    return syscall(SYS_PIDFD_OPEN, pid, 0)
+
+
+def memfd_create(name: str) -> int:
+    """Create a file in memory. Portable Python builds lack `os.memfd_create`."""
+    close_on_exec = 1
+    return checked(libc.memfd_create(name.encode(), close_on_exec))

@@ -12,6 +12,7 @@ import attrs
 import trio
 
 from raftkv.base.host import Address
+from raftkv.base.linux.syscalls import memfd_create
 from raftkv.base.nursery import open_background
 from raftkv.bench.hosts.certificates import issue
 from raftkv.bench.hosts.ssh import Host, Session, open_session
@@ -119,7 +120,7 @@ async def _wait_joined(members: Sequence[_Member], tls: TlsFiles) -> None:
 @contextlib.contextmanager
 def _in_memory(text: str) -> Iterator[str]:
     """Yield the path of a file that disappears with this process, even after SIGKILL."""
-    with open(os.memfd_create("raftkv-bench"), "w") as file:
+    with open(memfd_create("raftkv-bench"), "w") as file:
         file.write(text)
         file.flush()
         yield f"/proc/{os.getpid()}/fd/{file.fileno()}"

@@ -68,12 +68,21 @@ def vectored(number):
 
 
 def flagged(number):
-    flags = os.RWF_APPEND | (os.RWF_DSYNC if IS_CAREFUL else 0)
-    write_all(number, lambda data, at: os.pwritev(log(), [data], 0, flags))
+    """Use libc's pwritev2, because portable Python builds do not support its flags."""
+    append, data_sync = 0x10, 0x2
+    flags = append | (data_sync if IS_CAREFUL else 0)
+
+    def write(data, at):
+        vector = (ctypes.c_long * 2)(ctypes.addressof(ctypes.c_char.from_buffer(data)), len(data))
+        if (written := libc.pwritev2(log(), vector, 1, ctypes.c_long(0), flags)) < 0:
+            raise OSError(ctypes.get_errno(), "pwritev2")
+        return written
+
+    write_all(number, write)
 
 
 def copied(number):
-    source, fd = os.memfd_create("record"), log()
+    source, fd = libc.memfd_create(b"record", 0), log()
     os.write(source, record(number))
     os.lseek(fd, number * SIZE, os.SEEK_SET)
     write_all(number, lambda data, at: os.sendfile(fd, source, at % SIZE, 1 << 30))

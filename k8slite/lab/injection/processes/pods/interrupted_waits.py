@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 from k8slite.lab.injection.processes.pods import clock_threads as threads
 from k8slite.lab.injection.processes.pods import system_calls
 from k8slite.lab.injection.processes.pods.system_calls import Entry
-from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, libc
+from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, libc, pidfd_open
 
 ERESTARTNOHAND: Final = 514
 FOLLOWED_CALLS: Final = 500
@@ -125,7 +125,7 @@ def _timeout(tid: int, entry: Entry) -> float:
 def _socket_timeout(tid: int, fd: int, option: int) -> float:
     """A timeout of another process's socket. Raises OSError for any other kind of file."""
     value = ctypes.create_string_buffer(16)
-    process = os.pidfd_open(int(threads.status_of(tid)["Tgid"]))
+    process = pidfd_open(int(threads.status_of(tid)["Tgid"]))
     copy = libc.syscall(SYS_PIDFD_GETFD, process, fd, 0)
     os.close(process)
     size = ctypes.c_int(len(value))
