@@ -85,9 +85,14 @@ class Maintainer:
             if has_run and not is_command and id_ not in self._replacing:
                 has_run, error = False, f"no pod was replaced: {error or 'none was running'}"
             journal.write(FaultEvidence(journal.now(), id_, error or "it succeeded", has_run, keys))
-        is_disturbed = self._nemesis.has_struck or self._begun > 1
+        is_disturbed = self._begun > 1 or (bool(error) and await self._has_fault_begun())
         # Pods that Kubernetes has replaced and that do not come back are the checkers' concern.
         return error if has_run and is_command and not is_disturbed else ""
+
+    async def _has_fault_begun(self) -> bool:
+        if not self._nemesis.has_struck:
+            await self._nemesis.update()  # a command may have injected one since the last poll
+        return self._nemesis.has_struck
 
     async def _pods_for(self, step: Maintenance, app: App, client: Client) -> list[PodInfo]:
         """The pods that a task works on. Raises CannotInject."""
@@ -140,7 +145,7 @@ class Maintainer:
             # A change that a fault has interrupted goes on when its command is repeated.
             while True:
                 result = await self._k8slite("scale", "--control-planes", str(size), *cluster)
-                if not (result.code and self._nemesis.has_struck):
+                if not (result.code and await self._has_fault_begun()):
                     break
                 self._log(result)
                 await trio.sleep(RETRY_SECONDS)

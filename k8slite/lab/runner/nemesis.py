@@ -96,7 +96,7 @@ class RunningFault:
     @property
     def only_observes(self) -> bool:
         """Whether it is a trace, which no verdict may take for a cause."""
-        return type(self.injection.fault.effect) is Traced
+        return _only_observes(self.injection.fault)
 
     @property
     def singled_out(self) -> tuple[str, ...]:
@@ -108,6 +108,15 @@ class RunningFault:
     @property
     def is_armed(self) -> bool:
         return not (self.started.is_set() or self.only_observes)
+
+
+@attrs.frozen(eq=False)
+class _Request:
+    """A fault that is being injected. Its effects can show before the injector replies."""
+
+    fault: Fault
+    name: str
+    done: trio.Event = attrs.field(factory=trio.Event)
 
 
 class Nemesis:
@@ -130,6 +139,7 @@ class Nemesis:
         self._spare_ids = itertools.count(-1, -1)
         self._opened = self._updated = world.host.now()
         self._starting = 0
+        self._requests: list[_Request] = []
         self._is_in_charge = False
         self.find_pods: Callable[[list[AppPods]], Awaitable[list[Target]]] = _without_apps
         """Resolves targets such as `leader:NAME`. Raises CannotInject."""
@@ -142,8 +152,29 @@ class Nemesis:
 
     @property
     def has_struck(self) -> bool:
-        """Whether any fault has begun, or may strike at any moment."""
-        return not all(each.only_observes for each in self.recorded.values())
+        """Whether any fault has been requested, even if its injection has not returned yet."""
+        faults = [each.injection.fault for each in self.recorded.values()]
+        faults += [each.fault for each in self._requests]
+        return not all(map(_only_observes, faults))
+
+    def is_running(self, name: str) -> bool:
+        """Whether a fault with this step name has been requested and has not ended."""
+        is_requested = any(each.name == name for each in self._requests)
+        return is_requested or any(each.name == name for each in self.active.values())
+
+    async def heal_matching(self, matches: Callable[[Fault, str], bool]) -> None:
+        """Heal the faults that match by value and step name, including any being injected."""
+
+        def matching() -> list[RunningFault]:
+            return [f for f in self.active.values() if matches(f.injection.fault, f.name)]
+
+        requests = [each for each in self._requests if matches(each.fault, each.name)]
+        await self.update()
+        # Active faults go first, because a request may be waiting for a leader that they block.
+        await self.heal(matching())
+        for request in requests:
+            await request.done.wait()
+            await self.heal(matching())
 
     def spare_id(self) -> int:
         """An id for the records of something that the cluster does not know as a fault."""
@@ -173,8 +204,16 @@ class Nemesis:
 
     async def begin(self, fault: Fault, name: str = "") -> RunningFault:
         """Like `start`, but a fault that cannot be injected leaves no record."""
+        self._requests.append(request := _Request(fault, name))
+        try:
+            return await self._inject(fault, name)
+        finally:
+            self._requests.remove(request)
+            request.done.set()
+
+    async def _inject(self, fault: Fault, name: str) -> RunningFault:
         on_pods, choices = await self._with_pods(fault)
-        if self.before_fault is not None:
+        if self.before_fault is not None and not _only_observes(fault):
             await self.before_fault()
         asked = self._journal.now()
         sent = StandIn.of(on_pods) if isinstance(on_pods, ScriptedFault) else on_pods
@@ -375,6 +414,10 @@ class Nemesis:
 
 async def _without_apps(targets: list[AppPods]) -> list[Target]:
     raise CannotInject(f"{targets[0]} needs a scenario that declares {targets[0].app} in `apps`")
+
+
+def _only_observes(fault: Fault) -> bool:
+    return type(fault.effect) is Traced
 
 
 def _key(injection: Injection) -> tuple[int, float]:

@@ -160,11 +160,7 @@ class _Steps:
             case s.Wait():
                 await trio.sleep(step.seconds)
             case s.Heal():
-                await self.nemesis.update()
-                active = self.nemesis.active.values()
-                await self.nemesis.heal(
-                    each for each in active if step.ends(s.Inject(each.injection.fault, each.name))
-                )
+                await self.nemesis.heal_matching(lambda f, name: step.ends(s.Inject(f, name)))
             case s.Run():
                 return await run_command(step, self.world, self.journal, self.directory)
             case s.Apply() | s.Delete():
@@ -205,8 +201,7 @@ class _Steps:
         return f"not within {duration_text(step.timeout)}: {seen}", cause.value
 
     def _has_ended(self, name: str) -> bool:
-        running = [each.name for each in self.nemesis.active.values()]
-        return name not in running and not any(task.name == name for task in self.tasks)
+        return not (self.nemesis.is_running(name) or any(task.name == name for task in self.tasks))
 
     def _lacks_majority(self, app: str) -> bool:
         """Whether faults that only a later step heals keep most pods from an election.

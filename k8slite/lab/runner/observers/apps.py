@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import random
+from collections import deque
 from collections.abc import Iterable
 from typing import Final
 
@@ -26,6 +27,7 @@ from raftkv.base.starvation import stretched
 
 __all__ = ["AppObserver"]
 
+FORMER_LEADERS_MAX: Final = 16
 POLL_SECONDS: Final = 0.1
 ELECTION_SECONDS: Final = 30.0
 """How long a step waits for a leader to aim at."""
@@ -62,6 +64,9 @@ class AppObserver:
         self._recorded: tuple[object, ...] = ()
         self._deposed: _Member | None = None
         """The leader that a fault has hit last, or else the first one."""
+        self._leader: _Member | None = None
+        self._former_leaders: deque[tuple[_Member, float]] = deque(maxlen=FORMER_LEADERS_MAX)
+        """Recent leaders, each with the time at which it was seen to stop leading."""
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         async with trio.open_nursery() as nursery:
@@ -136,15 +141,21 @@ class AppObserver:
         )
 
     def _record(self, earliest: float | None = None) -> None:
+        former, self._leader = self._leader, next(reversed(self._leaders()), None)
+        if former is not None and former is not self._leader:
+            self._former_leaders.append((former, self._journal.now()))
         state = self._state()
         if state[1:] != self._recorded:
             self._recorded = state[1:]
             self._journal.write(state._replace(earliest=earliest))
 
     def saw_fault(self, fault: FaultStarted) -> None:
-        for leader in self._leaders()[-1:]:
+        """Note which leader a fault has hit. It may be gone by the time that the record comes."""
+        former = [leader for leader, until in self._former_leaders if until >= fault.t]
+        for leader in (*former, *self._leaders()[-1:]):
             if {leader.pod.key, leader.pod.node} & fault.aims:
                 self._deposed = leader
+                return
 
     @property
     def pods(self) -> set[str]:

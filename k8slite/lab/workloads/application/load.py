@@ -297,6 +297,10 @@ class Driver(w.LoadClient):
         elif type(record) is AppState and record.app == self.app:
             self.leaders = record.leaders
 
+    async def before_fault(self) -> None:
+        """Expect errors from now on. Subclasses that override this must call `super()` last."""
+        self.pool.is_strict = False  # a fault takes effect before its record is written
+
     def _note_outcome(self, client: Client, operation: Operation, answer: Answer) -> None:
         pool, key = self.pool, (client.pod, self.load.is_write(operation))
         if answer.outcome == "ok":

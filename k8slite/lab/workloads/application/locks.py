@@ -216,6 +216,7 @@ class _LockDriver(Driver):
         with trio.move_on_after(HOLDER_SECONDS):
             while not self._is_held:
                 await trio.sleep(POLL_SECONDS)
+        await super().before_fault()
 
     async def read_final_state(self) -> None:
         """Try the holder's rivals once more, pass the lock around, and leave it free."""

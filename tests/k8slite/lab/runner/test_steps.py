@@ -1,5 +1,6 @@
 """Steps run in order, and every fault ends, whatever becomes of the run."""
 
+import contextlib
 from types import SimpleNamespace
 
 import attrs
@@ -148,3 +149,43 @@ async def test_an_action_may_return_a_step_or_stop_the_steps_without_an_error(au
         Step(0, 2, "wait 2s", kind="sleep"),
         Step(2, 2, "stop", kind="action"),
     ]
+
+
+class SlowWorld(World):
+    """Replies to an injection five seconds after its effect. Commands fail after two seconds."""
+
+    async def inject(self, fault, seed):
+        injection = await super().inject(fault, seed)
+        await trio.sleep(5)
+        return injection
+
+    async def run_command(self, command, directory):
+        await trio.sleep(2)
+        return CommandResult(137, "killed")
+
+    async def status(self):
+        return {"name": "local"}
+
+    def open_api(self, connections):
+        return contextlib.nullcontext()
+
+
+@pytest.mark.parametrize(("wait", "errors"), [("1s", []), ("3s", ["exit code 137: killed"])])
+async def test_a_task_may_fail_once_a_fault_is_requested(wait, errors, autojump_clock):
+    world = SlowWorld()
+    task = {"maintenance": {"task": "backup", "background": True}}
+    await world.run(task, {"wait": wait}, pause(1))
+    assert world.errors == errors
+
+
+async def test_heal_ends_a_fault_that_is_still_being_injected(autojump_clock):
+    branches = [pause(1), [{"wait": "1s"}, {"heal": "all"}]]
+    events = await SlowWorld().run({"parallel": branches}, {"wait": "1m"})
+    assert events == [(0, "+node-1"), (5, "-node-1")]
+
+
+async def test_a_fault_that_is_still_being_injected_has_not_ended(autojump_clock):
+    later = [{"wait": "1s"}, {"wait": {"until": {"ended": "first"}}}, pause(2)]
+    events = await SlowWorld().run({"parallel": [pause(1, name="first", **{"for": "2s"}), later]})
+    times = {text: t for t, text in events}
+    assert times["+node-2"] >= times["-node-1"] == 7
