@@ -8,6 +8,7 @@ import random
 import socket
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -479,3 +480,19 @@ async def test_sctp(lab: Lab, writers: list[Any]) -> None:
             with connection:
                 connection.sendall(b"one")
                 assert client.recv(9) == b"one"
+
+
+@pytest.mark.parametrize("kind", ["nftables"], indirect=True)
+async def test_a_packet_that_races_an_update_is_translated(lab: Lab, writers: list[Any]) -> None:
+    tables = [BOTH, [endpoint_slice(endpoint("10.244.1.2"))]]
+    await sync(writers, [service()], BOTH)
+    # These rules match nothing. They keep packets in the chain long enough to meet a commit.
+    padding = "insert rule ip k8slite-proxy nat-prerouting fib daddr type blackhole;" * 1500
+    assert lab.run(netns("node-1"), ["nft", padding]).returncode == 0
+    with ThreadPoolExecutor(1) as pool:
+        for _ in range(20):
+            answers = pool.submit(lab.ask_often, netns("pod-client-1"), WEB, 80, 15)
+            while not answers.done():
+                tables.reverse()
+                await sync(writers[:1], [service()], tables[0])
+            assert {each.split()[0] for each in answers.result()} <= {"one", "two"}

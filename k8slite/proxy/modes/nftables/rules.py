@@ -314,6 +314,11 @@ HOOKS: Final = (
     _Hook("filter-output-pre-dnat", "filter", OUTPUT, -110, "firewall-check", True),
     _Hook("nat-prerouting", "nat", PREROUTING, -100, "services"),
     _Hook("nat-output", "nat", OUTPUT, -100, "services"),
+    # A transaction is atomic, but a packet's path through the rules is not: the packet can meet
+    # the old chain and then the new map, and find no endpoint. Conntrack would then leave its
+    # retransmissions untranslated too. The kernel runs these chains only for untranslated packets.
+    _Hook("nat-prerouting-retry", "nat", PREROUTING, -99, "services"),
+    _Hook("nat-output-retry", "nat", OUTPUT, -99, "services"),
     _Hook("nat-postrouting", "nat", POSTROUTING, 100, "masquerading"),
     _Hook("filter-input", "filter", INPUT, -110, "no-endpoints", True),
     _Hook("filter-forward", "filter", FORWARD, -110, "no-endpoints", True),
