@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Protocol
 
 import trio
 
@@ -20,6 +20,13 @@ __all__ = ["DirectOutbox", "Outbox"]
 
 CROWDED_BYTES = 4 * 1024 * 1024
 CROWDED_MESSAGES = 8_192
+
+
+class Timer(Protocol):
+    """Measures a connection's requests until their replies are queued."""
+
+    def received(self, requests: list[Any]) -> None: ...
+    def answered(self, request_id: int, result: Any) -> None: ...
 
 
 class Outbox:
@@ -42,9 +49,11 @@ class Outbox:
         "_stream",
         "_waiting",
         "_wakeup",
+        "timer",
     )
 
     def __init__(self, flusher: Flusher | None = None, *, manual: bool = False) -> None:
+        self.timer: Timer | None = None
         self._flusher = flusher
         self._manual = manual
         self._items: list[Any] = []

@@ -14,6 +14,15 @@ from raftkv.base.prometheus import format_family, format_sample
 
 __all__ = ["process_text"]
 
+HELP = {
+    "process_cpu_seconds_total": "CPU time that the process has used.",
+    "process_max_fds": "Limit on open file descriptors.",
+    "process_open_fds": "Open file descriptors.",
+    "process_resident_memory_bytes": "Resident set size.",
+    "process_start_time_seconds": "Unix time at which the process started.",
+    "process_virtual_memory_bytes": "Size of the address space.",
+}
+
 
 def process_text() -> str:
     """The current values in Prometheus' text format."""
@@ -36,4 +45,4 @@ def process_text() -> str:
 
 
 def _family(name: str, kind: str, value: float) -> str:
-    return format_family(name, kind, [format_sample(name, "", round(value, 2))])
+    return format_family(name, kind, [format_sample(name, "", round(value, 2))], HELP[name])

@@ -23,6 +23,13 @@ TEXT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 Labels = tuple[str, ...]
 _HELP_ESCAPES = str.maketrans({"\\": r"\\", "\n": r"\n"})
 _LABEL_ESCAPES = {**_HELP_ESCAPES, ord('"'): r"\""}
+DEFAULT_BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
+"""The default histogram buckets of Prometheus clients, in seconds."""
+
+
+def exponential_buckets(first: float, count: int) -> tuple[float, ...]:
+    """Return histogram bounds, each twice the previous one."""
+    return tuple(first * 2**power for power in range(count))
 
 
 def format_labels(labels: Iterable[tuple[str, str]]) -> str:
@@ -160,10 +167,20 @@ class Histogram:
 
 
 class Metrics:
-    """The metrics of a process, in order of creation."""
+    """The metrics of a process, in order of creation. `descriptions` has their HELP texts."""
 
-    def __init__(self) -> None:
+    def __init__(self, descriptions: Mapping[str, str] | None = None) -> None:
         self._all: dict[str, Counter | Gauge | Histogram] = {}
+        self._descriptions = dict(descriptions or {})
+
+    def describe(self, descriptions: Mapping[str, str]) -> None:
+        """Add HELP texts, by metric name."""
+        self._descriptions.update(descriptions)
+
+    def include(self, other: Metrics) -> None:
+        """Also export the metrics that `other` has registered so far."""
+        self._all.update(other._all)
+        self.describe(other._descriptions)
 
     def counter(self, name: str, labels: Sequence[str] = ()) -> Counter:
         found = self._all.setdefault(name, Counter(name, labels))
@@ -183,5 +200,7 @@ class Metrics:
 
     def text(self) -> str:
         """Render all metrics that have samples in the Prometheus text format."""
-        metrics = self._all.values()
-        return "".join(format_family(each.name, each.kind, each.lines()) for each in metrics)
+        return "".join(
+            format_family(name, each.kind, each.lines(), self._descriptions.get(name, ""))
+            for name, each in self._all.items()
+        )

@@ -72,6 +72,8 @@ async def open_front(
     if tls is not None:
         # Only gRPC is served on HTTP/2. Its clients offer nothing else; others get HTTP/1.1.
         offer_protocols(tls.server, ["http/1.1", "h2"])
+    if metrics_addresses:
+        local.metrics.measure_requests()
     net = MemberNet(local, host.net, tls)
     listeners: list[Listener] = []
     try:

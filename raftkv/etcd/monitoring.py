@@ -9,8 +9,7 @@ import trio
 
 from raftkv.base.grpc.protocol import GrpcError
 from raftkv.base.http.server import Answer, Request
-from raftkv.base.process_metrics import process_text
-from raftkv.base.prometheus import TEXT_TYPE, Histogram, format_family, format_labels, format_sample
+from raftkv.base.prometheus import TEXT_TYPE
 from raftkv.errors import KvError
 from raftkv.etcd.member import Member
 
@@ -21,22 +20,6 @@ CHECKS: Final = {
     "/readyz": ("data_corruption", "serializable_read", "linearizable_read", "non_learner"),
 }
 READ_SECONDS: Final = 3.0
-FROM_STATUS: Final = {
-    "etcd_server_leader_changes_seen_total": "leader_changes",
-    "etcd_server_proposals_committed_total": "raft_commit",
-    "etcd_server_proposals_applied_total": "raft_applied",
-    "etcd_server_proposals_pending": "pending",
-    "etcd_server_quota_backend_bytes": "quota",
-    "etcd_mvcc_db_total_size_in_bytes": "db_size",
-    "etcd_mvcc_db_total_size_in_use_in_bytes": "db_size",
-    "etcd_debugging_mvcc_current_revision": "revision",
-    "etcd_debugging_mvcc_compact_revision": "compact_revision",
-    "etcd_debugging_mvcc_watcher_total": "watches",
-    "etcd_debugging_mvcc_slow_watcher_total": "watches_behind",
-}
-"""The metrics that are taken from fields of a member's status."""
-COUNTERS: Final = ("etcd_server_leader_changes_seen_total", "etcd_server_proposals_failed_total")
-"""The metrics that are counters. The others are gauges in etcd, whatever their names."""
 
 
 class Monitoring:
@@ -56,7 +39,8 @@ class Monitoring:
         if path == "/version":
             return _json(200, {"etcdserver": status["version"], "etcdcluster": status["version"]})
         if path == "/metrics":
-            return Answer(body=self._metrics(status).encode(), content_type=TEXT_TYPE)
+            text = await self._member.local.metrics.scrape(self._member.failed_writes)
+            return Answer(body=text.encode(), content_type=TEXT_TYPE)
         if path == "/health":
             reason = await self._health_problem(request, status)
             return _json(
@@ -110,31 +94,6 @@ class Monitoring:
                 return str(error)
             return ""
         return "context deadline exceeded"
-
-    def _metrics(self, status: dict[str, Any]) -> str:
-        values = {name: status[field] for name, field in FROM_STATUS.items()} | {
-            "etcd_server_has_leader": int(bool(status["leader"])),
-            "etcd_server_is_leader": int(status["leader"] == status["id"]),
-            "etcd_server_is_learner": int(status["id"] in status["learners"]),
-            "etcd_server_proposals_failed_total": self._member.failed_writes,
-        }
-        families = [
-            format_family(
-                name, "counter" if name in COUNTERS else "gauge", [format_sample(name, "", value)]
-            )
-            for name, value in values.items()
-        ]
-        for name, label, text in (
-            ("etcd_server_id", "server_id", f"{status['id']:x}"),
-            ("etcd_server_version", "server_version", status["version"]),
-        ):
-            sample = format_sample(name, format_labels([(label, text)]), 1)
-            families.append(format_family(name, "gauge", [sample]))
-        syncs = self._member.local.sync_seconds
-        histogram = Histogram("etcd_disk_wal_fsync_duration_seconds", (), syncs.bounds)
-        histogram.show(syncs)
-        families.append(format_family(histogram.name, histogram.kind, histogram.lines()))
-        return "".join(families) + process_text()
 
 
 def _json(status: int, value: dict[str, str]) -> Answer:

@@ -38,13 +38,17 @@ class Replies(Reader):
 
     def reply(self, request_id: int, result: Any) -> None:
         self.outbox.add([request_id, result])
+        if self.outbox.timer is not None:
+            self.outbox.timer.answered(request_id, result)
 
     def reply_packed(self, request_id: int, result: Any) -> None:
         """Send a result that may be large. It is encoded at once, so that its size is known."""
         self.outbox.add_packed(pack([request_id, result]))
+        if self.outbox.timer is not None:
+            self.outbox.timer.answered(request_id, result)
 
     def fail(self, request_id: int, error: KvError) -> None:
-        self.outbox.add([request_id, error_result(error)])
+        self.reply(request_id, error_result(error))
 
 
 class Caller(Replies):

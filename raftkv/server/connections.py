@@ -44,6 +44,7 @@ from raftkv.server.announcements import Announcements
 from raftkv.server.effort import Effort
 from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.reading import SHAPES, SWAMPED, check_arguments
+from raftkv.server.request_metrics import RequestMetrics, RequestTimer
 from raftkv.wire.framing import FrameReader, ProtocolError, pack
 from raftkv.wire.protocol import (
     EVENTS,
@@ -183,6 +184,7 @@ class Sessions:
         effort: Effort | None = None,
         announcements: Announcements | None = None,
     ) -> None:
+        self.metrics: RequestMetrics | None = None
         self._service = service
         self._effort = effort
         self._announcements = announcements or Announcements()
@@ -333,6 +335,9 @@ class Sessions:
 
     def _take(self, session: Session, messages: list[Any], large: bool) -> None:
         """Dispatch the requests of one frame. Raises ProtocolError."""
+        if self.metrics is not None:
+            session.outbox.timer = session.outbox.timer or RequestTimer(self.metrics)
+            session.outbox.timer.received(messages)
         inbox = self._service.inbox
         proposals = []
         refusal = self._service.refusal()

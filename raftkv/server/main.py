@@ -38,6 +38,7 @@ from raftkv.server.identities import Identities
 from raftkv.server.inbox import Inbox
 from raftkv.server.incarnations import Incarnations
 from raftkv.server.integrity import Integrity
+from raftkv.server.metrics import MemberMetrics
 from raftkv.server.peers import Peers, Self
 from raftkv.server.reading import range_result
 from raftkv.server.replica import Replica
@@ -154,6 +155,7 @@ class Server:
         self.forwarding = Forwarding(
             self.peers, self.sessions, self.identities, self.access, host.net, config.tls
         )
+        self.metrics = MemberMetrics(self.status, self.replica, self.sessions, self.peers, host.net)
         self._client_address = config.client_address
         self._peer_address = self._own_peer_address()
 
@@ -279,7 +281,7 @@ class Server:
         nursery.start_soon(self.snapshots.run, self.inbox.wake)
         nursery.start_soon(self._hashes.run)
         nursery.start_soon(replica.long_reads.run)
-        self._accounts.nursery = nursery
+        self._accounts.nursery = self.metrics.nursery = nursery
         nursery.start_soon(self.integrity.run)
         nursery.start_soon(self._ticker)
         nursery.start_soon(self._end_if_removed)

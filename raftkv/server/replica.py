@@ -22,7 +22,7 @@ from math import inf
 import trio
 
 from raftkv.base.direct_polling import may_skip_checkpoint
-from raftkv.base.prometheus import Series
+from raftkv.base.prometheus import Series, exponential_buckets
 from raftkv.base.starvation import contention
 from raftkv.base.streams import Flusher
 from raftkv.errors import (
@@ -69,7 +69,7 @@ __all__ = ["Replica"]
 
 log = logging.getLogger(__name__)
 
-SYNC_BOUNDS = tuple(0.001 * 2**power for power in range(14))
+SYNC_BOUNDS = exponential_buckets(0.001, 14)
 
 
 class Replica:
@@ -137,7 +137,7 @@ class Replica:
         self._leaderless_since: float | None = trio.current_time()
         self._sync_since: float | None = None
         self.syncs = self.leader_changes = 0
-        self.sync_seconds = Series(SYNC_BOUNDS)
+        self.sync_seconds, self.commit_seconds = Series(SYNC_BOUNDS), Series(SYNC_BOUNDS)
 
     @property
     def applied(self) -> int:
@@ -164,8 +164,10 @@ class Replica:
                 await trio.lowlevel.checkpoint()
             self._gather()
             if node.has_effects():
-                begun = trio.current_time()
+                begun, syncs = trio.current_time(), self.syncs
                 await self._carry_out(node.take_effects())
+                if self.syncs != syncs:
+                    self.commit_seconds.observe(trio.current_time() - begun)
                 if self._catch_up.behind:
                     await trio.sleep(self._catch_up.rest(trio.current_time() - begun))
                 if node.has_effects() and not may_skip_checkpoint():

@@ -9,11 +9,12 @@ import struct
 from base64 import b64encode
 from collections import deque
 from collections.abc import Mapping, Sequence
-from enum import IntEnum
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote, unquote
 
 from google.protobuf.message import DecodeError
+
+from raftkv.base.grpc.status import GrpcError, Status
 
 __all__ = [
     "MESSAGE_BYTES_MAX",
@@ -48,26 +49,6 @@ MESSAGE_TEXT: Final = " !#$&'()*+,/:;=?@[]\"<>\\^`{|}"
 """Characters that are not escaped in grpc-message, besides letters and digits."""
 
 
-class Status(IntEnum):
-    OK = 0
-    CANCELLED = 1
-    UNKNOWN = 2
-    INVALID_ARGUMENT = 3
-    DEADLINE_EXCEEDED = 4
-    NOT_FOUND = 5
-    ALREADY_EXISTS = 6
-    PERMISSION_DENIED = 7
-    RESOURCE_EXHAUSTED = 8
-    FAILED_PRECONDITION = 9
-    ABORTED = 10
-    OUT_OF_RANGE = 11
-    UNIMPLEMENTED = 12
-    INTERNAL = 13
-    UNAVAILABLE = 14
-    DATA_LOSS = 15
-    UNAUTHENTICATED = 16
-
-
 HTTP_STATUS: Final = {
     "400": Status.INTERNAL,
     "401": Status.UNAUTHENTICATED,
@@ -79,21 +60,6 @@ HTTP_STATUS: Final = {
     "504": Status.UNAVAILABLE,
 }
 """The gRPC status for HTTP errors without one, for instance from a proxy."""
-
-
-class GrpcError(Exception):
-    """A call failed: with the server's status, or UNAVAILABLE if the connection was lost.
-
-    Except for `NotSent`, a lost call may or may not have been executed.
-    """
-
-    def __init__(self, status: Status, message: str) -> None:
-        super().__init__(message)
-        self.status = status
-        self.message = message
-
-    def __str__(self) -> str:
-        return f"code = {self.status.name}, desc = {self.message}"
 
 
 class NotSent(GrpcError):
