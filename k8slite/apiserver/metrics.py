@@ -27,6 +27,23 @@ _VERBS = {"create": "POST", "update": "PUT"}
 """The verbs in metrics, where they differ from those of requests."""
 _REQUEST = ("component", "group", "resource", "scope", "subresource", "verb", "version")
 _WEBHOOK = ("name", "operation", "type")
+HELP = {
+    "apiserver_admission_webhook_admission_duration_seconds": "Time to call a webhook.",
+    "apiserver_admission_webhook_fail_open_count": "Webhook failures that were ignored.",
+    "apiserver_admission_webhook_rejection_count": "Requests that a webhook rejected.",
+    "apiserver_admission_webhook_request_total": "Webhook calls.",
+    "apiserver_conflicts_retried_total": "Writes that were retried after a conflict.",
+    "apiserver_connections_total": "Accepted connections.",
+    "apiserver_request_duration_seconds": "Time to answer a request, except for streams.",
+    "apiserver_request_sli_duration_seconds": "Time to answer a request that is not a dry run.",
+    "apiserver_request_terminations_total": "Requests that were throttled or timed out.",
+    "apiserver_request_total": "Answered requests.",
+    "apiserver_response_sizes": "Bytes in the response to a get or list.",
+    "apiserver_watches_started_total": "Watches that clients have opened.",
+    "etcd_request_duration_seconds": "Time that a successful write to the store took.",
+    "kubernetes_healthcheck": "1 if the health check last passed.",
+    "kubernetes_healthchecks_total": "Results of health checks.",
+}
 
 
 class _Row(NamedTuple):
@@ -43,7 +60,7 @@ class Metrics:
     """The counters of one server. `registry` is served at /metrics, `health` at /metrics/slis."""
 
     def __init__(self) -> None:
-        self.registry, self.health = metrics.Metrics(), metrics.Metrics()
+        self.registry, self.health = metrics.Metrics(HELP), metrics.Metrics(HELP)
         counter, histogram = self.registry.counter, self.registry.histogram
         self.at_work = {"mutating": 0, "readOnly": 0}
         self.deprecated: set[tuple[str, str, str, str]] = set()

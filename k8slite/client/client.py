@@ -21,16 +21,25 @@ from attrs import frozen
 from k8slite.api.fencing import CLAIM_HEADER, Claim
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj, name, namespace
-from k8slite.api.status import ApiError, from_status, not_found
+from k8slite.api.status import ApiError, not_found
 from k8slite.client.api import ObjList
 from k8slite.client.dialler import Dialler
 from k8slite.client.endpoints import CONNECT_SECONDS_MAX, Endpoints
 from k8slite.client.errors import UnknownOutcome, Unreachable
 from k8slite.client.pool import Pool
+from k8slite.client.responses import (
+    TRANSIENT_STATUSES,
+    error_of,
+    is_out_of_rotation,
+    may_repeat,
+    retry_after,
+)
+from k8slite.client.rest_metrics import RestMetrics
 from k8slite.client.watch import Stream, Watch
 from raftkv.base.host import Address, Host
 from raftkv.base.http.client import Connection, ConnectionLost, Response, encode_request
 from raftkv.base.nursery import open_background
+from raftkv.base.prometheus import Metrics
 from raftkv.base.starvation import stretched
 
 __all__ = ["Client", "ClientConfig", "error_of", "open_client", "with_query"]
@@ -44,21 +53,10 @@ PATCH_TYPES = {
 }
 RETRY_ROUNDS_MAX = 3
 RETRY_SECONDS_MIN = 0.05
-RETRY_AFTER_SECONDS_MAX = 5.0
 STREAMS_MAX = 256
 """Open watches and followed logs of one client; further ones wait."""
 SLOW_SECONDS = 1.0
 """If a caller is cancelled after waiting this long, the next request uses another endpoint."""
-TRANSIENT_STATUSES = (502, 503, 504)
-REASONS = {
-    401: "Unauthorized",
-    403: "Forbidden",
-    404: "NotFound",
-    409: "Conflict",
-    429: "TooManyRequests",
-    503: "ServiceUnavailable",
-    504: "Timeout",
-}
 
 
 @frozen(kw_only=True)
@@ -90,6 +88,8 @@ class Client:
 
     def __init__(self, config: ClientConfig, host: Host) -> None:
         self._config = config
+        self.metrics = Metrics()
+        self._requests = RestMetrics(self.metrics)
         self._claim = ""
         self._rng = host.rng
         first = 0 if config.ordered else host.rng.randrange(len(config.endpoints))
@@ -277,9 +277,9 @@ class Client:
                 if last:
                     raise
             else:
-                if last or not _may_repeat(method, response.status):
+                if last or not may_repeat(method, response.status):
                     return response
-                wait = _retry_after(response)
+                wait = retry_after(response)
             await trio.sleep(wait or backoff * (1 + self._rng.random()))
             backoff *= 2
         raise AssertionError("the last round returns or raises")
@@ -293,7 +293,7 @@ class Client:
         `silence_seconds_max` is the idle timeout, or None for no timeout. Raises ApiError for an
         error status, or Unreachable if no server responds.
         """
-        connection = await self._streams.acquire()
+        connection = await self._acquire(self._streams, method)
         stream = None
         suspect = True
         try:
@@ -313,19 +313,30 @@ class Client:
         """Return a new connection for the caller to close, and its headers. Raises Unreachable."""
         return await self._endpoints.connect(), self._headers(None, JSON, "*/*")
 
+    async def _acquire(self, pool: Pool, method: str, *, fresh: bool = False) -> Connection:
+        try:
+            return await pool.acquire(fresh=fresh)
+        except Unreachable:
+            self._requests.observe(self._config.endpoints[0], method, 0, None)
+            raise
+
     async def _open_stream(
         self, connection: Connection, method: str, target: str, silence: float | None
     ) -> Stream:
         headers = self._headers(None, JSON, "*/*")
         data = encode_request(method, target, str(connection.address), headers, None)
+        status = 0
         with trio.move_on_after(stretched(self._config.patience_seconds)):
             try:
                 head = await connection.request(data)
-                if head.status >= 300:
+                status = head.status
+                if status >= 300:
                     body = await connection.receive_all()
                     raise error_of(Response(head.status, head.headers, body))
             except ConnectionLost as error:
                 raise Unreachable(f"{method} {target}: {error}") from error
+            finally:
+                self._requests.observe(connection.address, method, status, None)
             return Stream(head, connection, silence)
         raise Unreachable(
             f"{method} {target}: no answer within {self._config.patience_seconds:g} s"
@@ -348,7 +359,7 @@ class Client:
         reasons, refusal = [], None
         pool = self._leases if "/leases/" in target else self._pool
         for attempt in range(len(self._config.endpoints) + 1):
-            connection = await pool.acquire(fresh=attempt > 0)
+            connection = await self._acquire(pool, method, fresh=attempt > 0)
             try:
                 response = await self._exchange(pool, connection, method, target, headers, body)
             except ConnectionLost as error:
@@ -356,7 +367,7 @@ class Client:
                     raise UnknownOutcome(f"{method} {target}: {error}") from error
                 reasons.append(f"{connection.address}: {error}")
                 continue
-            if not _is_out_of_rotation(response):
+            if not is_out_of_rotation(response):
                 return response
             refusal = response
             await pool.avoid(connection.address)
@@ -376,18 +387,20 @@ class Client:
         """Send a request and read the response. Raises ConnectionLost."""
         data = encode_request(method, target, str(connection.address), headers, body)
         started = trio.current_time()
-        answered = False
+        status = 0
         try:
             with trio.move_on_after(stretched(self._config.patience_seconds)):
                 head = await connection.request(data)
                 content = await connection.receive_all()
-                answered = True
+                status = head.status
                 return Response(head.status, head.headers, content)
             raise ConnectionLost(f"silent for {self._config.patience_seconds:g} s", sent=True)
         finally:
-            is_kept = answered and connection.reusable  # else it is closed, which is quick
+            seconds = trio.current_time() - started
+            self._requests.observe(connection.address, method, status, seconds)
+            is_kept = status and connection.reusable  # else it is closed, which is quick
             with nullcontext() if is_kept else trio.CancelScope(shield=True):
-                if not answered and self._is_suspect(connection, started):
+                if not status and self._is_suspect(connection, started):
                     await pool.avoid(connection.address)
                 await pool.release(connection)
 
@@ -428,24 +441,6 @@ async def open_client(config: ClientConfig, host: Host) -> AsyncIterator[Client]
             await client.aclose()
 
 
-def error_of(response: Response) -> ApiError:
-    """The ApiError of a response with an error status, even if its body is no Status object."""
-    try:
-        status = orjson.loads(response.body)
-    except orjson.JSONDecodeError:
-        status = None
-    if not isinstance(status, dict) or status.get("kind") != "Status":
-        text = response.body[:200].decode("utf-8", "replace").strip()
-        status = {
-            "kind": "Status",
-            "status": "Failure",
-            "reason": REASONS.get(response.status, "Unknown"),
-            "message": text or f"the server answered {response.status}",
-            "code": response.status,
-        }
-    return from_status(status)
-
-
 def _path(kind: Kind, space: str | None, own: str = "", subresource: str = "") -> str:
     """The encoded path. Names may be any text, as they come from references in users' objects.
 
@@ -461,23 +456,6 @@ def with_query(path: str, query: Mapping[str, str | int | bool | None]) -> str:
     """The path with the given query parameters, except those that are None, "", 0 or False."""
     pairs = [(key, "true" if value is True else value) for key, value in query.items() if value]
     return f"{path}?{urlencode(pairs)}" if pairs else path
-
-
-def _may_repeat(method: str, status: int) -> bool:
-    return status == 429 or (method == "GET" and status in TRANSIENT_STATUSES)
-
-
-def _is_out_of_rotation(response: Response) -> bool:
-    """Whether the server has not executed the request, and asks the client to go elsewhere."""
-    headers = response.headers
-    return (
-        response.status == 503 and "retry-after" in headers and headers.get("connection") == "close"
-    )
-
-
-def _retry_after(response: Response) -> float:
-    text = response.headers.get("retry-after", "")
-    return min(float(text), RETRY_AFTER_SECONDS_MAX) if text.isdigit() else 0.0
 
 
 def _delete_options(

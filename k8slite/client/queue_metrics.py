@@ -10,6 +10,15 @@ from k8slite.client.workqueue import WorkQueue
 __all__ = ["watch_queue"]
 
 SECONDS = (1e-8, 1e-7, 1e-6, 1e-5, 1e-4, 1e-3, 1e-2, 0.1, 1.0, 10.0)
+HELP = {
+    "workqueue_adds_total": "Keys added to the queue.",
+    "workqueue_depth": "Keys waiting in the queue.",
+    "workqueue_longest_running_processor_seconds": "Age of the oldest work in progress.",
+    "workqueue_queue_duration_seconds": "Time that a key waited for a worker.",
+    "workqueue_retries_total": "Keys queued again after a failure.",
+    "workqueue_unfinished_work_seconds": "Total age of all work in progress.",
+    "workqueue_work_duration_seconds": "Time to process a key.",
+}
 
 
 class _Observed:
@@ -41,6 +50,7 @@ def watch_queue(
     metrics: Metrics, queues: dict[str, WorkQueue[Any]], name: str, queue: WorkQueue[Any]
 ) -> None:
     """Add metrics for a queue with this name. `queues` holds all observed queues of the process."""
+    metrics.describe(HELP)
     queues[name] = queue
     label = ("name",)
     observed = _Observed(

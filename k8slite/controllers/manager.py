@@ -17,6 +17,7 @@ from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.informer import open_informers
 from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
 from k8slite.client.metrics import Metrics, open_metrics_server
+from k8slite.client.rest_metrics import export_leadership
 from k8slite.controllers.context import Context, ControllerTimings, Signing
 from k8slite.controllers.table import CONTROLLERS, selected
 from k8slite.controllers.volume_provider import VolumeProvider
@@ -89,6 +90,7 @@ async def open_controller_manager(
             server = open_metrics_server(host, config.metrics, manager.metrics)
             manager.metrics_address = await stack.enter_async_context(server)
         client = await stack.enter_async_context(open_client(config.client, host))
+        manager.metrics.include(client.metrics)
         nursery = await stack.enter_async_context(open_background())
         nursery.start_soon(run_replica, client, config, host, manager.leader, manager.metrics)
         yield manager
@@ -118,6 +120,8 @@ async def run_replica(
         renew_seconds=config.renew_seconds,
         retry_seconds=config.retry_seconds,
     )
+    if metrics is not None:
+        export_leadership(metrics, election.name, lambda: state.leading)
     while True:
         await run_leader_elected(api, host, election, lead, state)
 

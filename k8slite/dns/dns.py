@@ -57,6 +57,7 @@ class Dns:
 
     def __init__(self, address: Address, server: DnsServer) -> None:
         self.address = address
+        self.metrics = server.metrics.registry
         self._server = server
 
     def status(self) -> dict[str, object]:

@@ -20,8 +20,10 @@ from typing import Final
 
 import trio
 
+from k8slite.dns.metrics import DnsMetrics
 from k8slite.dns.packets import HEADER_BYTES, shows_failure
 from k8slite.text_files import read_host_file
+from raftkv.base.host import Address
 
 __all__ = ["Forwarder", "open_socket"]
 
@@ -60,6 +62,7 @@ class Forwarder:
         open_socket: OpenSocket = open_socket,
         port: int = PORT,
     ) -> None:
+        self.metrics = DnsMetrics()
         self._file = Path(file)
         self._rng = rng
         self._own = frozenset(own)
@@ -94,9 +97,11 @@ class Forwarder:
         failure: bytes | None = None
         for _ in range(ROUNDS):
             for server in self.servers:
+                upstream, asked_at = str(Address(server, self._port)), trio.current_time()
                 try:
                     with trio.move_on_after(TRY_SECONDS):
                         answer = await self._ask(server, query, tcp=tcp)
+                        self.metrics.forwarded(upstream, answer, trio.current_time() - asked_at)
                         if not shows_failure(answer):
                             return query[:2] + answer[2:]
                         failure = query[:2] + answer[2:]

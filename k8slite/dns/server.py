@@ -10,12 +10,15 @@ import logging
 import random
 import socket
 import struct
+from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final
 
 import trio
 
 from k8slite.dns import packets
 from k8slite.dns.forward import Forwarder
+from k8slite.dns.metrics import Query
 from k8slite.dns.zone import Answer, Zone
 
 __all__ = ["DnsServer", "bind"]
@@ -67,6 +70,7 @@ class DnsServer:
         self._ttl = ttl
         self._room = trio.CapacityLimiter(FORWARDS_MAX)
         self._connections = 0
+        self.metrics = forwarder.metrics
         self.answered = 0
         self.forwarded = 0
 
@@ -78,29 +82,38 @@ class DnsServer:
                     data, peer = await sock.recvfrom(QUESTION_BYTES_MAX)
                 except ConnectionError:  # the client closed its socket before the response arrived
                     continue
-                question = packets.parse(data, udp=True)
+                question, query = _parse(data, sock)
                 if question is None:
                     continue
+                reply = partial(self._reply, sock, peer, query)
                 if isinstance(question, bytes):
-                    await _send(sock, question, peer)
+                    await reply(question)
                     continue
                 answer = self._zone.lookup(question.name, question.type)
                 if answer is not None and not answer.outside:
-                    await _send(sock, self._respond(question, answer), peer)
+                    await reply(self._respond(question, answer))
                 elif self._room.available_tokens < 1:
-                    await _send(sock, packets.fails(question), peer)
+                    await reply(packets.fails(question))
                 else:
-                    nursery.start_soon(self._ask_for, sock, peer, question, answer, data)
+                    nursery.start_soon(self._ask_for, reply, question, answer, data)
 
     async def _ask_for(
         self,
-        sock: trio.socket.SocketType,
-        peer: Peer,
+        reply: Callable[[bytes], Awaitable[None]],
         question: packets.Question,
         answer: Answer | None,
         data: bytes,
     ) -> None:
-        await _send(sock, await self._outside(question, answer, data, tcp=False), peer)
+        await reply(await self._outside(question, answer, data, tcp=False))
+
+    async def _reply(
+        self, sock: trio.socket.SocketType, peer: Peer, query: Query, response: bytes
+    ) -> None:
+        self.metrics.answered(query, response)
+        try:
+            await sock.sendto(response, peer)
+        except OSError as error:  # no route to the client
+            log.debug("peer=%s error=%s", peer, error)
 
     async def serve_connections(self, sock: trio.socket.SocketType) -> None:
         """Accept and serve TCP connections. Runs until cancelled."""
@@ -128,9 +141,11 @@ class DnsServer:
                         data = await _frame(stream, buffer)
                     if patience.cancelled_caught or data is None:
                         return
-                    answer = await self._answer(data)
-                    if answer is None:
+                    question, query = _parse(data, stream.socket)
+                    if question is None:
                         return
+                    answer = await self._answer(question, data)
+                    self.metrics.answered(query, answer)
                     with trio.move_on_after(IDLE_SECONDS) as patience:
                         await stream.send_all(struct.pack(">H", len(answer)) + answer)
                     if patience.cancelled_caught:
@@ -140,9 +155,8 @@ class DnsServer:
         finally:
             self._connections -= 1
 
-    async def _answer(self, data: bytes) -> bytes | None:
-        question = packets.parse(data, udp=False)
-        if question is None or isinstance(question, bytes):
+    async def _answer(self, question: packets.Question | bytes, data: bytes) -> bytes:
+        if isinstance(question, bytes):
             return question
         answer = self._zone.lookup(question.name, question.type)
         if answer is not None and not answer.outside:
@@ -170,11 +184,14 @@ class DnsServer:
         return self._respond(question, answer, found) if found else packets.fails(question)
 
 
-async def _send(sock: trio.socket.SocketType, data: bytes, peer: Peer) -> None:
-    try:
-        await sock.sendto(data, peer)
-    except OSError as error:  # no route to the client
-        log.debug("peer=%s error=%s", peer, error)
+def _parse(
+    data: bytes, sock: trio.socket.SocketType
+) -> tuple[packets.Question | bytes | None, Query]:
+    """Parse a packet that arrived on a socket, and describe it for the metrics."""
+    now, udp = trio.current_time(), sock.type == socket.SOCK_DGRAM
+    question = packets.parse(data, udp=udp)
+    kind = question.type if isinstance(question, packets.Question) else ""
+    return question, Query(now, "udp" if udp else "tcp", sock.family == socket.AF_INET6, kind)
 
 
 async def _frame(stream: trio.SocketStream, buffer: bytearray) -> bytes | None:

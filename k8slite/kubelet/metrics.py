@@ -16,21 +16,36 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.pods import all_containers, ephemeral_containers, init_containers
 from k8slite.kubelet.probes.machine import ProbeKind
 from k8slite.kubelet.runtime.interface import ContainerStatus
-from raftkv.base.prometheus import Metrics
+from raftkv.base.prometheus import DEFAULT_BUCKETS, Metrics
 
 __all__ = ["KubeletMetrics"]
 
-_SECONDS: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 _LONG_SECONDS: Final = (0.5, 1, 2, 3, 4, 5, 6, 8, 10, 20, 30, 45, 60, 120, 300, 600, 1800, 3600)
 _PROBED: Final = ("container", "namespace", "pod", "probe_type")
 _RESULTS: Final = {True: "successful", False: "failed"}
+HELP = {
+    "kubelet_admission_rejections_total": "Pods that the kubelet refused to run.",
+    "kubelet_pleg_relist_duration_seconds": "Time to list the runtime's containers.",
+    "kubelet_pod_start_duration_seconds": "Time to start a new pod.",
+    "kubelet_pod_worker_duration_seconds": "Time to sync a pod.",
+    "kubelet_runtime_operations_duration_seconds": "Time that a runtime call took.",
+    "kubelet_runtime_operations_errors_total": "Failed runtime calls.",
+    "kubelet_runtime_operations_total": "Runtime calls.",
+    "kubelet_started_containers_errors_total": "Failed attempts to start a container.",
+    "kubelet_started_containers_total": "Attempts to start a container.",
+    "kubelet_started_pods_errors_total": "Failed attempts to create a sandbox.",
+    "kubelet_started_pods_total": "Attempts to create a sandbox.",
+    "kubelet_terminated_containers_total": "Containers that have exited.",
+    "prober_probe_duration_seconds": "Time that a probe took.",
+    "prober_probe_total": "Probes, by result.",
+}
 
 
 class KubeletMetrics:
     """The kubelet's metrics: `registry` is served at /metrics, `probes` at /metrics/probes."""
 
     def __init__(self) -> None:
-        self.registry, self.probes = Metrics(), Metrics()
+        self.registry, self.probes = Metrics(HELP), Metrics(HELP)
         counter, histogram = self.registry.counter, self.registry.histogram
         kind, operation = ("container_type",), ("operation_type",)
         self._pods = counter("kubelet_started_pods_total")
@@ -45,15 +60,17 @@ class KubeletMetrics:
         self._operations = counter("kubelet_runtime_operations_total", operation)
         self._operation_errors = counter("kubelet_runtime_operations_errors_total", operation)
         self._operation_seconds = histogram(
-            "kubelet_runtime_operations_duration_seconds", operation, _SECONDS
+            "kubelet_runtime_operations_duration_seconds", operation, DEFAULT_BUCKETS
         )
         self.rejections = counter("kubelet_admission_rejections_total", ("reason",))
         self.pod_start_seconds = histogram("kubelet_pod_start_duration_seconds", (), _LONG_SECONDS)
-        self.sync_seconds = histogram("kubelet_pod_worker_duration_seconds", operation, _SECONDS)
-        self.relist_seconds = histogram("kubelet_pleg_relist_duration_seconds", (), _SECONDS)
+        self.sync_seconds = histogram(
+            "kubelet_pod_worker_duration_seconds", operation, DEFAULT_BUCKETS
+        )
+        self.relist_seconds = histogram("kubelet_pleg_relist_duration_seconds", (), DEFAULT_BUCKETS)
         self._probes = self.probes.counter("prober_probe_total", (*_PROBED, "pod_uid", "result"))
         self._probe_seconds = self.probes.histogram(
-            "prober_probe_duration_seconds", _PROBED, _SECONDS
+            "prober_probe_duration_seconds", _PROBED, DEFAULT_BUCKETS
         )
 
     @contextmanager

@@ -20,10 +20,12 @@ from k8slite.api.meta import Obj
 from k8slite.client.api import Api
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.informer import Informer, SharedInformers, open_informer, open_informers
+from k8slite.proxy.metrics import ProxyMetrics
 from k8slite.proxy.table import TableBuilder
 from k8slite.proxy.writer import PostSyncHook, WriteFailed, Writer
 from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
+from raftkv.base.prometheus import Metrics
 
 __all__ = ["Proxy", "ProxyConfig", "open_own_node", "open_proxy", "open_proxy_over"]
 
@@ -68,6 +70,8 @@ class Proxy:
         self._builder = TableBuilder(config.node_name)
         self._dirty = trio.Event()
         self._synced = trio.Event()
+        self.metrics = Metrics()
+        self._measured = ProxyMetrics(self.metrics)
         self.syncs = 0
         self.ports = 0
         self.problems: list[str] = []
@@ -83,10 +87,12 @@ class Proxy:
 
     def _service_changed(self, old: Obj | None, new: Obj | None) -> None:
         self._builder.service_changed(old, new)
+        self._measured.service_changed()
         self._dirty.set()
 
     def _slice_changed(self, old: Obj | None, new: Obj | None) -> None:
         self._builder.slice_changed(old, new)
+        self._measured.slice_changed()
         self._dirty.set()
 
     def _node_changed(self, old: Obj | None, new: Obj | None) -> None:
@@ -118,12 +124,14 @@ class Proxy:
 
     async def _sync(self) -> bool:
         """Write the table. Returns whether everything succeeded."""
+        started = trio.current_time()
         table = self._builder.table()
         try:
             problems = await self._writer.sync(table)
         except WriteFailed as error:
             problems = [str(error)]
         else:
+            self._measured.synced(trio.current_time() - started)
             self.syncs += 1
             self.ports = len(table)
             self._synced.set()

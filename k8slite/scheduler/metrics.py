@@ -4,17 +4,28 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from k8slite.client.metrics import Metrics
+from raftkv.base.prometheus import Metrics, exponential_buckets
 
 __all__ = ["Measures"]
 
-SECONDS = (0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048)
-LONG_SECONDS = (0.01, 0.02, 0.04, 0.08, 0.16, 0.32, 0.64, 1.28, 2.56, 5.12, 10.24, 60.0, 600.0)
+SECONDS = exponential_buckets(0.001, 15)
+LONG_SECONDS = exponential_buckets(0.01, 20)
 COUNTS = (1.0, 2.0, 4.0, 8.0, 16.0)
+HELP = {
+    "scheduler_pending_pods": "Pods waiting in each queue.",
+    "scheduler_plugin_unschedulable_total": "Attempts in which a plugin rejected a pod.",
+    "scheduler_pod_scheduling_attempts": "Attempts needed to schedule a pod.",
+    "scheduler_pod_scheduling_sli_duration_seconds": "Time to schedule a pod, over all attempts.",
+    "scheduler_preemption_attempts_total": "Attempts to preempt pods.",
+    "scheduler_queue_incoming_pods_total": "Pods added to each queue.",
+    "scheduler_schedule_attempts_total": "Scheduling attempts, by result.",
+    "scheduler_scheduling_attempt_duration_seconds": "Time that one attempt took.",
+}
 
 
 class Measures:
     def __init__(self, metrics: Metrics) -> None:
+        metrics.describe(HELP)
         self._metrics = metrics
         labels = ("profile", "result")
         self.attempts = metrics.counter("scheduler_schedule_attempts_total", labels)

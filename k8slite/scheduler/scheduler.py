@@ -22,6 +22,7 @@ from k8slite.client.events import EventRecorder, open_event_recorder
 from k8slite.client.informer import SharedInformers, open_informers
 from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
 from k8slite.client.metrics import Metrics, open_metrics_server
+from k8slite.client.rest_metrics import export_leadership
 from k8slite.scheduler.bind.status import write_refusal
 from k8slite.scheduler.binding import BINDINGS_MAX, Binder, PodGone
 from k8slite.scheduler.cache.pod_info import PodInfo
@@ -100,6 +101,7 @@ async def open_scheduler(config: SchedulerConfig, host: Host) -> AsyncIterator[S
             server = open_metrics_server(host, config.metrics, scheduler.metrics)
             scheduler.metrics_address = await stack.enter_async_context(server)
         client = await stack.enter_async_context(open_client(config.client, host))
+        scheduler.metrics.include(client.metrics)
         nursery = await stack.enter_async_context(open_background())
         nursery.start_soon(run_replica, client, config, host, scheduler)
         yield scheduler
@@ -124,6 +126,7 @@ async def run_replica(api: Api, config: SchedulerConfig, host: Host, scheduler: 
         renew_seconds=configured.get("renewDeadline", config.renew_seconds),
         retry_seconds=configured.get("retryPeriod", config.retry_seconds),
     )
+    export_leadership(scheduler.metrics, election.name, lambda: scheduler.leading)
     while True:
         await run_leader_elected(api, host, election, lead, scheduler.leader)
 

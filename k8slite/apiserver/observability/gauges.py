@@ -34,11 +34,29 @@ _OF_LEVELS: dict[str, Callable[[Level], int]] = {
     "dispatched_requests_total": lambda level: level.dispatched,
     "rejected_requests_total": lambda level: level.refused,
 }
+HELP = {
+    "aggregator_unavailable_apiservice": "1 if the APIService is not available.",
+    "apiserver_current_inflight_requests": "Requests in progress, except for streams.",
+    "apiserver_flowcontrol_current_executing_seats": "Seats in use.",
+    "apiserver_flowcontrol_current_inqueue_requests": "Requests that are waiting for a seat.",
+    "apiserver_flowcontrol_current_limit_seats": "Seats that a priority level may use now.",
+    "apiserver_flowcontrol_dispatched_requests_total": "Requests that were given a seat.",
+    "apiserver_flowcontrol_nominal_limit_seats": "Seats configured for a priority level.",
+    "apiserver_flowcontrol_rejected_requests_total": "Requests that were refused a seat.",
+    "apiserver_longrunning_requests": "Open watches.",
+    "apiserver_requested_deprecated_apis": "1 for each deprecated API that a client has used.",
+    "apiserver_resource_objects": "Stored objects, by group and resource.",
+    "apiserver_storage_objects": "Stored objects, by qualified resource name.",
+    "apiserver_store_revision": "Latest store revision that this server has seen.",
+    "apiserver_watch_cache_resource_version": "Revision of a resource's watch cache.",
+    "kubernetes_build_info": "The server's version, as labels.",
+}
 
 
 def add_gauges(core: Core) -> None:
     """Register the gauges with the server's metrics."""
     gauge, caches, metrics = core.metrics.registry.gauge, core.watch_cache.caches, core.metrics
+    metrics.registry.describe(HELP)
     gauge("kubernetes_build_info", tuple(_BUILD), lambda: {tuple(_BUILD.values()): 1})
     gauge("apiserver_store_revision", (), lambda: {(): core.watch_cache.revision})
     gauge(

@@ -30,6 +30,17 @@ _VOLUMES: Final[Mapping[str, Callable[[FileSystem], int]]] = {
     "inodes_free": lambda disk: disk.inodes_free,
     "inodes_used": lambda disk: disk.inodes - disk.inodes_free,
 }
+HELP = {
+    "kubelet_node_name": "The node's name, as a label.",
+    "kubelet_running_containers": "Containers, by state.",
+    "kubelet_running_pods": "Pods with a running container.",
+    "kubelet_volume_stats_available_bytes": "Free space on a CSI volume.",
+    "kubelet_volume_stats_capacity_bytes": "Size of a CSI volume.",
+    "kubelet_volume_stats_inodes": "Inodes of a CSI volume.",
+    "kubelet_volume_stats_inodes_free": "Free inodes of a CSI volume.",
+    "kubelet_volume_stats_inodes_used": "Used inodes of a CSI volume.",
+    "kubelet_volume_stats_used_bytes": "Used space on a CSI volume.",
+}
 
 
 def measure(mounted: Mapping[Claim, Path]) -> dict[Claim, FileSystem]:
@@ -51,7 +62,7 @@ def kubelet_text(
     node_name: str, statuses: Iterable[ContainerStatus], volumes: Mapping[Claim, FileSystem]
 ) -> str:
     """Render the kubelet and process metrics in the Prometheus text format."""
-    metrics, known = Metrics(), list(statuses)
+    metrics, known = Metrics(HELP), list(statuses)
     pods = {each.pod_uid for each in known if each.state is ContainerState.RUNNING}
     states = Counter(_STATES[each.state] for each in known)
 

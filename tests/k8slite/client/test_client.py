@@ -20,6 +20,7 @@ from tests.k8slite.client.world import (
     json_reply,
     open_fake_server,
 )
+from tests.metrics import total
 
 A, B = Address("10.0.0.1", 6443), Address("10.0.0.2", 6443)
 POD = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "n"}}
@@ -60,6 +61,27 @@ async def test_requests_have_the_paths_and_bodies_of_the_api() -> None:
         "preconditions": {"uid": "u"},
     }
     assert host.net.opened == 1, "one connection serves requests in turn"
+
+
+async def test_metrics_count_attempts_by_status(autojump_clock) -> None:
+    async def handler(request: Request):
+        return {"GET": json_reply(POD), "PUT": json_reply({}, 500)}.get(request.method, DROP)
+
+    host = MemoryHost()
+    async with open_client(ClientConfig(endpoints=(A,)), host) as client:
+        with pytest.raises(Unreachable):
+            await client.delete(PODS, "p", "n")
+        async with open_fake_server(host.net, A, handler):
+            await client.get(PODS, "p", "n")
+            with pytest.raises(ApiError):
+                await client.update(PODS, POD)
+            with pytest.raises(UnknownOutcome):
+                await client.create(PODS, POD)
+    text, name = client.metrics.text(), "rest_client_requests_total"
+    for method, code in {"GET": 200, "PUT": 500, "POST": "<error>"}.items():
+        assert total(text, name, method=method, code=code, host=A) == 1
+    assert total(text, name, method="DELETE", code="<error>") > 1
+    assert total(text, "rest_client_request_duration_seconds_count") == 3
 
 
 async def test_list_fills_in_what_items_share() -> None:

@@ -22,6 +22,7 @@ from k8slite.dns.server import DnsServer, bind
 from k8slite.dns.zone import Zone
 from raftkv.base.nursery import open_background
 from tests.k8slite.dns.objects import endpoint, external, headless, service, slice_of
+from tests.metrics import total
 
 SVC = "svc.cluster.local"
 Reply = Callable[[dns.message.Message], list[bytes]]
@@ -38,8 +39,9 @@ def make_zone() -> Zone:
 
 
 class Client:
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, metrics=None) -> None:
         self.port = port
+        self.metrics = metrics
 
     async def raw(self, data: bytes) -> bytes:
         with trio.socket.socket(type=trio.socket.SOCK_DGRAM) as sock, trio.fail_after(20):
@@ -117,7 +119,7 @@ async def open_server(tmp_path: Path, reply: Reply | None = None) -> AsyncIterat
             async with open_background() as nursery:
                 nursery.start_soon(server.serve_datagrams, udp)
                 nursery.start_soon(server.serve_connections, tcp)
-                yield Client(udp.getsockname()[1])
+                yield Client(udp.getsockname()[1], server.metrics.registry)
 
 
 def texts(message: dns.message.Message) -> list[str]:
@@ -140,6 +142,22 @@ async def test_answers_of_the_zone(tmp_path: Path) -> None:
         found = await client.tcp((f"web.default.{SVC}.", "A"), (f"db.default.{SVC}.", "A"))
         assert texts(found[0]) == ["5 10.96.0.50"]
         assert len(texts(found[1])) == 400
+
+
+@pytest.mark.parametrize("upstream", [say("IN A 192.0.2.1"), None])
+async def test_metrics_count_queries_and_failures(tmp_path: Path, upstream) -> None:
+    async with open_server(tmp_path, upstream) as client:
+        await client.udp(f"web.default.{SVC}.", "TYPE4000")
+        await client.tcp((f"nobody.default.{SVC}.", "AAAA"))
+        await client.udp("example.org.")
+        text = client.metrics.text()
+    assert total(text, "coredns_dns_requests_total", proto="tcp", type="AAAA", family=1) == 1
+    assert total(text, "coredns_dns_requests_total", proto="udp", type="other") == 1
+    assert total(text, "coredns_dns_responses_total", rcode="NXDOMAIN") == 1
+    assert total(text, "coredns_dns_responses_total", rcode="SERVFAIL") == (0 if upstream else 1)
+    assert total(text, "coredns_dns_request_duration_seconds_count") == 3
+    if upstream:
+        assert total(text, "coredns_proxy_request_duration_seconds_count", rcode="NOERROR") == 1
 
 
 MANY = [f"IN A 192.0.2.{i}" for i in range(200)]
