@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from attrs import frozen
@@ -130,6 +131,9 @@ class ApiserverConfig:
     """The addresses of `listen` on which other servers accept connections too."""
     advertise_address: str = ""
     advertise_port: int = 0
+    expected_addresses: Callable[[], Sequence[str]] = tuple
+    """Lists the advertised addresses of all servers. Those that are down stay in the endpoints of
+    `kubernetes` as not ready, so that Prometheus reports them instead of forgetting them."""
     service_cidr: str = "10.96.0.0/16"
     """The range of cluster IPs, or two of different families, separated by a comma."""
     node_port_first: int = 30000

@@ -35,6 +35,7 @@ def wanted_spec(
         "nodes": spec.nodes,
         "runtime": spec.runtime_flag,
         "node_cidr": spec.node_cidr,
+        "metrics": spec.metrics,
     }
     given = {option: value for option, value in vars(arguments).items() if value != "auto"}
     if given.get("runtime") in (None, spec.runtime_flag):
@@ -56,6 +57,9 @@ def refuse_unchangeable(spec: ClusterSpec, wanted: ClusterSpec, outcome: str) ->
         ]
         head = f"{outcome}, since these settings cannot change in cluster {spec.name!r}:"
         advice = f"To change them, first delete the cluster with `k8slite down --name {spec.name}`."
+        if differences == [("metrics", False, True)]:
+            head = f"{outcome}, since this setting cannot change while the cluster is running:"
+            advice = f"Run `k8slite stop --name {spec.name}`, and then this command again."
         raise CommandFailed("\n".join([head, *lines, advice]))
 
 

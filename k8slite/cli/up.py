@@ -57,7 +57,7 @@ examples:
   k8slite up --detach --config cluster.yaml        from a k8slite or kind config file
 """
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-CHANGEABLE: Final = ("publish", "node_cidr", "etcd_compaction_interval")
+CHANGEABLE: Final = ("publish", "node_cidr", "metrics", "etcd_compaction_interval")
 """The flags that may differ from those of a cluster that exists."""
 LEFT_OPEN: Final = (("runtime", "auto"), ("proxy", "auto"), ("port", 0))
 """The values that leave a choice to k8slite, and so fit any cluster."""
@@ -139,6 +139,7 @@ def _up_again(
     else:
         _check_same(arguments, now, place)
         wanted = _with_ports(now, arguments.publish or "")
+        wanted = attrs.evolve(wanted, metrics=arguments.metrics or now.metrics)
     if is_running:
         return _change(layout, now, wanted)
     if has_file:
@@ -187,12 +188,13 @@ def _start(arguments: argparse.Namespace) -> int:
 
 
 def _moved(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
-    """The spec of a stopped cluster with a new --node-cidr, and with new flags for its etcd.
+    """The spec of a stopped cluster with --metrics, a new --node-cidr, and new flags for its etcd.
 
-    These may change because the machine's routes do, members of etcd come and go, and certificates
-    expire. The start checks that it is still the same etcd. Raises InvalidSpec.
+    The machine's routes change, members of etcd come and go, and certificates expire. The start
+    checks that it is still the same etcd. Raises InvalidSpec.
     """
     spec = attrs.evolve(spec, node_cidr=arguments.node_cidr or spec.node_cidr)
+    spec = attrs.evolve(spec, metrics=arguments.metrics or spec.metrics)
     store, _, servers = (arguments.store or "").partition("=")
     if spec.store != "etcd" or store not in ("", "etcd"):
         return spec

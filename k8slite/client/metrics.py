@@ -1,7 +1,7 @@
 """A component's metrics port, and the classes of `raftkv.base.prometheus` that it serves.
 
-The server answers GET /metrics, /healthz, /livez and /readyz over plain HTTP; it is meant for
-loopback addresses.
+The server answers GET /metrics, /healthz, /livez and /readyz over plain HTTP, without
+authentication.
 """
 
 from __future__ import annotations
@@ -27,14 +27,15 @@ async def open_metrics_server(
     listener = await host.net.listen(address)
     try:
         async with open_background() as nursery:
-            handler = partial(_answer, metrics)
+            handler = partial(answer_metrics, metrics)
             nursery.start_soon(partial(serve, listener, handler, limits=ONE_REQUEST))
             yield listener.address
     finally:
         await listener.aclose()
 
 
-async def _answer(metrics: Metrics, request: Request) -> Answer:
+async def answer_metrics(metrics: Metrics, request: Request) -> Answer:
+    """Answer a request for the metrics or for a health check."""
     if request.method != "GET":
         return Answer(405, b"405 method not allowed\n")
     if request.path == "/metrics":

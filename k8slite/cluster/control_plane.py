@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from k8slite.cluster import tuning
+from k8slite.cluster import monitoring, tuning
 from k8slite.cluster.context import Context, Running
 from k8slite.cluster.layout import NoSuchCluster
 from k8slite.cluster.nodes.machines import provider_prefix
@@ -69,7 +69,11 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
         step_back=set_low_priority,
     )
     config = tuning.member(config, context.timings)
-    async with open_server(config, context.host) as server, open_background() as nursery:
+    async with (
+        open_server(config, context.host) as server,
+        monitoring.open_store_port(context, server),
+        open_background() as nursery,
+    ):
         if config.join:
             others = [each for each in place.raft_clients() if each != server.client_address]
             nursery.start_soon(join, server, others, context.host, tls)
@@ -126,6 +130,14 @@ def apiserver_config(context: Context) -> ApiserverConfig:
         shared=tuple(place.shared_addresses()),
         compact_seconds=compact_seconds,
     )
+    if spec.metrics:
+        own = monitoring.scrape_address(context)
+        config = attrs.evolve(
+            config,
+            listen=(*config.listen, own),
+            advertise_address=own.host,
+            expected_addresses=monitoring.expected_apiservers(context),
+        )
     if spec.service_node_port_range:
         first, last = map(int, spec.service_node_port_range.split("-"))
         config = attrs.evolve(config, node_port_first=first, node_port_last=last)
@@ -154,8 +166,8 @@ async def open_apiserver(context: Context) -> AsyncIterator[Running]:
     from k8slite.apiserver.watchdog import watchdog
     from k8slite.cluster.health.probe import probe
 
-    config = apiserver_config(context)
-    async with serve_api(config, context.host, intercept=context.hooks.api_interceptor()) as server:
+    config, host = apiserver_config(context), monitoring.apiserver_host(context)
+    async with serve_api(config, host, intercept=context.hooks.api_interceptor()) as server:
 
         async def leave() -> None:
             await server.leave(NOTICE_SECONDS, config.request_seconds)
@@ -193,7 +205,10 @@ async def open_scheduler(context: Context) -> AsyncIterator[Running]:
         client=context.client("scheduler"),
         identity=context.component.name,
     )
-    async with open_scheduler(tuning.candidate(config, context.timings), context.host) as scheduler:
+    async with (
+        open_scheduler(tuning.candidate(config, context.timings), context.host) as scheduler,
+        monitoring.open_secure_port(context, scheduler.metrics),
+    ):
 
         def status() -> dict[str, Any]:
             leader = scheduler.leader
@@ -249,6 +264,7 @@ async def open_controller_manager(context: Context) -> AsyncIterator[Running]:
             tuning.controller_manager(config, timings), context.host
         ) as manager,
         open_cloud(tuning.candidate(cloud, timings), context.host, cloud_provider),
+        monitoring.open_secure_port(context, manager.metrics),
     ):
 
         def status() -> dict[str, Any]:

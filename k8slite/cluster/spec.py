@@ -28,7 +28,7 @@ from k8slite.cluster.up_options import (
     UpOptions,
     options_in,
 )
-from k8slite.network.addresses import second_subnet
+from k8slite.network.addresses import control_plane_range, second_subnet
 from raftkv.base.host import Address
 
 if TYPE_CHECKING:
@@ -375,6 +375,15 @@ class Place:
     def apiserver_addresses(self, number: int) -> list[Address]:
         """All addresses of a single API server."""
         return list(dict.fromkeys((self.apiserver(number), self.apiserver_for_nodes(number))))
+
+    def control_plane_address(self, number: int) -> str:
+        """Return the IP address at which a control plane serves metrics, with `up --metrics`."""
+        if self.bridge:
+            return str(control_plane_range(self.subnet)[number])
+        return f"127.{self._octet}.242.{number}"
+
+    def control_plane_addresses(self, count: int = CONTROL_PLANES_MAX) -> list[str]:
+        return [self.control_plane_address(number) for number in range(1, count + 1)]
 
     def component_address(self, role: int, number: int) -> str:
         """Return a control plane component's source address. `role` indexes CONTROL_ROLES."""

@@ -233,6 +233,13 @@ class UpOptions:
         metavar="TIME",
     )
 
+    metrics: bool = flag(
+        CONFIGURATION,
+        BOOLEAN,
+        "let Prometheus scrape each control plane component, proxy and DNS server at kubeadm's "
+        "ports; can be turned on while the cluster is stopped",
+        False,
+    )
     cert_sans: str = flag(
         CONFIGURATION,
         WORDS,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 import logging
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final
 
 import attrs
@@ -13,6 +13,7 @@ import attrs
 from k8slite.api.kinds import ENDPOINT_SLICES, NAMESPACES, SERVICES
 from k8slite.client.api import Api
 from k8slite.client.informer import SharedInformers
+from k8slite.client.metrics import open_metrics_server
 from k8slite.dns.forward import Forwarder, OpenSocket, open_socket
 from k8slite.dns.objects import Keeper, Place
 from k8slite.dns.server import DnsServer, bind
@@ -45,6 +46,8 @@ class DnsConfig:
     listen: Address
     cluster_ip: str
     high_port: int = 0
+    metrics_port: int = 0
+    """The port for Prometheus, or 0 for none."""
     domain: str = CLUSTER_DOMAIN
     ttl: int = 5
     resolv_conf: str = "/etc/resolv.conf"
@@ -98,14 +101,23 @@ async def open_dns(
         )
         server = DnsServer(zone, forwarder, host.rng, config.ttl)
         place = Place(
-            config.node_name, config.cluster_ip, address.host, address.port, config.high_port
+            config.node_name,
+            config.cluster_ip,
+            address.host,
+            address.port,
+            config.high_port,
+            config.metrics_port,
         )
         keeper = Keeper(api, place, services, slices, on_add_on)
         for informer in (services, slices, namespaces):
             await informer.wait_synced()
-        async with open_background() as nursery:
+        async with open_background() as nursery, AsyncExitStack() as stack:
+            dns = Dns(address, server)
+            if config.metrics_port:
+                scraped = Address(address.host, config.metrics_port)
+                await stack.enter_async_context(open_metrics_server(host, scraped, dns.metrics))
             nursery.start_soon(server.serve_datagrams, datagrams, name="dns udp")
             nursery.start_soon(server.serve_connections, connections, name="dns tcp")
             nursery.start_soon(keeper.run, name="dns objects")
             log.info("serving dns address=%s", address)
-            yield Dns(address, server)
+            yield dns

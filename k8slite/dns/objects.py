@@ -14,14 +14,14 @@ the Service is deleted.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 import attrs
 import trio
 
-from k8slite.api.kinds import ENDPOINT_SLICES, SERVICES, Kind
-from k8slite.api.meta import Obj, uid
+from k8slite.api.kinds import ENDPOINT_SLICES, ENDPOINTS, SERVICES, Kind
+from k8slite.api.meta import Obj, labels, uid
 from k8slite.api.status import ApiError
 from k8slite.client.api import Api
 from k8slite.client.errors import ClientError
@@ -39,6 +39,7 @@ LABELS: Final = {
     "kubernetes.io/cluster-service": "true",
     "kubernetes.io/name": "KubeDNS",
 }
+MANAGED: Final = {"endpointslice.kubernetes.io/managed-by": "dns.k8slite"}
 MANAGER: Final = "kube-proxy"
 """The field manager of the process that serves DNS."""
 POLICY: Final = "f:internalTrafficPolicy"
@@ -59,6 +60,11 @@ class Place:
     ip: str
     port: int
     high_port: int = 0
+    metrics_port: int = 0
+
+    def target_of(self, name: str) -> int:
+        """Return the server's port for the Service port with this name."""
+        return self.metrics_port if name == "metrics" else self.port
 
     def ports(self) -> list[tuple[str, int, str]]:
         """Return the name, port of the Service and protocol."""
@@ -67,20 +73,28 @@ class Place:
             (f"{name}{suffix}", number, protocol)
             for number, name in wanted
             for protocol, suffix in (("UDP", ""), ("TCP", "-tcp"))
-        ]
+        ] + ([("metrics", self.metrics_port, "TCP")] if self.metrics_port else [])
 
 
 def service(place: Place) -> Obj:
     """Return the Service to create."""
+    metadata = {"name": NAME, "namespace": NAMESPACE, "labels": dict(LABELS)}
+    if port := place.metrics_port:
+        metadata["annotations"] = {"prometheus.io/scrape": "true", "prometheus.io/port": str(port)}
     return {
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": {"name": NAME, "namespace": NAMESPACE, "labels": dict(LABELS)},
+        "metadata": metadata,
         "spec": {
             "clusterIP": place.cluster_ip,
             "internalTrafficPolicy": "Local",
             "ports": [
-                {"name": name, "port": number, "targetPort": place.port, "protocol": protocol}
+                {
+                    "name": name,
+                    "port": number,
+                    "targetPort": place.target_of(name),
+                    "protocol": protocol,
+                }
                 for name, number, protocol in place.ports()
             ],
         },
@@ -89,6 +103,7 @@ def service(place: Place) -> Obj:
 
 def endpoint_slice(place: Place, owner: Obj) -> Obj:
     """Return the EndpointSlice of one node."""
+    pod = {"kind": "Pod", "namespace": NAMESPACE, "name": f"{NAME}-{place.node}"}
     return {
         "apiVersion": "discovery.k8s.io/v1",
         "kind": "EndpointSlice",
@@ -98,7 +113,7 @@ def endpoint_slice(place: Place, owner: Obj) -> Obj:
             "labels": {
                 "k8s-app": "kube-dns",
                 "kubernetes.io/service-name": NAME,
-                "endpointslice.kubernetes.io/managed-by": "dns.k8slite",
+                **MANAGED,
             },
             "ownerReferences": [
                 {"apiVersion": "v1", "kind": "Service", "name": NAME, "uid": uid(owner)}
@@ -109,14 +124,34 @@ def endpoint_slice(place: Place, owner: Obj) -> Obj:
             {
                 "addresses": [place.ip],
                 "nodeName": place.node,
+                **({"targetRef": pod} if place.metrics_port else {}),
                 "conditions": {"ready": True, "serving": True, "terminating": False},
             }
         ],
         "ports": [
-            {"name": name, "port": place.port, "protocol": protocol}
+            {"name": name, "port": place.target_of(name), "protocol": protocol}
             for name, _, protocol in place.ports()
         ],
     }
+
+
+def endpoints(slices: Iterable[Obj]) -> Obj:
+    """Merge the nodes' EndpointSlices into Endpoints, which ServiceMonitors read by default."""
+    ours = (each for each in slices if MANAGED.items() <= labels(each).items())
+    subsets = [
+        {
+            "addresses": [
+                {"ip": server["addresses"][0]}
+                | {field: server[field] for field in ("nodeName", "targetRef") if field in server}
+            ],
+            "ports": each.get("ports"),
+        }
+        for each in sorted(ours, key=lambda each: each["metadata"]["name"])
+        for server in each.get("endpoints") or ()
+    ]
+    marks = {**LABELS, "endpointslice.kubernetes.io/skip-mirror": "true"}
+    metadata = {"name": NAME, "namespace": NAMESPACE, "labels": marks}
+    return {"apiVersion": "v1", "kind": "Endpoints", "metadata": metadata, "subsets": subsets}
 
 
 class Keeper:
@@ -187,6 +222,8 @@ class Keeper:
             await self._api.update(SERVICES, changed)
             return
         await self._keep_slice(there)
+        if self._place.metrics_port and not self._has_add_on:
+            await self._keep_endpoints()
         if there["metadata"]["resourceVersion"] != self._released_version:
             await self._release_fields()
             self._released_version = there["metadata"]["resourceVersion"]
@@ -229,6 +266,19 @@ class Keeper:
                 await self._api.delete(ENDPOINT_SLICES, metadata["name"], NAMESPACE)
             else:
                 await self._api.update(ENDPOINT_SLICES, {**present, **mine, "metadata": metadata})
+
+    async def _keep_endpoints(self) -> None:
+        wanted = endpoints(self._slices.list())
+        try:
+            there = await self._api.get(ENDPOINTS, NAME, NAMESPACE)
+        except ApiError as error:
+            if error.reason != "NotFound":
+                raise
+            await self._api.create(ENDPOINTS, wanted)
+            return
+        if there.get("subsets", []) != wanted["subsets"]:
+            metadata = {**there["metadata"], **wanted["metadata"]}
+            await self._api.update(ENDPOINTS, {**wanted, "metadata": metadata})
 
     async def _create(self, kind: Kind, obj: Obj) -> None:
         try:

@@ -20,6 +20,8 @@ __all__ = [
 NAMESPACE_PREFIX: Final = "k8slite"
 _CLUSTER: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 INTERFACE_CHARACTERS: Final = 15
+CONTROL_PLANES: Final = "control_planes"
+"""The namespace of the control planes' addresses. No node can have this name."""
 
 
 def check_cluster(cluster: str) -> None:
@@ -80,6 +82,11 @@ def second_subnet(subnet: str) -> str:
     """Return the switch's IPv6 range for its IPv4 range: fd00:10:89:7::/64 for 10.89.7.0/24."""
     numbers = [int(part) for part in subnet.split(".")[:3]]
     return "fd00:" + ":".join(map(str, numbers)) + "::/64"
+
+
+def control_plane_range(subnet: str) -> ipaddress.IPv4Network:
+    """Return the control planes' part of the switch's /24: after nodes, before load balancers."""
+    return ipaddress.IPv4Network((ipaddress.IPv4Network(subnet)[112], 28))
 
 
 class AddressPool:

@@ -25,6 +25,7 @@ from k8slite.network import namespaces
 from k8slite.network.addresses import (
     check_cluster,
     choose_subnet,
+    control_plane_range,
     hardware_address,
     host_interface,
     namespace_name,
@@ -274,7 +275,7 @@ def _masquerade(
 ) -> None:
     """Masquerade packets of pods that leave the cluster, since nobody outside has a route back.
 
-    That includes packets to the host. Traffic between pods and nodes is never changed.
+    That includes the host and the control planes. Traffic between pods and nodes is never changed.
     """
     rules = f"""\
 *nat
@@ -282,6 +283,7 @@ def _masquerade(
 -A POSTROUTING -s {node.pod_cidr} -j K8SLITE-EGRESS
 -A K8SLITE-EGRESS -d {cluster_cidr} -j RETURN
 -A K8SLITE-EGRESS -d {switch.host_address}/32 -j MASQUERADE
+-A K8SLITE-EGRESS -d {control_plane_range(switch.subnet)} -j MASQUERADE
 -A K8SLITE-EGRESS -d {switch.subnet} -j RETURN
 -A K8SLITE-EGRESS -d 224.0.0.0/4 -j RETURN
 -A K8SLITE-EGRESS -j MASQUERADE

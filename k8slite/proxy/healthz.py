@@ -3,7 +3,7 @@
 10256  /healthz    for load balancers: 200 if the rules are current and the node is not being
 deleted
        /livez      only whether the rules are current
-10249  /proxyMode, /healthz
+10249  /proxyMode, /healthz, /metrics
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from k8slite.api.meta import Obj
 from k8slite.proxy.status_server import Answer, AnsweringServer, respond
 from k8slite.proxy.table import Table
 from raftkv.base.host import Address, Host
+from raftkv.base.process_metrics import process_text
+from raftkv.base.prometheus import TEXT_TYPE
 
 __all__ = ["OwnHealth", "is_staying"]
 
@@ -41,7 +43,7 @@ class OwnHealth:
     """Serves the proxy's own health checks, and is notified after each successful sync.
 
     `health_address` and `status_address` are where to listen after the first table. `node` returns
-    the proxy's own Node, if known.
+    the proxy's own Node, if known. `metrics` returns its metrics in Prometheus' text format.
     """
 
     def __init__(
@@ -52,7 +54,9 @@ class OwnHealth:
         node: Callable[[], Obj | None],
         health_address: str,
         status_address: str,
+        metrics: Callable[[], str] = str,
     ) -> None:
+        self._metrics = metrics
         self._mode = mode
         self._host = host
         self._nursery = nursery
@@ -91,6 +95,8 @@ class OwnHealth:
         return respond(200 if is_well else 503, json.dumps(response).encode())
 
     def _status_response(self, path: str) -> Answer:
+        if path == "/metrics":
+            return respond(200, (self._metrics() + process_text()).encode(), TEXT_TYPE)
         response = {"/healthz": "ok", "/proxyMode": self._mode}.get(path)
         if response is None:
             return respond(404, b"404 page not found\n", TEXT)

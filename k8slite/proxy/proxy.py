@@ -21,7 +21,7 @@ from k8slite.client.api import Api
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.informer import Informer, SharedInformers, open_informer, open_informers
 from k8slite.proxy.metrics import ProxyMetrics
-from k8slite.proxy.table import TableBuilder
+from k8slite.proxy.table import Endpoint, TableBuilder
 from k8slite.proxy.writer import PostSyncHook, WriteFailed, Writer
 from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
@@ -48,6 +48,9 @@ class ProxyConfig:
     min_sync_seconds: float = 1.0
     retry_seconds: float = 5.0
     look_seconds: float = 30.0
+    api_balancer: Endpoint | None = None
+    """If set, it gets the connections to the Service `kubernetes` in place of the endpoints, in
+    which a failed API server stays ready until its Lease expires."""
 
 
 class Proxy:
@@ -67,7 +70,7 @@ class Proxy:
         self._slices = slices
         self._writer = writer
         self._followers = followers
-        self._builder = TableBuilder(config.node_name)
+        self._builder = TableBuilder(config.node_name, api_balancer=config.api_balancer)
         self._dirty = trio.Event()
         self._synced = trio.Event()
         self.metrics = Metrics()

@@ -45,6 +45,7 @@ HEADLESS_LABEL: Final = "service.kubernetes.io/headless"
 SERVICE_NAME_LABEL: Final = "kubernetes.io/service-name"
 AFFINITY_SECONDS: Final = 10800
 SOURCE_RANGES_ANNOTATION: Final = "service.beta.kubernetes.io/load-balancer-source-ranges"
+KUBERNETES: Final = ("default", "kubernetes")
 RULES_MAX: Final = 200_000
 """For one Service: its ports times its addresses, source ranges and endpoints."""
 EVERYBODY: Final = ("0.0.0.0/0", "::/0")
@@ -155,7 +156,10 @@ class TableBuilder:
     by identity, since informers create a new object for each change.
     """
 
-    def __init__(self, node_name: str, zone: str = "") -> None:
+    def __init__(
+        self, node_name: str, zone: str = "", api_balancer: Endpoint | None = None
+    ) -> None:
+        self._api_balancer = api_balancer
         self._node_name = node_name
         self._zone = zone
         self._services: dict[_Name, Obj] = {}
@@ -226,6 +230,8 @@ class TableBuilder:
             self.problems.pop(name, None)
             if service is not None and _is_ours(service) and self._fits(service, slices):
                 ports = _service_ports(service, slices, self._node_name, self._zone)
+                if name == KUBERNETES and (balancer := self._api_balancer):
+                    ports = (attrs.evolve(each, endpoints=(balancer,)) for each in ports)
                 new = [((each.key, each.protocol, each.family), each) for each in ports]
                 self._rows[name] = new
             if [key for key, _ in old] != [key for key, _ in new]:

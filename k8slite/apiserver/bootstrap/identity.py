@@ -51,6 +51,16 @@ CHECKS = 15
 """The most checks in the time after which a silent server leaves the endpoints."""
 
 
+def _subset(servers: dict[tuple[str, int], bool], port: int) -> Obj:
+    """Build the Endpoints subset for a port, given whether each server is ready."""
+    subset: Obj = {}
+    for (host, at), is_ready in servers.items():
+        if at == port:
+            field = "addresses" if is_ready else "notReadyAddresses"
+            subset.setdefault(field, []).append({"ip": host})
+    return {**subset, "ports": [{"name": "https", "port": port, "protocol": "TCP"}]}
+
+
 class Membership:
     """The membership of this server. One task runs it, and owns the server's Lease."""
 
@@ -90,7 +100,8 @@ class Membership:
                     await self._renew()
                     self._renewed_at = now
                 alive = self._alive()
-                state = (alive, [core.watch_cache.cache(kind).revision for kind in PUBLISHED])
+                revisions = [core.watch_cache.cache(kind).revision for kind in PUBLISHED]
+                state = (alive, core.config.expected_addresses(), revisions)
                 if state != self._published:
                     await self._publish(alive)
                     self._published = state
@@ -169,14 +180,10 @@ class Membership:
         await self._ensure_service()
         if not alive:
             return
-        ports = sorted({port for _, port in alive})
-        subsets = [
-            {
-                "addresses": [{"ip": host} for host, at in alive if at == port],
-                "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
-            }
-            for port in ports
-        ]
+        expected = [(host, self._port) for host in self._core.config.expected_addresses()]
+        servers = {each: each in alive for each in expected or alive}
+        ports = sorted({port for _, port in servers})
+        subsets = [_subset(servers, port) for port in ports]
         labels = {"endpointslice.kubernetes.io/skip-mirror": "true"}
         await self._ensure(ENDPOINTS, SERVICE_NAME, labels, {"subsets": subsets})
         for i, port in enumerate(ports):
@@ -187,8 +194,8 @@ class Membership:
                 {
                     "addressType": "IPv6" if ":" in alive[0][0] else "IPv4",
                     "endpoints": [
-                        {"addresses": [host], "conditions": {"ready": True}}
-                        for host, at in alive
+                        {"addresses": [host], "conditions": {"ready": is_ready}}
+                        for (host, at), is_ready in servers.items()
                         if at == port
                     ],
                     "ports": [{"name": "https", "port": port, "protocol": "TCP"}],

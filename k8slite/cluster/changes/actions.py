@@ -13,7 +13,7 @@ import attrs
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import LEASES, NODES, PODS
+from k8slite.api.kinds import ENDPOINT_SLICES, LEASES, NODES, PODS
 from k8slite.api.meta import Obj
 from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.client import Client, open_client
@@ -210,6 +210,8 @@ class LiveCluster:
 
         await _for_each(partial(self._api.delete, NODES), names)
         await _for_each(lambda name: self._api.delete(LEASES, name, "kube-node-lease"), names)
+        slices = [f"kube-dns-{name}" for name in names]  # or Prometheus would keep their targets
+        await _for_each(lambda name: self._api.delete(ENDPOINT_SLICES, name, "kube-system"), slices)
         await _for_each(delete_pod, await self._pods_on(set(names)))
         for name in names:
             self._draining.pop(name, None)

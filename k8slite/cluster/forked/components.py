@@ -38,6 +38,7 @@ MODULES: Final[Mapping[str, tuple[str, ...]]] = {
         "k8slite.cluster.health.probe",
     ),
     "etcd": ("k8slite.cluster.etcd", "k8slite.apiserver.store.etcd.store"),
+    "metrics": ("raftkv.etcd.monitoring_port",),
     "scheduler": ("k8slite.scheduler.scheduler",),
     "controller-manager": (
         "k8slite.controllers.manager",
@@ -114,7 +115,7 @@ async def open_component(context: Context) -> AsyncIterator[Running]:
         with config_files.recording(context.layout, context.spec, context.component):
             running = await stack.enter_async_context(OPENERS[context.component.role](context))
         try:
-            system_pods.announce_pod(context.layout, context.spec, context.component)
+            system_pods.announce_pod(context.layout, context.spec, context.component, context.place)
         except OSError as error:  # the component works without a pod
             log.warning("component=%s has no pod: %s", context.component.name, error)
         yield running

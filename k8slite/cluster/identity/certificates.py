@@ -68,7 +68,8 @@ def identities_of(spec: ClusterSpec, place: Place) -> list[Identity]:
     from k8slite.cluster.identity.pki import identities
 
     nodes = [place.node_address(number) for number in range(1, spec.last_node + 1)]
-    return identities(spec, sorted({"127.0.0.1", place.host, place.service_address(1)}), nodes)
+    shared = sorted({"127.0.0.1", place.host, place.service_address(1)})
+    return identities(spec, shared, nodes, place.control_plane_addresses() if spec.metrics else ())
 
 
 def _make(layout: Layout, spec: ClusterSpec, place: Place, tell: Callable[[str], None]) -> int:

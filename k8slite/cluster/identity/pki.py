@@ -71,8 +71,13 @@ class Identity(NamedTuple):
 admin: Final = Identity(CLUSTER_CA, "admin", "kubernetes-admin", (MASTERS,))
 
 
-def identities(spec: ClusterSpec, addresses: Sequence[str], nodes: Sequence[str]) -> list[Identity]:
-    """List a cluster's certificates, given the addresses of its API servers and nodes."""
+def identities(
+    spec: ClusterSpec, addresses: Sequence[str], nodes: Sequence[str], planes: Sequence[str] = ()
+) -> list[Identity]:
+    """List a cluster's certificates, given the addresses of its API servers and nodes.
+
+    `planes` are the addresses at which the control planes serve metrics.
+    """
     served = (
         "localhost",
         "kubernetes",
@@ -80,14 +85,17 @@ def identities(spec: ClusterSpec, addresses: Sequence[str], nodes: Sequence[str]
         "kubernetes.default.svc",
         "kubernetes.default.svc.cluster.local",
         *addresses,
+        *planes,
         *filter(None, spec.cert_sans.split(",")),
     )
     found = [
         admin,
         Identity(CLUSTER_CA, "apiserver", "kube-apiserver", (), served),
         Identity(CLUSTER_CA, "apiserver-kubelet-client", KUBELET_CLIENT, (MASTERS,)),
-        Identity(CLUSTER_CA, "scheduler", "system:kube-scheduler"),
-        Identity(CLUSTER_CA, "controller-manager", "system:kube-controller-manager"),
+        Identity(CLUSTER_CA, "scheduler", "system:kube-scheduler", (), tuple(planes)),
+        Identity(
+            CLUSTER_CA, "controller-manager", "system:kube-controller-manager", (), tuple(planes)
+        ),
         Identity(CLUSTER_CA, "proxy", "system:kube-proxy", ("system:node-proxier",)),
         Identity(STORE_CA, "store-client", "apiserver"),
         Identity(FRONT_PROXY_CA, FRONT_PROXY, FRONT_PROXY),

@@ -39,6 +39,7 @@ log = logging.getLogger(__name__)
 PROXY_SYNC_SECONDS: Final = 0.1
 """The least time between two syncs of the proxy. They are cheap, and users watch rollouts."""
 DNS_PORT: Final = 53
+DNS_METRICS_PORT: Final = 9153
 HIGH_DNS_PORT: Final = 10053
 """The DNS port of nodes with loopback addresses, as non-root users cannot listen on port 53."""
 RETRY_SECONDS: Final = 5.0
@@ -48,13 +49,16 @@ RETRY_SECONDS: Final = 5.0
 async def open_proxy(context: Context) -> AsyncIterator[Running]:
     from k8slite.client.client import open_client
     from k8slite.client.informer import open_informers
-    from k8slite.proxy.proxy import ProxyConfig, open_own_node, open_proxy_over
+    from k8slite.proxy.proxy import Proxy, ProxyConfig, open_own_node, open_proxy_over
+    from k8slite.proxy.table import Endpoint
     from raftkv.base.nursery import open_background
 
+    place = context.place
     config = ProxyConfig(
         client=context.client("proxy"),
         node_name=context.component.node,
         min_sync_seconds=PROXY_SYNC_SECONDS,
+        api_balancer=Endpoint(place.host, place.port) if context.spec.metrics else None,
     )
     async with AsyncExitStack() as stack:
         writer = await _open_writer(context, stack)
@@ -64,12 +68,15 @@ async def open_proxy(context: Context) -> AsyncIterator[Running]:
         node = await stack.enter_async_context(
             open_own_node(client, config.node_name, context.host)
         )
-        followers = _followers(context, nursery, lambda: node.get(config.node_name))
+        followers = _followers(
+            context, nursery, lambda: node.get(config.node_name), lambda: proxy.metrics.text()
+        )
         if context.abroad is not None:
             followers.append(await stack.enter_async_context(_open_front(context, context.abroad)))
-        proxy = await stack.enter_async_context(
+        proxy: Proxy = await stack.enter_async_context(
             open_proxy_over(informers, config, writer, followers, node)
         )
+        proxy.metrics.include(client.metrics)
         names = _Names(context)
         nursery.start_soon(names.run, client, informers)
         others: list[Enforcer | Gate | Announcer | PodPorts] = [
@@ -99,12 +106,15 @@ def _enforcers(context: Context, informers: SharedInformers) -> list[Enforcer | 
     """Create the network policy enforcers, and the gate at which new pods wait for them."""
     if not context.spec.bridged:
         return []
+    from k8slite.network.policy.api_balancer import ApiBalancer
     from k8slite.network.policy.enforcer import Enforcer, PolicyWriter
     from k8slite.network.policy.gate import Gate
 
     families = ("IPv4", "IPv6") if context.spec.dual_stack else ("IPv4",)
-    node = context.component.node
-    enforcers = [Enforcer(informers, node, PolicyWriter(family)) for family in families]
+    node, place = context.component.node, context.place
+    servers = place.control_plane_addresses()
+    balancer = ApiBalancer(place.host, place.port, servers) if context.spec.metrics else None
+    enforcers = [Enforcer(informers, node, PolicyWriter(family), balancer) for family in families]
     return [*enforcers, Gate(enforcers)]
 
 
@@ -153,7 +163,10 @@ async def _open_writer(context: Context, stack: AsyncExitStack) -> Writer:
 
 
 def _followers(
-    context: Context, nursery: trio.Nursery, own_node: Callable[[], Obj | None]
+    context: Context,
+    nursery: trio.Nursery,
+    own_node: Callable[[], Obj | None],
+    metrics: Callable[[], str],
 ) -> list[PostSyncHook]:
     from k8slite.proxy.healthz import OwnHealth
     from k8slite.proxy.node_port_health import HealthServers
@@ -162,10 +175,11 @@ def _followers(
     address = context.place.node_address(context.component.number)
     # Like kube-proxy, if the node has a loopback interface of its own.
     everywhere = "::" if context.spec.dual_stack else "0.0.0.0"
-    where = (everywhere, "127.0.0.1") if context.spec.bridged else (address, address)
+    status = everywhere if context.spec.metrics else "127.0.0.1"
+    where = (everywhere, status) if context.spec.bridged else (address, address)
     followers: list[PostSyncHook] = [
         HealthServers(where[0], host.net, nursery),
-        OwnHealth(mode, host, nursery, own_node, *where),
+        OwnHealth(mode, host, nursery, own_node, *where, metrics),
     ]
     if context.spec.bridged:  # user-space relays have no conntrack entries
         from k8slite.network.namespaces import set_sysctls
@@ -257,6 +271,7 @@ class _Names:
             node_name=self._context.component.node,
             listen=Address(address, DNS_PORT if bridged else HIGH_DNS_PORT),
             cluster_ip=place.dns_address,
+            metrics_port=DNS_METRICS_PORT if self._context.spec.metrics else 0,
             high_port=0 if bridged else HIGH_DNS_PORT,
             open_socket=self._outside() if bridged else open_socket,
         )

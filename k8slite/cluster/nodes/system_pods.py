@@ -1,7 +1,8 @@
 """Exposes a cluster's own processes as the system pods that tools expect in a kind cluster.
 
-Only clusters whose nodes have the role control-plane have these pods. The first such node shows the
+Clusters whose nodes have the role control-plane have these pods. The first such node shows the
 processes of control plane 1, and so on. Every node also shows its network process as kindnet.
+With `up --metrics`, the cluster's first node shows the control planes that have no such node.
 """
 
 from __future__ import annotations
@@ -9,8 +10,8 @@ from __future__ import annotations
 from typing import Final
 
 from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec, Component, components
-from k8slite.kubelet.node.agent_records import announce, read_records, withdraw
+from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
+from k8slite.kubelet.node.agent_records import announce, link, program_of, read_records, withdraw
 
 __all__ = ["announce_pod", "withdraw_stale_pods"]
 
@@ -44,17 +45,47 @@ def pods_of(spec: ClusterSpec) -> dict[str, tuple[str, str]]:
     }
 
 
-def announce_pod(layout: Layout, spec: ClusterSpec, component: Component) -> None:
+def _all_pods(spec: ClusterSpec) -> dict[str, tuple[str, str]]:
+    """Extend `pods_of` by the control planes that have no node, if Prometheus must find them."""
+    pods = pods_of(spec)
+    if spec.metrics and spec.nodes and not spec.has_fleet:
+        first = spec.node_name(spec.node_numbers[0])
+        for each in components(spec):
+            if each.role in CONTROL_ROLES:
+                pods.setdefault(each.name, (first, f"{POD_NAMES[each.role]}-{each.number}"))
+    return pods
+
+
+def announce_pod(
+    layout: Layout, spec: ClusterSpec, component: Component, place: Place | None = None
+) -> None:
     """Register this process as the component's system pod, if it has one. Raises OSError."""
-    if shown := pods_of(spec).get(component.name):
-        node, name = shown
-        announce(layout.node(node), name, layout.log(component.name))
+    shown, log = _all_pods(spec).get(component.name), layout.log(component.name)
+    if _is_scraped(spec, component):
+        # The record is outside the node, so that the pod can move when the node is removed.
+        address = place.control_plane_address(component.number) if place else ""
+        announce(layout.data(""), component.name, log, address)
+        if shown:
+            link(layout.node(shown[0]), shown[1], layout.data(""), component.name)
+    elif shown:
+        announce(layout.node(shown[0]), shown[1], log)
+
+
+def _is_scraped(spec: ClusterSpec, component: Component) -> bool:
+    return spec.metrics and component.role in CONTROL_ROLES
 
 
 def withdraw_stale_pods(layout: Layout, spec: ClusterSpec) -> None:
-    """Remove the pods of components that a change has removed or moved. Raises OSError."""
-    wanted = set(pods_of(spec).values())
-    for node in (each.node for each in components(spec) if each.role == "kubelet"):
-        for name in read_records(layout.node(node)):
-            if name in POD_NAMES.values() and (node, name) not in wanted:
-                withdraw(layout.node(node), name)
+    """Remove the pods of components that a change has removed or moved. Raises OSError.
+
+    Pods that Prometheus scrapes appear on their new node at once, and others at their next start.
+    """
+    pods = _all_pods(spec)
+    wanted = set(pods.values())
+    for each in components(spec):
+        if _is_scraped(spec, each) and (shown := pods.get(each.name)):
+            link(layout.node(shown[0]), shown[1], layout.data(""), each.name)
+        elif each.role == "kubelet":
+            for name in read_records(layout.node(each.node)):
+                if program_of(name) in POD_NAMES.values() and (each.node, name) not in wanted:
+                    withdraw(layout.node(each.node), name)

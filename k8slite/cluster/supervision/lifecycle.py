@@ -146,6 +146,10 @@ class Start:
         self._reporter.step(words)
         self._patience.deadline = trio.current_time() + STEP_SECONDS
 
+    async def _make_network(self) -> None:
+        self._step(f"network: {_several(self._supervisor.spec.nodes, 'node')}")
+        await make_network(self._supervisor)
+
     async def _steps(self) -> None:
         """Start all components in the order of their dependencies. Raises StartFailed."""
         supervisor, step = self._supervisor, self._step
@@ -153,16 +157,17 @@ class Start:
         machines.write(layout, spec, place, supervisor.deleted)
         certificates = _Words(self._certificates.pipe)
         await certificates.wait("store")
+        if spec.bridged and spec.metrics:  # store members listen in the nodes' network
+            await self._make_network()
         if spec.raft_members:
             step(f"store: {_several(spec.raft_members, 'member')}")
             prepare_members(supervisor)
             supervisor.start("raftkv")
         await remove_surplus(supervisor)  # if the supervisor was killed while it scaled down
-        if spec.bridged:
+        if spec.bridged and not spec.metrics:
             if spec.raft_members:  # they start while the zygote imports the network's modules
                 await supervisor.wait_first("raftkv")
-            step(f"network: {_several(spec.nodes, 'node')}")
-            await make_network(supervisor)
+            await self._make_network()
         await certificates.wait("all")
         self._certificates.reap()
         if spec.store == "etcd":

@@ -15,9 +15,9 @@ from k8slite.kubelet.runtime.local.records import read_json, start_time, write_j
 __all__ = ["announce", "read_records", "withdraw"]
 
 
-def announce(root: Path, name: str, log: Path) -> None:
+def announce(root: Path, name: str, log: Path, address: str = "") -> None:
     """Register this process as the agent `name` of the node whose kubelet uses the directory
-    `root`. Raises OSError.
+    `root`. `address` is its IP address, if not the node's. Raises OSError.
     """
     path = _directory(root) / f"{name}.json"
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -26,7 +26,22 @@ def announce(root: Path, name: str, log: Path) -> None:
     if process.items() <= before.items():
         return  # the same process, which has reopened its port
     life = {"started_at": time.time(), "restarts": before["restarts"] + 1, "log": str(log)}
-    write_json(path, {**process, **life})
+    write_json(path, {**process, **life, "address": address})
+
+
+def link(root: Path, name: str, other_root: Path, other_name: str) -> None:
+    """Show an agent that is announced in another directory on this node. Raises OSError."""
+    directory = _directory(root)
+    directory.mkdir(parents=True, exist_ok=True)
+    temporary = directory / f"{os.getpid()}.tmp"
+    temporary.unlink(missing_ok=True)
+    temporary.symlink_to(_directory(other_root) / f"{other_name}.json")
+    temporary.replace(directory / f"{name}.json")
+
+
+def program_of(name: str) -> str:
+    """Return an agent's name without the number that it has if a node shows several replicas."""
+    return name.rstrip("0123456789").removesuffix("-")
 
 
 def withdraw(root: Path, name: str) -> None:

@@ -16,7 +16,7 @@ import trio
 
 from k8slite.api.meta import Obj, format_time
 from k8slite.kubelet.config import KubeletConfig
-from k8slite.kubelet.node.agent_records import announce, read_records, withdraw
+from k8slite.kubelet.node.agent_records import announce, program_of, read_records, withdraw
 from k8slite.kubelet.node.static_pods import StaticPods, as_static
 from k8slite.kubelet.pods import Observed
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus, SandboxStatus
@@ -43,14 +43,14 @@ UNKNOWN_EXIT: Final = 137
 
 def make_pod(name: str, config: KubeletConfig, started_at: float) -> Obj:
     """Return the pod for an agent, as from a manifest (pure)."""
-    node = config.node_name
+    node, program = config.node_name, program_of(name)
     uid = hashlib.md5(f"{name} {node}".encode(), usedforsecurity=False).hexdigest()
     pod: Obj = {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {"name": name, "namespace": "kube-system", "labels": {**AGENTS[name]}},
+        "metadata": {"name": name, "namespace": "kube-system", "labels": {**AGENTS[program]}},
         "spec": {
-            "containers": [{"name": name, "image": f"k8slite/{name}:{config.version}"}],
+            "containers": [{"name": program, "image": f"k8slite/{program}:{config.version}"}],
             "hostNetwork": True,
             "priorityClassName": "system-node-critical",
         },
@@ -85,21 +85,19 @@ class Agents:
         timings = self.config.timings
         while True:
             records = read_records(Path(self.config.root_dir))
-            for name in AGENTS:
-                if name in records:
+            for name in sorted({*records, *self._seen}):
+                if name in records and program_of(name) in AGENTS:
                     self._follow(name, records[name])
                 else:
                     self._hide(name)
             await trio.sleep(timings.pause(timings.agents, self.host.now()))
 
     def _hide(self, name: str) -> None:
-        if self._seen.pop(name, None) is None:
-            return
-        for uid, pod in list(self._pods.items()):
-            if pod["spec"]["containers"][0]["name"] == name:
-                del self._pods[uid], self._lives[uid]
-                self.statics.hide(uid)
-                self.statuses.forget(uid)
+        if name in self._seen:
+            _, uid = self._seen.pop(name)
+            del self._pods[uid], self._lives[uid]
+            self.statics.hide(uid)
+            self.statuses.forget(uid)
 
     def _follow(self, name: str, record: dict[str, Any]) -> None:
         """Compute the status again only if the process or its mirror pod has changed."""
@@ -120,6 +118,8 @@ class Agents:
         facts = Facts(now, self.config.node_ips, "process", ready=up, started=up)
         sandbox = SandboxStatus(uid, uid, "kube-system", name, 0, ready=True, created_at=now)
         status = make_status(pod, Observed((sandbox,), lives), facts)
+        if address := record.get("address"):
+            status |= {"podIP": address, "podIPs": [{"ip": address}]}
         self._lives[uid] = lives
         self._pods[uid] = shown = {**pod, "status": status}
         if known is None:

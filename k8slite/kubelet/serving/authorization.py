@@ -29,6 +29,7 @@ ACCESS = KIND["subjectaccessreviews.authorization.k8s.io"]
 TOKENS = KIND["tokenreviews.authentication.k8s.io"]
 ALLOWED_SECONDS, DENIED_SECONDS, TOKEN_SECONDS = 300.0, 30.0, 120.0
 REMEMBERED_MAX = 1024
+_ANONYMOUS: Obj = {"user": "system:anonymous", "groups": ["system:unauthenticated"]}
 _VERBS = {"GET": "get", "POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 _SUBRESOURCES = {
     "stats": ("stats",),
@@ -70,38 +71,43 @@ class Gate:
         who = await self._authenticate(request)
         if who is None:
             raise Refusal(401, "Unauthorized")
-        if self.always & {who["user"], *who["groups"]}:
-            return
         verb = _VERBS.get(request.method, "")
         first = request.path.strip("/").split("/")[0]
         ways = _SUBRESOURCES.get(first, ("proxy",))
         asked = f"verb={verb}, resource=nodes, subresource(s)=[{' '.join(ways)}]"
+        node = {"verb": verb, "version": "v1", "resource": "nodes", "name": self.node_name}
+        permissions = [{"resourceAttributes": {**node, "subresource": each}} for each in ways]
+        await self._authorize(who, permissions, asked)
+
+    async def require_path(self, request: Request) -> None:
+        """Require permission for the non-resource URL, as kube-scheduler does. Raises Refusal."""
+        who = await self._authenticate(request)
+        if who is None and b"authorization" in request.headers:
+            raise Refusal(401, "Unauthorized")
+        verb, path = request.method.lower(), request.path
+        permission = {"nonResourceAttributes": {"verb": verb, "path": path}}
+        await self._authorize(who or _ANONYMOUS, [permission], f"verb={verb}, path={path}")
+
+    async def _authorize(self, who: Obj, permissions: Iterable[Obj], asked: str) -> None:
+        """Raise Refusal unless the user has one of the permissions."""
+        if self.always & {who["user"], *who["groups"]}:
+            return
         about = f"(user={who['user']}, {asked})"
         try:
             allowed = False
-            for subresource in ways:
-                allowed = allowed or await self._may(who, verb, subresource)
+            for permission in permissions:
+                allowed = allowed or await self._may({**who, **permission})
         except REQUEST_ERRORS as error:
             log.warning("cannot ask whether access is allowed %s: %s", about, error)
             raise Refusal(500, f"Authorization error {about}") from None
         if not allowed:
             raise Refusal(403, f"Forbidden {about}")
 
-    async def _may(self, who: Obj, verb: str, subresource: str) -> bool:
-        key = orjson.dumps([verb, subresource, who])
+    async def _may(self, spec: Obj) -> bool:
+        key = orjson.dumps(spec)
         known = self._decisions.get(key)
         if known is not None and known[1] > trio.current_time():
             return known[0]
-        spec = {
-            **who,
-            "resourceAttributes": {
-                "verb": verb,
-                "version": "v1",
-                "resource": "nodes",
-                "subresource": subresource,
-                "name": self.node_name,
-            },
-        }
         answer = await self.api.create(ACCESS, _review(ACCESS, spec))
         allowed = bool((answer.get("status") or {}).get("allowed"))
         if len(self._decisions) >= REMEMBERED_MAX:

@@ -20,6 +20,7 @@ import trio
 from k8slite.api.kinds import NAMESPACES, NETWORK_POLICIES, PODS
 from k8slite.api.meta import Obj, labels, uid
 from k8slite.client.informer import Informer, SharedInformers
+from k8slite.network.policy.api_balancer import ApiBalancer
 from k8slite.network.policy.plan import PodView, is_of, make_plan, view_of_pod
 from k8slite.network.policy.rules import TABLE, Ruleset, changes, in_family, make_rules
 
@@ -90,7 +91,14 @@ class PolicyWriter:
 class Enforcer:
     """Maintains the rules for the node's pods in one IP family, until cancelled."""
 
-    def __init__(self, informers: SharedInformers, node: str, writer: PolicyWriter) -> None:
+    def __init__(
+        self,
+        informers: SharedInformers,
+        node: str,
+        writer: PolicyWriter,
+        balancer: ApiBalancer | None = None,
+    ) -> None:
+        self._balancer = balancer
         self._informers = informers
         self._node = node
         self._writer = writer
@@ -181,6 +189,8 @@ class Enforcer:
         pods += [view for view, _ in self._starting.values()]
         family, namespaces = self._writer.family, self._namespaces.list()
         plan = make_plan(self._policies.list(), pods, namespaces, self._node, family)
+        if self._balancer is not None:
+            plan = self._balancer.extend(plan)
         problems: list[str] = []
         try:
             await self._writer.write(make_rules(plan))

@@ -343,3 +343,22 @@ def test_new_entries_go_to_the_first_file_that_exists_or_else_the_last(tmp_path)
     (tmp_path / "b").touch()
     assert [path.name for path in paths_of("", listed)] == ["b", "a", "c"]
     assert paths_of("x", listed) == [Path("x")]
+
+
+@pytest.mark.parametrize(
+    ("kind", "path", "value", "expected"),
+    [
+        ("Cluster", "scheduler.extraArgs.bind-address", "0.0.0.0", True),
+        ("Cluster", "scheduler.extraArgs.bind-address", "127.0.0.1", False),
+        ("Cluster", "scheduler.extraArgs.bind-address", "::1", False),
+        ("Cluster", "controllerManager.extraArgs", [{"name": "bind-address", "value": "::"}], True),
+        ("Cluster", "etcd.local.extraArgs.listen-metrics-urls", "http://localhost:2381", False),
+        ("Cluster", "etcd.local.extraArgs.listen-metrics-urls", "http://[::1]:1,http://:2", True),
+        ("KubeProxy", "metricsBindAddress", "0.0.0.0", True),
+        ("KubeProxy", "metricsBindAddress", "[::]:10249", True),
+        ("KubeProxy", "metricsBindAddress", "127.0.0.1:10249", False),
+    ],
+)
+def test_patches_that_expose_metrics_turn_them_on(read, kind, path, value, expected):
+    config = read(yaml.safe_dump({"kubeadmConfigPatches": [nested(kind, path, value)]}))
+    assert config.options.get("metrics", False) == expected

@@ -9,7 +9,7 @@ import pytest
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.node_settings import NodeSettings
 from k8slite.cluster.nodes.system_pods import CONTROL_PLANE, announce_pod, withdraw_stale_pods
-from k8slite.cluster.spec import ClusterSpec, components
+from k8slite.cluster.spec import ClusterSpec, Place, components
 from k8slite.kubelet.node.agent_records import read_records
 from tests.k8slite.cluster.real import cluster
 from tests.waiting import eventually
@@ -64,3 +64,15 @@ def test_the_pods_show_state_restarts_and_logs_of_the_real_processes(tmp_path):
         made.must("chaos", "kill", "scheduler-1", "--for", "inf")
         assert eventually(lambda: state("kube-scheduler") == [(False, 1)])
         assert state("kube-apiserver") == [(True, 0)]
+
+
+def test_scraped_pods_move_when_their_node_is_removed(tmp_path):
+    layout, spec = Layout(tmp_path), ClusterSpec(metrics=True)
+    place = Place(port=6443, slot=0, first_port=20000)
+    for component in components(spec):
+        announce_pod(layout, spec, component, place)
+    assert shown(layout, spec) == [{f"{name}-{n}" for name in PLANE for n in (1, 2, 3)}, set()]
+    smaller = spec.with_nodes([2], control_planes=1)
+    withdraw_stale_pods(layout, smaller)
+    assert shown(layout, smaller) == [{f"{name}-1" for name in PLANE}]
+    assert read_records(layout.node("node-2"))["etcd-1"]["address"] == "127.16.242.1"

@@ -229,3 +229,14 @@ def test_a_service_that_needs_too_many_rules_is_left_out() -> None:
     assert [*builder.problems.values()] == ["service default/huge needs more than 200000 rules"]
     builder.build([service("huge")], [])
     assert not builder.problems
+
+
+def test_the_api_balancer_replaces_only_the_endpoints_of_the_kubernetes_service():
+    spec = {"clusterIP": "10.96.0.1", "ports": [{"name": "https", "port": 443}]}
+    services = [
+        {"metadata": {"namespace": namespace, "name": "kubernetes"}, "spec": spec}
+        for namespace in ("default", "other")
+    ]
+    balancer = Endpoint("10.89.0.1", 6443)
+    table = TableBuilder("node-1", api_balancer=balancer).build(services, [])
+    assert [each.cluster_endpoints for each in table.values()] == [(balancer,), ()]

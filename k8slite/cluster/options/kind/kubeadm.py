@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import ipaddress
 import posixpath
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
+from urllib.parse import urlsplit
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.cluster.node_settings import SCALAR
@@ -36,6 +38,13 @@ WORDS: Final = {
     "networking.podSubnet": "pod_cidr",
     "networking.serviceSubnet": "service_cidr",
 }
+METRICS_PORTS: Final = {
+    "etcd.local.listen-metrics-urls": 2381,
+    "scheduler.bind-address": 10259,
+    "controllerManager.bind-address": 10257,
+    "metricsBindAddress": 10249,
+}
+"""The settings that say where a component serves metrics, and the port that it has here."""
 HOLDS_ANYWAY: Final = {
     "apiServer.allow-privileged": ("true",),
     "apiServer.anonymous-auth": ("true",),
@@ -184,6 +193,10 @@ def _apply_to_cluster(setting: Setting, plan: Plan, others: list[Setting]) -> No
         if not (path := _on_machine(setting, plan, others)):
             raise unsupported(f"no entry of extraMounts has the file {setting.text}")
         plan.options[FILES[name]] = path
+    elif name in METRICS_PORTS and (ports := _exposed_ports(setting)):
+        plan.options["metrics"] = True
+        if METRICS_PORTS[name] not in ports:
+            plan.notes.append(f"{name}: these metrics are always at port {METRICS_PORTS[name]}")
     elif name == "apiServer.certSANs":
         plan.add("cert_sans", *list_of(TEXT).read(setting.value))
     elif name == "apiServer.runtime-config":
@@ -204,6 +217,19 @@ def _apply_to_cluster(setting: Setting, plan: Plan, others: list[Setting]) -> No
         plan.options["ipvs_scheduler"] = setting.text
     elif not name.endswith(".extraVolumes"):  # they only lead to the files of other settings
         _apply_to_any(setting, plan)
+
+
+def _exposed_ports(setting: Setting) -> list[int]:
+    """List the ports that a setting's addresses or URLs open beyond the loopback interface."""
+    ports = []
+    for word in _split(str(setting.value)):
+        address = word.rpartition("//")[2]
+        is_bare_ipv6 = address.count(":") > 1 and "[" not in address
+        with contextlib.suppress(ValueError):  # no IP address, such as localhost
+            url = urlsplit(f"//[{address}]" if is_bare_ipv6 else f"//{address}")
+            if not ipaddress.ip_address(url.hostname or "::").is_loopback:
+                ports.append(url.port or METRICS_PORTS[setting.name])
+    return ports
 
 
 def _apply_to_any(setting: Setting, plan: Plan) -> None:

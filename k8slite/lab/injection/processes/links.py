@@ -69,7 +69,8 @@ def switch_rules(faults: Mapping[int, Resolved], spec: ClusterSpec) -> str:
     control = [host for host in hosts if not is_node(host)]
     # A node's port has its number, also if the node has a name of its own.
     ports = {each.node: f"node-{each.number}" for each in components(spec) if each.node}
-    ports[control[0]] = SWITCH_PORT_OF_CONTROL
+    # The wildcard adds the port of `network.control_planes`.
+    ports[control[0]] = SWITCH_PORT_OF_CONTROL + ("+" if spec.metrics else "")
     chains, lines = [], []
     for number, fault in faults.items():
         loss = _loss_of(fault)

@@ -119,6 +119,8 @@ class PodFaults:
         """
         place = self._cluster.place
         api = [f"{place.service_address(1)}:{HTTPS_PORT}", f"{place.host}:{place.port}"]
+        if self._cluster.spec.metrics:
+            api += [f"{host}:{place.port}" for host in place.control_plane_addresses()]
         found = {"apiserver": api}
         names = {str(target).removeprefix("host:") for target in targets_of(fault)}
         for number in self._cluster.spec.node_numbers:

@@ -1,0 +1,134 @@
+"""Opens the ports at which Prometheus scrapes the control plane of `up --metrics`.
+
+Each process serves its own port, so its target is down whenever the process is dead or paused.
+"""
+
+from __future__ import annotations
+
+import copy
+import socket
+from collections.abc import AsyncIterator, Callable
+from contextlib import aclosing, asynccontextmanager, suppress
+from typing import TYPE_CHECKING, Final
+
+import trio
+
+from k8slite.cluster.context import BACKLOG, Context
+from k8slite.cluster.layout import NoSuchCluster
+from k8slite.network.addresses import CONTROL_PLANES, namespace_name
+from k8slite.network.namespaces import path_of
+from k8slite.network.netns_thread import NetnsThread
+from raftkv.base.host import Address, Listener
+from raftkv.base.linux.host import OsHost, TcpListener, TcpNet
+from raftkv.base.nursery import open_background
+
+if TYPE_CHECKING:
+    from raftkv.base.prometheus import Metrics
+    from raftkv.server import Server
+
+PORTS: Final = {"raftkv": 2381, "scheduler": 10259, "controller-manager": 10257}
+PUBLIC_PATHS: Final = ("/healthz", "/livez", "/readyz")
+
+
+def scrape_address(context: Context) -> Address:
+    """Return the address at which this control plane component serves its metrics."""
+    place, component = context.place, context.component
+    port = place.port if component.role == "apiserver" else PORTS[component.role]
+    return Address(place.control_plane_address(component.number), port)
+
+
+async def _listen(context: Context) -> Listener:
+    """Listen at the component's scrape address. Raises OSError."""
+    address = scrape_address(context)
+    if not context.spec.bridged:
+        return await context.host.net.listen(address)
+    netns = path_of(namespace_name(context.layout.network(context.spec.name), CONTROL_PLANES))
+    sock = NetnsThread(netns).call(lambda: socket.create_server(address, backlog=BACKLOG))
+    return TcpListener(trio.socket.from_stdlib_socket(sock))
+
+
+class _ApiserverNet(TcpNet):
+    """An API server's network, in which it can also listen at its scrape address."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__()
+        self._context = context
+
+    async def open_stream(self, address: Address) -> trio.abc.Stream:
+        return await self._context.host.net.open_stream(address)
+
+    async def listen(self, address: Address) -> Listener:
+        if address == scrape_address(self._context):
+            return await _listen(self._context)
+        return await self._context.host.net.listen(address)
+
+
+def apiserver_host(context: Context) -> OsHost:
+    """Return the host for an API server, which opens its listeners itself."""
+    if not context.spec.metrics:
+        return context.host
+    host = copy.copy(context.host)
+    host.net = _ApiserverNet(context)
+    return host
+
+
+def expected_apiservers(context: Context) -> Callable[[], list[str]]:
+    """Return a function that lists the IP addresses of all API servers, also after `scale`."""
+    count, version = context.spec.control_planes, (0, 0)
+
+    def addresses() -> list[str]:
+        nonlocal count, version
+        with suppress(OSError, NoSuchCluster):
+            file = context.layout.config.stat()
+            if (current := (file.st_ino, file.st_mtime_ns)) != version:
+                count, version = context.layout.read()[0].control_planes, current
+        return context.place.control_plane_addresses(count)
+
+    return addresses
+
+
+@asynccontextmanager
+async def open_store_port(context: Context, server: Server) -> AsyncIterator[None]:
+    """Serve a store member's metrics and health checks over plain HTTP, as kubeadm's etcd does."""
+    if not context.spec.metrics:
+        yield
+        return
+    from raftkv.etcd.monitoring_port import serve_monitoring
+
+    server.metrics.measure_requests()
+    name, seconds = server.config.cluster, server.config.election_seconds
+    async with aclosing(await _listen(context)) as listener, open_background() as nursery:
+        nursery.start_soon(serve_monitoring, server, listener, context.host, name, seconds)
+        yield
+
+
+@asynccontextmanager
+async def open_secure_port(context: Context, metrics: Metrics) -> AsyncIterator[None]:
+    """Serve metrics over HTTPS, with authentication and authorization by the API server."""
+    if not context.spec.metrics:
+        yield
+        return
+    from k8slite.client.client import open_client
+    from k8slite.client.metrics import answer_metrics
+    from k8slite.kubelet.serving.authorization import Gate, Refusal
+    from raftkv.base.http.server import Answer, Request, serve
+
+    role = context.component.role
+    tls = context.tls("ca", role, require_client=False).server
+    async with (
+        open_client(context.client(role), context.host) as client,
+        aclosing(await _listen(context)) as listener,
+        open_background() as nursery,
+    ):
+        gate = Gate(client, node_name="", always=frozenset({"system:masters"}))
+
+        async def answer(request: Request) -> Answer:
+            try:
+                if request.path not in PUBLIC_PATHS:
+                    await gate.require_path(request)
+            except Refusal as refusal:
+                return Answer(refusal.status, f"{refusal.message}\n".encode())
+            return await answer_metrics(metrics, request)
+
+        nursery.start_soon(serve, listener, answer, tls)
+        yield
