@@ -22,7 +22,7 @@ import trio
 from k8slite.api.kinds import PODS, SERVICES
 from k8slite.api.meta import Obj
 from k8slite.client.api import Api
-from k8slite.client.client import open_client
+from k8slite.client.client import Client, open_client
 from k8slite.client.events import EventRecorder, open_event_recorder
 from k8slite.client.informer import Handler, Informer, open_informer
 from k8slite.kubelet.config import KubeletConfig
@@ -347,6 +347,8 @@ async def open_kubelet_with(
         )
     async with AsyncExitStack() as stack:
         parts = shared or await _open_own(stack, api, config, host)
+        if isinstance(api, Client):
+            parts.metrics.registry.include(api.metrics)
         services: Informer | None = None
         if config.service_links:
             services = await stack.enter_async_context(open_informer(api, SERVICES, host))
@@ -427,6 +429,7 @@ class _Assembly:
             config, host, context.api, heartbeat.node, kubelet.admit, kubelet.end, mirrored
         )
         self._agents = Agents(config, host, context.statuses, self._statics)
+        self._sampler.agents = self._agents.processes
         if listener is not None:
             nursery.start_soon(serve, listener, self._server(measure).handle, config.tls)
 
@@ -446,14 +449,18 @@ class _Assembly:
 
     def _server(self, measure: Measure) -> Server:
         context, agents = self._context, self._agents
-        config, host, runtime, pods = context.config, context.host, context.runtime, context.pods
+        config, host, runtime = context.config, context.host, context.runtime
+
+        def pods() -> list[Obj]:
+            return [*context.pods(), *agents.pods()]
+
         gate = None
         if config.tls is not None:
             gate = Gate(context.api, config.node_name, frozenset(config.authorized_users))
         stats = Stats(
             config, host, runtime, pods, self._sampler, context.network, measure, context.metrics
         )
-        return Server(config, host, runtime, lambda: [*pods(), *agents.pods()], gate, stats, agents)
+        return Server(config, host, runtime, pods, gate, stats, agents)
 
     async def register(self) -> None:
         """Start the static pods, which need no API server; then register the Node."""

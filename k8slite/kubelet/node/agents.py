@@ -70,7 +70,7 @@ class Agents:
     _pods: dict[str, Obj] = attrs.field(factory=dict)
     """By uid, with their last reported statuses."""
     _lives: dict[str, tuple[ContainerStatus, ...]] = attrs.field(factory=dict)
-    _seen: dict[str, tuple[object, str]] = attrs.field(factory=dict)
+    _seen: dict[str, tuple[tuple[dict[str, Any], bool], str]] = attrs.field(factory=dict)
     """By name, what was last seen of the process, and the uid of its pod."""
 
     def pods(self) -> list[Obj]:
@@ -79,6 +79,14 @@ class Agents:
     def containers(self, uid: str) -> tuple[ContainerStatus, ...]:
         """Return the container statuses of an agent's pod, or () for any other pod."""
         return self._lives.get(uid, ())
+
+    def processes(self) -> list[tuple[ContainerStatus, int]]:
+        """Return the container status and the process ID of each running agent."""
+        return [
+            (self._lives[uid][-1], record["pid"])
+            for (record, is_alive), uid in self._seen.values()
+            if is_alive
+        ]
 
     async def run(self) -> None:
         """Check the agents periodically. Runs until cancelled."""

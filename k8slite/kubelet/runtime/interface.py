@@ -268,6 +268,10 @@ class Usage:
     page_faults: int = 0
     major_page_faults: int = 0
     processes: int = 0
+    cpu_periods: int = 0
+    """The CFS periods in which it ran under a CPU limit."""
+    throttled_periods: int = 0
+    throttled_ns: int = 0
 
     def __add__(self, other: Usage) -> Usage:
         mine, its = attrs.astuple(self), attrs.astuple(other)

@@ -55,6 +55,7 @@ class Stats:
     async def answer(self, request: Request) -> Answer | None:
         """Serve a request for stats or metrics. Returns None for other paths."""
         sampler = self.sampler
+        samples = {**sampler.containers, **sampler.of_agents}
         match request.path.rstrip("/"):
             case "/stats/summary":
                 running = await self._running()
@@ -63,7 +64,7 @@ class Stats:
                     await self._machine(),
                     sampler.node,
                     running,
-                    sampler.containers,
+                    samples,
                     self._traffic(running),
                     only_cpu_and_memory=request.query.get("only_cpu_and_memory") == "true",
                 )
@@ -76,16 +77,17 @@ class Stats:
             case "/metrics/probes":
                 text = self.metrics.probes.text()
             case "/metrics/resource":
-                text = resource_text(sampler.node, await self._running(), sampler.containers)
+                text = resource_text(sampler.node, await self._running(), samples)
             case "/metrics/cadvisor":
                 running = await self._running()
-                text = cadvisor_text(running, sampler.containers, self._traffic(running))
+                text = cadvisor_text(running, samples, self._traffic(running))
             case _:
                 return None
         return Answer(body=text.encode(), content_type=CONTENT_TYPE)
 
     async def _running(self) -> list[PodContainers]:
-        return running_containers(self.pods(), await self.runtime.list_containers())
+        agents = [status for status, _ in self.sampler.agents()]
+        return running_containers(self.pods(), [*await self.runtime.list_containers(), *agents])
 
     def _traffic(self, running: list[PodContainers]) -> dict[str, Traffic]:
         own = (each.pod for each in running if not each.pod["spec"].get("hostNetwork"))

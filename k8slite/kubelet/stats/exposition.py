@@ -109,12 +109,20 @@ def cadvisor_text(
         ("container_memory_rss", "gauge", "Size of RSS", lambda usage: usage.rss_bytes),
         ("container_processes", "gauge", "Number of processes running inside the container",
          lambda usage: usage.processes),
+        ("container_cpu_cfs_periods_total", "counter", "Periods in which a CPU limit applied",
+         lambda usage: usage.cpu_periods),
+        ("container_cpu_cfs_throttled_periods_total", "counter", "Periods that hit the CPU limit",
+         lambda usage: usage.throttled_periods),
+        ("container_cpu_cfs_throttled_seconds_total", "counter", "Time held back by the CPU limit",
+         lambda usage: usage.throttled_ns / NANO),
     )  # fmt: skip
     found = list(_each(pods, samples))
     families = []
     for name, kind, text, value in rows:
         family = _Family(name, kind, text, [])
         for pod, status, sample in found:
+            if "_cfs_" in name and not sample.usage.cpu_periods:
+                continue  # it has no CPU limit
             labels = {"container": status.name, "id": f"/{status.id}", "image": status.image_id}
             family.add({**labels, "name": status.id, **pod}, value(sample.usage), sample.at)
         families.append(family)

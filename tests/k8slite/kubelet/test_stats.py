@@ -35,6 +35,7 @@ from k8slite.kubelet.stats.summary import (
 from k8slite.kubelet.stats.traffic import Traffic, parse_counters, traffic_of
 from tests.k8slite.client.world import MemoryHost
 from tests.k8slite.kubelet.world import container, open_fake_node, pod
+from tests.metrics import total
 
 pytestmark = pytest.mark.machine
 
@@ -66,6 +67,27 @@ def test_groups_of_version_1(tmp_path: Path) -> None:
     write(tmp_path / "pids" / GROUP / "pids.current", "2\n")
     assert of_group(GROUP, tmp_path) == Usage(77, 1000, 0, 600, 5, 0, 2)
     assert of_group("absent", tmp_path) is None
+
+
+@pytest.mark.parametrize(
+    ("fill", "directory", "time"),
+    [
+        (test_groups_of_version_1, "cpu", "throttled_time 1500000000"),
+        (test_groups_of_version_2, "", "throttled_usec 1500000"),
+    ],
+)
+def test_only_containers_with_a_cpu_limit_report_throttling(tmp_path, fill, directory, time):
+    def scrape():
+        one, samples = pod("one", uid="u1"), {"id-a": Sample(1.0, of_group(GROUP, tmp_path))}
+        return cadvisor_text(running_containers([one], [status_of(one, "a")]), samples, {})
+
+    fill(tmp_path)
+    write(tmp_path / GROUP / "pids.current", "1")
+    assert "_cfs_" not in scrape()
+    stat = f"usage_usec 1\nnr_periods 40\nnr_throttled 30\n{time}\n"
+    write(tmp_path / directory / GROUP / "cpu.stat", stat)
+    for name, value in {"periods": 40, "throttled_periods": 30, "throttled_seconds": 1.5}.items():
+        assert total(scrape(), f"container_cpu_cfs_{name}_total") == value
 
 
 CHILD = """

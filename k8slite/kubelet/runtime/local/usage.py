@@ -66,10 +66,16 @@ def _of_unified(group: Path) -> Usage:
         page_faults=memory["pgfault"],
         major_page_faults=memory["pgmajfault"],
         processes=_number(group / "pids.current"),
+        cpu_periods=cpu.get("nr_periods", 0),
+        throttled_periods=cpu.get("nr_throttled", 0),
+        throttled_ns=cpu.get("throttled_usec", 0) * MICROSECOND_NS,
     )
 
 
 def _of_separate(base: Path, group: str) -> Usage:
+    cpu = {}
+    with contextlib.suppress(FileNotFoundError):  # the kernel does not support CPU limits
+        cpu = _pairs(base / "cpu" / group / "cpu.stat")
     memory = _pairs(base / "memory" / group / "memory.stat")
     current = _number(base / "memory" / group / "memory.usage_in_bytes")
     return Usage(
@@ -80,6 +86,9 @@ def _of_separate(base: Path, group: str) -> Usage:
         page_faults=memory["total_pgfault"],
         major_page_faults=memory["total_pgmajfault"],
         processes=_number(base / "pids" / group / "pids.current"),
+        cpu_periods=cpu.get("nr_periods", 0),
+        throttled_periods=cpu.get("nr_throttled", 0),
+        throttled_ns=cpu.get("throttled_time", 0),
     )
 
 
@@ -167,13 +176,18 @@ class ProcessTable:
             yield from self._descendants(child)
 
 
-def of_process(pid: int | str = "self") -> Usage | None:
-    """Return the usage of one process without its children."""
+def of_process(pid: int | str = "self", *, proportional: bool = True) -> Usage | None:
+    """Return the usage of one process without its children.
+
+    Its memory is its PSS if `proportional`, and otherwise its RSS, which is much cheaper to read.
+    """
     try:
         process = _parse(Path(f"/proc/{pid}/stat").read_bytes())
     except (OSError, IndexError, ValueError):
         return None
-    memory = _proportional_at(pid, process.rss_bytes // RSS_STEP_BYTES) or process.rss_bytes
+    memory = process.rss_bytes
+    if proportional:
+        memory = _proportional_at(pid, memory // RSS_STEP_BYTES) or memory
     return Usage(process.cpu_ns, memory, memory, process.rss_bytes, processes=1)
 
 
