@@ -26,6 +26,7 @@ ISOLATED: Final = (
     "tests/differential/test_recorded.py",
     "tests/examples/test_ml.py",
     "tests/examples/test_plugin.py",
+    "tests/examples/test_prometheus.py",
     "tests/k8slite/cli/test_kind_ingress.py",
     "tests/k8slite/kubelet/test_streaming.py",
     "tests/k8slite/lab/clients/test_examples.py",
