@@ -23,7 +23,9 @@ from raftkv.wire.protocol import WHO_ARE_MEMBERS
 
 ROUND_TRIP_BUCKETS: Final = exponential_buckets(0.0001, 16)
 PROBE_SECONDS_MAX: Final = 10.0
-WAIT_SECONDS_MAX: Final = 0.05
+SETTLE_SECONDS: Final = 0.05
+"""Lets both sides finish their TLS handshakes, whose CPU time is not part of a round trip."""
+WAIT_SECONDS_MAX: Final = 0.1
 """How long a scrape waits for its probes. A slower probe shows up in a later scrape."""
 
 
@@ -70,6 +72,7 @@ class PeerMetrics:
             async with secured(plain, context, address.host) as stream:
                 if isinstance(stream, TlsStream):
                     await stream.do_handshake()
+                    await trio.sleep(SETTLE_SECONDS)
                 sent_at = trio.current_time()
                 await stream.send_all(encode([[WHO_ARE_MEMBERS]]))
                 await receive_greeting(stream)
