@@ -16,6 +16,7 @@ from raftkv.base.grpc.protocol import GrpcError, Parts, Status
 from raftkv.base.grpc.server import DEADLINE
 from raftkv.base.grpc.service import Handler, Method, timeout_of
 from raftkv.base.http.server import Answer, Later, Request
+from raftkv.base.kv import thresholds
 from raftkv.errors import KvError
 from raftkv.etcd.gateway_json import HTTP_STATUS, ROUTES, decode, encode
 from raftkv.etcd.outcomes import rpc_error
@@ -95,6 +96,8 @@ class Gateway:
         response = await call.run(method.handler, call.requests[0])
         if isinstance(response, GrpcError):
             return _refusal(response)
+        if isinstance(response, Parts) and response.size > thresholds.current.large_response_bytes:
+            return Answer(200, _json_chunks(response, "RangeResponse", "kvs"), JSON, call.warnings)
         body = await _response_json(response, "RangeResponse", "kvs")
         return Answer(200, body, JSON, call.warnings)
 
@@ -127,24 +130,31 @@ class Gateway:
 
 
 async def _response_json(response: Any, kind: str, field: str) -> bytes:
+    return b"".join([chunk async for chunk in _json_chunks(response, kind, field)])
+
+
+async def _json_chunks(response: Any, kind: str, field: str) -> AsyncGenerator[bytes]:
     """Encode a response as JSON.
 
     A response in `Parts` is a message of this `kind`, whose later parts hold only items of the
     repeated `field`. Other tasks run between the parts.
     """
     if not isinstance(response, Parts):
-        return _json(encode(response))
+        yield _json(encode(response))
+        return
     decode_part = MESSAGES[kind].FromString
     head = encode(decode_part(response.popleft()))
     if not response:
-        return _json(head)
+        yield _json(head)
+        return
     before, after = _json({"header": head.pop("header"), field: [], **head}).split(b"[]")
-    pieces = [before, b"["]
+    yield before + b"["
     while response:
-        pieces.append(_json(encode(decode_part(response.popleft()))[field])[1:-1])
-        pieces.append(b"," if response else b"]")
+        # A part counts against the memory limit of `Lists` until the client has taken it.
+        yield _json(encode(decode_part(response[0]))[field])[1:-1]
+        response.popleft()
+        yield b"," if response else b"]" + after
         await trio.lowlevel.checkpoint()
-    return b"".join([*pieces, after])
 
 
 def _refusal(error: GrpcError, status: int = 0) -> Answer:

@@ -22,8 +22,23 @@ from raftkv.etcd.ranges import Arrangement
 __all__ = ["Lists"]
 
 POLL_SECONDS: Final = 0.05
+RENEW_SECONDS: Final = 1.0
 STALL_SECONDS: Final = 30.0
 RangeResponse: Final = MESSAGES["RangeResponse"]
+
+
+class _Response(Parts):
+    """A range response, from its first page until its last part has been sent."""
+
+    sorting_bytes = 0
+    """The memory of the pairs that wait to be sorted."""
+    pin = 0
+    """The revision at which further pages will be read, or 0 after the last page."""
+    renew_at = 0.0
+
+    @property
+    def memory_bytes(self) -> int:
+        return self.size + self.sorting_bytes
 
 
 class Lists:
@@ -31,7 +46,7 @@ class Lists:
 
     def __init__(self, member: Member) -> None:
         self._member = member
-        self._large: WeakValueDictionary[int, Parts] = WeakValueDictionary()
+        self._large: WeakValueDictionary[int, _Response] = WeakValueDictionary()
 
     async def answer(self, request: Any, *, is_json: bool = False) -> Parts:
         """Return the response, whose first part has all fields but the pairs.
@@ -47,53 +62,65 @@ class Lists:
                     raise
 
     async def _attempt(self, request: Any) -> Parts:
-        response, arrangement = Parts(), Arrangement(request)
+        response, arrangement = _Response(), Arrangement(request)
         pages = self._member.pages(translate.to_range(request), request.serializable)
         try:
             async with contextlib.aclosing(pages):
                 async for page in pages:
                     pairs, count, more, revision = page
-                    await self._add(response, arrangement.add(pairs), request.keys_only)
+                    response.pin = (max(request.revision, 0) or revision) if more else 0
+                    ready = arrangement.add(pairs)
+                    response.sorting_bytes = arrangement.held_bytes
+                    await self._wait_for_memory(response, request)
+                    await self._add(response, ready, request)
                     if arrangement.is_complete:
                         break
-            await self._add(response, arrangement.merged(), request.keys_only)
+            await self._add(response, arrangement.merged(), request)
         except BaseException:
             response.clear()  # The traceback refers to it.
             raise
+        finally:
+            response.sorting_bytes = 0
         header = self._member.header(revision)
         head = RangeResponse(header=header, more=more or arrangement.is_cut, count=count)
         response.appendleft(head.SerializeToString())
         return response
 
-    async def _add(self, response: Parts, pairs: Iterable[Kv], keys_only: bool) -> None:
-        for part in translate.pair_parts(pairs, keys_only):
+    async def _add(self, response: _Response, pairs: Iterable[Kv], request: Any) -> None:
+        for part in translate.pair_parts(pairs, request.keys_only):
             if response:
                 await trio.lowlevel.checkpoint()
             response.append(part.SerializeToString())
-            if response.size > thresholds.current.large_response_bytes:
-                self._large[id(response)] = response
-                await self._wait_for_memory(response)
+            await self._wait_for_memory(response, request)
 
-    async def _wait_for_memory(self, response: Parts) -> None:
+    async def _wait_for_memory(self, response: _Response, request: Any) -> None:
         """Wait while large responses take too much memory. The oldest one never waits.
 
         Raises GrpcError if the older responses make no progress, because nobody reads them.
         """
+        if response.memory_bytes <= thresholds.current.large_response_bytes:
+            return
+        self._large[id(response)] = response
         seen, deadline = 0, 0.0
         while older := self._bytes_ahead_of(response):
+            now = trio.current_time()
             if older != seen:
-                seen, deadline = older, trio.current_time() + STALL_SECONDS
-            elif trio.current_time() >= deadline:
+                seen, deadline = older, now + STALL_SECONDS
+            elif now >= deadline:
                 raise GrpcError(
                     Status.RESOURCE_EXHAUSTED,
                     "etcdserver: other clients are not reading their large responses; "
                     "try again later, or read the range in pages, with a limit",
                 )
+            if response.pin and now >= response.renew_at:
+                response.renew_at = now + RENEW_SECONDS
+                await self._member.renew_pin(request.key, response.pin, request.serializable)
             await trio.sleep(POLL_SECONDS)
 
-    def _bytes_ahead_of(self, response: Parts) -> int:
-        """Return the size of the older large responses, or 0 if there is memory for all."""
+    def _bytes_ahead_of(self, response: _Response) -> int:
+        """Return the memory of the older large responses, or 0 if there is enough for all."""
         large = list(self._large.values())
-        if sum(each.size for each in large) <= thresholds.current.response_memory_bytes:
+        if sum(each.memory_bytes for each in large) <= thresholds.current.response_memory_bytes:
             return 0
-        return sum(each.size for each in takewhile(lambda each: each is not response, large))
+        older = takewhile(lambda each: each is not response, large)
+        return sum(each.memory_bytes for each in older)

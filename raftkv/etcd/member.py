@@ -48,7 +48,7 @@ from raftkv.client.forwarding import LOCAL, Forwarding
 from raftkv.client.login import FORWARDED_TOKEN
 from raftkv.errors import KvError, Timeout, TooManyRequests, Unavailable, UnknownOutcome
 from raftkv.etcd.outcomes import no_leader, rpc_error, timed_out
-from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, SERIALIZABLE, UNCOUNTED
+from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, RENEW_PIN, SERIALIZABLE, UNCOUNTED
 
 __all__ = ["LOCAL", "LocalMember", "Member", "MemberNet", "Session"]
 
@@ -359,6 +359,11 @@ class Member:
             request = ("range", key, end, limit, revision or at, options | UNCOUNTED)
             kvs, _, more, _ = await self.read(*request, near=serializable)
             yield kvs, count, more, at
+
+    async def renew_pin(self, key: bytes, revision: int, serializable: bool) -> None:
+        """Protect the remaining pages of the range that starts at `key` from compaction."""
+        options = RENEW_PIN | (SERIALIZABLE if serializable else 0)
+        await self.read("range", key, None, 0, revision, options, near=serializable)
 
     async def status(self) -> dict[str, Any]:
         """The status of this member."""

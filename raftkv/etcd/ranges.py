@@ -19,6 +19,8 @@ __all__ = ["Arrangement", "arranged", "check_sorting", "needs_all"]
 
 DESCEND: Final = 2
 BY_KEY: Final = 0
+PAIR_BYTES: Final = 240
+"""The memory of the Python objects of one pair, apart from the contents of its key and value."""
 TARGETS: Final[dict[int, Callable[[Kv], Any]]] = {
     BY_KEY: lambda pair: pair[0],
     1: lambda pair: pair[4],  # VERSION
@@ -74,6 +76,8 @@ class Arrangement:
         self._given = 0
         self._runs: list[Sequence[Kv]] = []
         self.is_cut = False
+        self.held_bytes = 0
+        """An estimate of the memory that `held` takes."""
 
     @property
     def held(self) -> Sequence[Kv]:
@@ -95,7 +99,10 @@ class Arrangement:
             self.is_cut = 0 < request.limit < self._given
             if self._runs and 0 < request.limit <= thresholds.current.page_pairs:
                 page = [*self._runs.pop(), *page]  # With a small limit, one run is enough.
-            self._runs.append(arranged(request, page)[0])
+                self.held_bytes = 0
+            run, _ = arranged(request, page)
+            self._runs.append(run)
+            self.held_bytes += sum(len(pair[0]) + len(pair[1]) + PAIR_BYTES for pair in run)
             return ()
         if 0 < request.limit < self._given + len(page):
             page, self.is_cut = page[: request.limit - self._given], True

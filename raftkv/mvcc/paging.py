@@ -67,6 +67,11 @@ class Pins:
         if readers := pin.readers + is_first - is_last:
             self._pins[revision] = _Pin(readers)
 
+    def renew(self, revision: int) -> None:
+        """Keep a revision pinned for a reader that is not ready for its next page yet."""
+        if pin := self._pins.get(revision):
+            pin.deadline = None
+
     def expire(self, now: float) -> None:
         """Drop the pins of abandoned ranges. Call this periodically."""
         for revision, pin in list(self._pins.items()):

@@ -25,7 +25,7 @@ from raftkv.mvcc.txn import read_only_txn
 from raftkv.server.inbox import Read
 from raftkv.server.leases import LeaseManager
 from raftkv.server.steps import LongReads
-from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, UNCOUNTED, error_result
+from raftkv.wire.protocol import COUNT_ONLY, KEYS_ONLY, RENEW_PIN, UNCOUNTED, error_result
 
 __all__ = ["SHAPES", "SWAMPED", "answer_reads", "queue_if_long", "range_result"]
 
@@ -53,6 +53,9 @@ def _read_page(store: Store, arguments: list[Any]) -> Steps[RangeResult]:
     """Read one page from committed revisions, so a command that is half applied stays hidden."""
     key, end, limit, revision, options = arguments
     is_first = not options & UNCOUNTED
+    if options & RENEW_PIN == RENEW_PIN:
+        store.pins.renew(revision)
+        return RangeResult([], 0, False, store.revision)
     if is_first or revision not in store.pins:
         store.check_revision(revision)
     revision, page = revision or store.revision, thresholds.current.page_pairs

@@ -159,6 +159,8 @@ SERIALIZABLE: Final = 4
 UNCOUNTED: Final = 8
 """Marks the later pages of a range. `count` may be too low, which saves examining all keys, and
 the member that sent the first page serves them even if their revision has just been compacted."""
+RENEW_PIN: Final = UNCOUNTED | COUNT_ONLY
+"""Asks for neither pairs nor a count. It tells the member that more pages will be requested."""
 
 # options of `watch`
 PREV_KV: Final = 1

@@ -12,12 +12,16 @@ import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError
+from raftkv.base.grpc.service import Method
+from raftkv.base.http.server import Request
 from raftkv.base.kv import thresholds
 from raftkv.client import compare, get_op, put_op
 from raftkv.etcd import lists, member
+from raftkv.etcd.gateway import Gateway
 from raftkv.etcd.ranges import Arrangement, arranged
 from raftkv.mvcc import scans
 from raftkv.mvcc.commands import unwrapped
+from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.paging import Pins
 from raftkv.mvcc.store import Store
 from raftkv.server import reading
@@ -260,3 +264,59 @@ async def test_a_large_list_waits_for_unread_ones_but_not_forever(monkeypatch, a
             await trio.sleep(1)
             assert nursery.child_tasks
             unread.popleft()
+
+
+@pytest.mark.parametrize("sort_order", [0, 2])
+async def test_a_waiting_list_reads_no_further_pages_and_keeps_its_revision(
+    monkeypatch, autojump_clock, sort_order
+):
+    machine, pages, found = Machine(), [], []
+    for key in KEYS:
+        machine.execute(("put", key, b"", 0, False))
+
+    class Direct(member.Member):
+        def header(self, revision):
+            return None
+
+        async def read(self, _, *arguments, near):
+            result = reading.range_result(machine, arguments)
+            pages.extend(result[0][:1])
+            return result
+
+    async def list_all():
+        response = (await service.answer(request)).SerializeToString()
+        found.extend(each.key for each in lists.RangeResponse.FromString(response).kvs)
+
+    shrink(monkeypatch, large_response_bytes=0, response_memory_bytes=100)
+    service = lists.Lists(Direct(None, None, None, None, "", 1.0))
+    request = MESSAGES["RangeRequest"](**ALL, revision=machine.revision, sort_order=sort_order)
+    unread = await service.answer(request)
+    pages.clear()
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(list_all)
+        await trio.sleep(1)
+        machine.execute(("delete", b"k/", b"k0", False))
+        machine.execute(("compact", machine.revision))
+        for _ in range(20):
+            await trio.sleep(1)
+            machine.store.pins.expire(trio.current_time())
+            machine.store.sweep()
+        assert len(pages) == 1
+        unread.clear()
+    assert sorted(found) == KEYS
+
+
+async def test_a_large_json_list_counts_as_memory_until_it_is_read(monkeypatch, autojump_clock):
+    async def pages(*_):
+        yield [(key, b"", 2, 2, 1, 0) for key in KEYS], len(KEYS), False, 2
+
+    shrink(monkeypatch, large_response_bytes=0, response_memory_bytes=100)
+    service = lists.Lists(SimpleNamespace(pages=pages, header=lambda at: {"revision": at}))
+    method = Method(MESSAGES["RangeRequest"], lambda _, request: service.answer(request))
+    gateway = Gateway({"/etcdserverpb.KV/Range": method}, None)
+    request = Request("POST", "/v3/kv/range", {}, None, body=b'{"key": "aw=="}')
+    unread = await gateway.answer(request).wait()
+    assert b"not reading their large responses" in (await gateway.answer(request).wait()).body
+    answer = json.loads(b"".join([chunk async for chunk in unread.body]))
+    assert [base64.b64decode(each["key"]) for each in answer["kvs"]] == KEYS
+    assert (await gateway.answer(request).wait()).status == 200
