@@ -129,7 +129,7 @@ class Roster(ReplyTo):
 
     def tick(self, node: RaftNode, table: MemberTable, inbox: Inbox) -> None:
         """Publish members' addresses. Called at each tick of the leader."""
-        for command in self.unpublished(node.configuration.members, table):
+        for command in self._updates(node.configuration.members, table):
             if command[1] not in self._publishing:
                 self._publishing.add(command[1])
                 inbox.propose([Proposal(self, command[1], command)])
@@ -138,7 +138,11 @@ class Roster(ReplyTo):
         """Handle the result of a `member_info` command. A failed command is proposed again."""
         self._publishing.discard(request_id)
 
-    def unpublished(self, members: Sequence[int], table: MemberTable) -> list[MemberPublish]:
+    def unpublished(self, members: Sequence[int], table: MemberTable) -> list[list[Any]]:
+        """Return the commands that `tick` would propose, as untyped lists."""
+        return [list(command) for command in self._updates(members, table)]
+
+    def _updates(self, members: Sequence[int], table: MemberTable) -> list[MemberPublish]:
         """The commands that bring the member table up to date with the announcements."""
         commands: list[MemberPublish] = []
         for member in members:
