@@ -35,20 +35,37 @@ __all__ = [
 ]
 
 EAGER_TICKS = 2  # between the pre-votes of a member that has just started
+TURN_TICKS = 2  # Members tick up to one tick apart, so this leaves at least one for each campaign.
 
 
 def tick_election(core: Core) -> None:
     """Handle a tick of a follower, pre-candidate or candidate."""
     core.election_elapsed += 1
-    hurried = core.eager and core.role is Role.PRE_CANDIDATE
-    timeout = EAGER_TICKS if hurried else core.election_timeout
-    if core.election_elapsed >= timeout and core.promotable:
+    if core.election_elapsed >= _timeout(core) and core.promotable:
         core.election_elapsed = 0
         if core.leader:
             core.election_reason = f"leader {core.leader} was silent for an election timeout"
         elif core.role is Role.CANDIDATE:
             core.election_reason = f"the election of term {core.term} had no winner"
         campaign(core)
+
+
+def _timeout(core: Core) -> int:
+    """Return after how many ticks of silence this member campaigns.
+
+    Random timeouts only serve to keep candidates apart. Followers of the same leader can do that
+    without the extra wait, by taking turns. The first turn comes one tick after the leader's lease
+    has ended, because the other voters ignore candidates until it has ended for them too.
+    """
+    if core.eager and core.role is Role.PRE_CANDIDATE:
+        return EAGER_TICKS
+    if core.config.campaign_in_turn and core.leader and core.id in core.configuration.voters:
+        followers = sorted(set(core.configuration.voters) - {core.leader})
+        turn = (followers.index(core.id) + core.term) % len(followers)
+        ticks = core.config.election_ticks
+        if (delay := 1 + TURN_TICKS * turn) < ticks:
+            return ticks + delay
+    return core.election_timeout
 
 
 def campaign(core: Core, *, transfer: bool = False) -> None:

@@ -41,6 +41,9 @@ class RaftConfig:
     """A snapshot is sent again if its result is unknown after this time."""
     promotion_lag_max: int = 1000
     """A learner that lags by more entries is not promoted to voter."""
+    campaign_in_turn: bool = False
+    """When the leader goes silent, its followers campaign in an agreed order, starting at T+1,
+    instead of at random times. Further attempts are random."""
 
     def __attrs_post_init__(self) -> None:
         if self.id <= 0:

@@ -147,6 +147,7 @@ class ServerConfig:
             election_ticks=self.election_ticks,
             heartbeat_ticks=self.heartbeat_ticks,
             hold_commit_news=True,
+            campaign_in_turn=True,
             campaign_at_start=self.campaign_at_start or len(self.voters) == 1,
         )
 

@@ -1,12 +1,15 @@
 """Clients reach a new leader within one heartbeat of its election. All times are simulated."""
 
 import contextlib
+from types import SimpleNamespace
 
 import attrs
 import pytest
 import trio
 
 import netsim
+from k8slite.api.kinds import CONFIG_MAPS
+from k8slite.testing import ClusterConfig, run_cluster
 from raftkv.client import open_client
 from raftkv.client.connection import Connection
 from raftkv.client.forwarding import open_forwarder
@@ -94,6 +97,49 @@ def test_a_forwarding_member_follows_the_election(fault, follower, seed):
                 await check_failover(members, kv, fault, 0.04)
 
     netsim.run(seed, scenario)
+
+
+@pytest.mark.parametrize("fault", ["freeze", "isolate", "partition from peers"])
+@pytest.mark.parametrize("heartbeat", [0.04, HEARTBEAT])
+def test_the_outage_is_the_election_timeout_and_at_most_two_heartbeats(fault, heartbeat):
+    async def scenario(world):
+        async with cluster(world, configure=with_heartbeat(heartbeat)) as (members, kv):
+            for _ in range(3):
+                await trio.sleep(4)
+                await kv.put(b"k", b"")
+                async with failed(members, members.leader(), fault):
+                    with trio.fail_after(12 * heartbeat):
+                        await kv.put(b"k", b"")
+
+    netsim.run(0, scenario)
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_the_api_server_follows_the_election(fault):
+    async def scenario(simulated):
+        api, old = simulated.client(), await simulated.wait_leader("raft")
+        names = ["raft-1", "raft-2", "raft-3"]
+        members = SimpleNamespace(
+            world=simulated.world, names=names, leader=lambda: simulated.leader("raft")
+        )
+
+        async def create(name):
+            await api.create(CONFIG_MAPS, {"metadata": {"name": name, "namespace": "default"}})
+
+        await create("before")
+        await trio.sleep(1)
+        async with failed(members, old, fault):
+            with trio.fail_after(60) as limit:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(create, "pending")
+                    nursery.start_soon(api.list, CONFIG_MAPS)
+                    await wait_election(members, old)
+                    limit.deadline = trio.current_time() + HEARTBEAT
+                    await create("new")
+                    await api.list(CONFIG_MAPS)
+
+    sizes = {"apiservers": 1, "schedulers": 1, "controller_managers": 1, "nodes": 0}
+    run_cluster(0, scenario, ClusterConfig(raft_tick_seconds=HEARTBEAT, **sizes))
 
 
 @pytest.mark.long

@@ -146,3 +146,25 @@ def test_a_leader_that_lives_is_not_deposed_by_one_broken_connection() -> None:
     cluster.tick(1)
     cluster.settle()
     assert cluster.nodes[2].leader == 1
+
+
+@pytest.mark.parametrize("size", [3, 5, 7, 9])
+@pytest.mark.parametrize("lagging", [None, 2, 3])
+def test_followers_that_campaign_in_turn_need_one_election_soon_after_the_timeout(size, lagging):
+    cluster = Cluster(size, campaign_in_turn=True)
+    term = cluster.elect(1).term
+    if lagging:
+        cluster.isolate(lagging)
+        cluster.propose(1, b"new")
+        cluster.settle()
+        cluster.heal()
+    cluster.isolate(1)
+    followers, ticks = range(2, size + 1), 0
+    while Role.LEADER not in map(cluster.role, followers):
+        ticks += 1
+        assert ticks <= (13 if lagging else 11)
+        for each in followers:
+            cluster.tick(each)
+            cluster.settle()
+    assert ticks >= 10
+    assert {cluster.nodes[each].term for each in followers} == {term + 1}

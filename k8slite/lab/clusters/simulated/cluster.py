@@ -294,11 +294,13 @@ class SimCluster(FaultMethods):
 
     def leader(self, role: Role) -> str | None:
         """Return the host of a role's current leader, or None during an election."""
+        terms: dict[str, int] = {}
         for name in self.config.hosts_of(role):
             component = self.running.get(name) if self.world.hosts[name].alive else None
             if component and (component.is_leader if role == "raft" else component.leading):
-                return name
-        return None
+                terms[name] = component.term if role == "raft" else 0
+        # A frozen store member still believes that it leads after it has been replaced.
+        return max(terms, key=terms.__getitem__, default=None)
 
     async def wait_leader(self, role: Role) -> str:
         """Wait until there is a leader; return its host."""
