@@ -165,15 +165,13 @@ def keeps_leader(
 def outage(placement: Placement, conditions: Conditions, leader: Member) -> float | None:
     """Estimate the time from a leader freeze to the next commit; None without a quorum.
 
-    Each of k followers waits between one and two election timeouts, so the first one waits
-    1 + 1/(k+1) on average, from the last heartbeat. It then needs a round trip for pre-votes, and a
-    round trip with a sync for votes, for its first entry and for the write.
+    The first follower campaigns about one election timeout after the freeze. It then needs a round
+    trip for pre-votes, and a round trip with a sync for votes, its first entry and the write.
     """
     others = [voter for voter in placement.voters if voter != leader]
     if len(others) < placement.quorum:
         return None
-    tick = heartbeat(placement, conditions)
-    detection = ELECTION_TICKS * tick * (1 + 1 / (len(others) + 1)) - tick
+    detection = ELECTION_TICKS * heartbeat(placement, conditions)
     rounds = (latency(placement, conditions, each, each.site, others) for each in others)
     return detection + fmean(each.read + 3 * each.commit for each in rounds)
 

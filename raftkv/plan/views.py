@@ -35,7 +35,7 @@ def _time(seconds: float | None) -> str:
     if seconds is None:
         return "-"
     for unit, length, below in (("ms", 0.001, 1), ("s", 1, 120), ("min", 60, 7200)):
-        if seconds < below:
+        if round(seconds, 3) < below:
             value = seconds / length
             return f"{value:.{0 if value >= 100 else 1}f} {unit}"
     return f"{seconds / 3600:.1f} h"
