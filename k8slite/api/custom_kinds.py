@@ -143,7 +143,7 @@ def accept_names(definition: Obj, taken: Names) -> tuple[Obj, tuple[str, str] | 
         ("listKind", "ListKind", taken.kinds),
     ):
         asked = wanted.get(key)
-        names = asked if isinstance(asked, list) else [asked or ""]
+        names = asked if isinstance(asked, list) else [asked] if asked else []
         mine = accepted.get(key)
         mine = mine if isinstance(mine, list) else [mine]
         clashes = [f'"{name}" is already in use' for name in names if name in used - {*mine}]

@@ -122,7 +122,7 @@ class KindTable:
         """Return the kinds of a definition, cached until its revision changes."""
         made = self._made.get(definition.key)
         if made is None or made[0] != definition.revision:
-            obj = definition.parsed()
+            obj = _without_refused_names(definition.parsed())
             spec, before = obj["spec"], made[2] if made else ()
             if made and made[1] == spec:
                 terminating = bool(obj["metadata"].get("deletionTimestamp"))
@@ -133,6 +133,16 @@ class KindTable:
                     kinds = tuple(_of_same_schemas(kind, before[0]) for kind in kinds)
             made = self._made[definition.key] = definition.revision, spec, kinds
         return made[2]
+
+
+def _without_refused_names(definition: Obj) -> Obj:
+    """Return the definition as it is served: after a conflict, it keeps its accepted names."""
+    if condition_is(definition, "NamesAccepted"):
+        return definition
+    accepted = definition["status"].get("acceptedNames") or {}
+    if not (accepted.get("plural") and accepted.get("kind")):  # a client wrote this status
+        return definition
+    return {**definition, "spec": {**definition["spec"], "names": accepted}}
 
 
 def _of_same_schemas(custom: CustomKind, before: CustomKind) -> CustomKind:

@@ -11,7 +11,7 @@ from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.apiserver.objects import encode, storage_key
 from k8slite.apiserver.request.call import Context
-from k8slite.apiserver.store.base import Changed, Write
+from k8slite.apiserver.store.base import Changed, Unchanged, Write
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.events import Interest
 from k8slite.apiserver.watching.subscription import Subscription
@@ -70,14 +70,25 @@ async def rewrite(context: Context, kind: Kind, entry: Entry, new: Obj | None) -
     Every API server does the same work, so another one may have made the change already. Then
     nothing is written, and that change triggers the next round.
     """
-    key = storage_key(kind, entry.namespace, entry.name)
-    value = None if new is None else encode(new)
     try:
-        with trio.fail_after(context.config.store_seconds):
-            await context.store.commit([Write(key, value, entry.revision)])
+        await replace(context, kind, entry, new)
     except Changed:
         log.debug("%s changed meanwhile key=%s", kind.resource, entry.key)
     except (KvError, trio.TooSlowError) as error:
         log.warning("retry kind=%s key=%s: %s", kind.resource, entry.key, error)
         return False
     return True
+
+
+async def replace(
+    context: Context, kind: Kind, entry: Entry, new: Obj | None, unchanged: Sequence[Entry] = ()
+) -> int:
+    """Replace or delete an object, if neither it nor the `unchanged` ones of its kind have changed.
+
+    Returns the revision of the commit. Raises Changed, KvError or trio.TooSlowError.
+    """
+    key = storage_key(kind, entry.namespace, entry.name)
+    value = None if new is None else encode(new)
+    given = [Unchanged(storage_key(kind, e.namespace, e.name), e.revision) for e in unchanged]
+    with trio.fail_after(context.config.store_seconds):
+        return await context.store.commit([Write(key, value, entry.revision)], given)

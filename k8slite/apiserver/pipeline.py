@@ -52,6 +52,9 @@ __all__ = ["Pipeline"]
 
 Answer = Response | StreamResponse | UpgradeResponse
 _ANSWERED = (TooCostly, *RECOVERABLE)
+DISCOVERY_WAIT_SECONDS = 2.0
+"""How long discovery waits for the store before it answers from the watch cache."""
+_DISCOVERY = ("/apis", "/openapi")
 _DOCUMENTS = "/openapi/v3/"
 _DIAGNOSTIC = (*HEALTH_PATHS, "/metrics")
 """Served whatever the state of the store."""
@@ -163,6 +166,10 @@ class Pipeline:
         if not info.resource:
             if about is not None and not core.kinds.serves(*about):
                 await self._has_caught_up()
+            elif info.path.startswith(_DISCOVERY) and not core.availability.silent_seconds:
+                # The client may have seen a CRD become Established through another server.
+                with trio.move_on_after(DISCOVERY_WAIT_SECONDS):
+                    await self._has_caught_up()
             return await serve_path(core, request, info)
         kind = core.kinds.find(info.group, info.version, info.resource)
         if kind is None:

@@ -18,14 +18,16 @@ from k8slite.api.openapi import v2_protobuf
 from k8slite.api.strategies import LOCAL
 from k8slite.apiserver.aggregation.proxy import AGGREGATOR, user_headers
 from k8slite.apiserver.core import Core
-from k8slite.apiserver.loops import rewrite, run_rounds
+from k8slite.apiserver.loops import replace, run_rounds
 from k8slite.apiserver.outbound.aggregated import DiscoveryDocuments, Service
 from k8slite.apiserver.outbound.backends import BackendError
-from k8slite.apiserver.outbound.endpoints import ready_endpoints
+from k8slite.apiserver.outbound.endpoints import ready_endpoints, slices_of
 from k8slite.apiserver.registry.verbs.managed_fields import track_own_status
 from k8slite.apiserver.request.negotiation import read
+from k8slite.apiserver.store.base import Changed
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.recovery import UNFORESEEN
+from raftkv.errors import KvError
 
 __all__ = ["run_availability"]
 
@@ -60,6 +62,8 @@ async def _round(core: Core, looked: dict[str, tuple[Hashable, float]]) -> bool:
     `looked` records the inputs and the time of each service's last successful check.
     """
     core.remotes.refresh()
+    for name in looked.keys() - {service.name for service in core.remotes.all()}:
+        del looked[name]
     results: list[bool] = []
 
     async def one(entry: Entry) -> None:
@@ -87,18 +91,20 @@ def _inputs(core: Core, service: Service) -> Hashable:
     """Return the inputs of the check, besides the other server's state."""
     obj, reference = service.obj, service.reference
     name, namespace = reference.get("name", ""), reference.get("namespace", "")
-    own = {"spec": obj["spec"], "labels": obj["metadata"].get("labels")}
+    own = obj["spec"], obj["metadata"].get("labels"), obj["metadata"].get("uid")
     entry = core.watch_cache.cache(SERVICES).get(namespace, name)
-    ports = (entry.parsed().get("spec") or {}).get("ports") if entry else None
+    spec = (entry.parsed().get("spec") or {}) if entry else {}
     endpoints = [
         endpoint
-        for port in ports or ()
+        for port in spec.get("ports") or ()
         for endpoint in ready_endpoints(core.watch_cache, namespace, name, port.get("name") or "")
     ]
-    return orjson.dumps([own, ports]), tuple(endpoints)
+    has_slices = bool(slices_of(core.watch_cache, namespace, name))
+    return orjson.dumps([own, spec]), has_slices, tuple(endpoints)
 
 
 async def _look(core: Core, entry: Entry) -> bool:
+    """Check an APIService and store the result. Returns False if that must be repeated soon."""
     service = Service(entry.name, entry.parsed())
     condition = {
         "type": "Available",
@@ -119,8 +125,7 @@ async def _look(core: Core, entry: Entry) -> bool:
             else known._replace(is_fresh=False)
         )
     core.remotes.hear(service.name, heard)
-    await _write(core, entry, condition)
-    return condition["reason"] != "FailedDiscoveryCheck"
+    return await _write(core, entry, condition) and condition["reason"] != "FailedDiscoveryCheck"
 
 
 def _check_service(core: Core, service: Service) -> None:
@@ -139,6 +144,8 @@ def _check_service(core: Core, service: Service) -> None:
     if found is None:
         message = f"{shown} is not listening on port {service.port}"
         raise _Unavailable("ServicePortError", message)
+    if not slices_of(core.watch_cache, namespace, name):
+        raise _Unavailable("EndpointsNotFound", f"cannot find endpointslices for {shown}")
     port_name = found.get("name") or ""
     if not ready_endpoints(core.watch_cache, namespace, name, port_name):
         message = f'endpointslices for {shown} have no addresses with port name "{port_name}"'
@@ -228,13 +235,22 @@ async def _get(core: Core, service: Service, path: str, accept: str) -> Obj:
     return found
 
 
-async def _write(core: Core, entry: Entry, condition: Obj) -> None:
-    """Write the condition if it has changed. Another server may have done so already."""
+async def _write(core: Core, entry: Entry, condition: Obj) -> bool:
+    """Write the condition if it has changed. Returns False if it could not be written."""
     old = read(API_SERVICES, entry)
     new = copy(old)
     set_condition(new.setdefault("status", {}), condition, format_time(core.now()))
     if new == old:
-        return
+        return True
     log.info("apiservice=%s available=%s", entry.name, condition["status"])
     track_own_status(core, API_SERVICES, old, new)
-    await rewrite(core, API_SERVICES, entry, new)
+    try:
+        revision = await replace(core, API_SERVICES, entry, new)
+    except Changed:
+        return False
+    except (KvError, trio.TooSlowError) as error:
+        log.warning("apiservice=%s not updated, retrying: %s", entry.name, error)
+        return False
+    # The next check must compare its result with this condition, not with the previous one.
+    await core.watch_cache.wait_revision(revision)
+    return True

@@ -1,24 +1,28 @@
 """The controller of CustomResourceDefinitions: accepts their names, and deletes the objects of
 definitions that are being deleted.
 
-Runs in every API server. All compute the same writes, conditional on the revision, so no leader is
-needed. Level-triggered: each round looks at all definitions.
+Runs in every API server, without a leader. Level-triggered: each round looks at all definitions.
+
+Definitions that request or hold the same name are rivals. Two rules keep servers whose caches lag
+by different amounts from giving one name to both. A definition waits for any rival with a lower
+revision that needs a write, because another server may see only that rival. And a status is written
+only if the definition and its rivals are unchanged.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 import trio
 
 from k8slite.api.custom_kinds import Names, accept_names, custom_kinds
 from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, KINDS
-from k8slite.api.meta import Obj, condition_is, copy, format_time, set_condition
+from k8slite.api.meta import Obj, condition_is, copy, deleting, format_time, set_condition
 from k8slite.api.status import NOT_FOUND, ApiError, ignoring
 from k8slite.api.validation.definitions.spec import approval
 from k8slite.api.validation.extensions import bundle_problem
-from k8slite.apiserver.loops import rewrite, run_rounds
+from k8slite.apiserver.loops import replace, run_rounds
 from k8slite.apiserver.objects import resource_prefix
 from k8slite.apiserver.registry.verbs.deletes import DeleteOptions, delete_object
 from k8slite.apiserver.registry.verbs.managed_fields import track_own_status
@@ -32,6 +36,9 @@ __all__ = ["run_definitions"]
 
 log = logging.getLogger(__name__)
 
+RIVALS_MAX = 127
+"""A store transaction compares at most 128 keys, and one of them is the definition itself."""
+
 
 async def run_definitions(context: Context) -> None:
     """Check all definitions whenever one has changed. Runs until cancelled."""
@@ -39,8 +46,8 @@ async def run_definitions(context: Context) -> None:
     await run_rounds(context, (CUSTOM_RESOURCE_DEFINITIONS,), lambda: _round(context, settled))
 
 
-_Settled = dict[str, tuple[int, dict[str, Obj]]]
-"""Definitions that needed no change: their revision, and the names in their group at that time.
+_Settled = dict[str, list[int]]
+"""Definitions that needed no change, with their own and their rivals' revisions at that time.
 This saves work, as there may be a thousand large definitions.
 """
 
@@ -48,35 +55,31 @@ This saves work, as there may be a thousand large definitions.
 async def _round(context: Context, settled: _Settled) -> bool:
     """Reconcile every definition once. Returns False if another round is needed soon."""
     done = True
-    entries = list(context.watch_cache.cache(CUSTOM_RESOURCE_DEFINITIONS).entries.values())
-    groups = _accepted_names(entries)
+    cache = context.watch_cache.cache(CUSTOM_RESOURCE_DEFINITIONS)
+    entries = sorted(cache.entries.values(), key=lambda entry: entry.revision)
     for name in settled.keys() - {entry.name for entry in entries}:
         del settled[name]
-    for entry in entries:
-        state = entry.revision, groups[entry.parsed()["spec"]["group"]]
-        if settled.get(entry.name) == state:
+    undecided: set[str] = set()
+    for entry, rivals in _with_rivals(entries):
+        revisions = [each.revision for each in (entry, *rivals)]
+        if settled.get(entry.name) == revisions:
             continue
         old = entry.parsed()
         # The spec may be large and is not changed here, so it is not copied.
         new = {**old, "metadata": dict(old["metadata"]), "status": copy(old.get("status") or {})}
         try:
-            if old["metadata"].get("deletionTimestamp"):
-                done = await _clean(context, new) and done
+            if deleting(old):
+                done &= await _clean(context, new)
             else:
-                _accept(context, new, state[1])
-                if new["status"]["acceptedNames"] != state[1][entry.name]:
-                    changed = {entry.name: new["status"]["acceptedNames"]}
-                    groups[new["spec"]["group"]] = state[1] | changed
-            if new == old:
-                if not new["metadata"].get("deletionTimestamp"):
-                    settled[entry.name] = state
-                continue
-            track_own_status(context, CUSTOM_RESOURCE_DEFINITIONS, old, new)
-            metadata = new["metadata"]
-            gone = metadata.get("deletionTimestamp") and not metadata.get("finalizers")
-            done &= await rewrite(
-                context, CUSTOM_RESOURCE_DEFINITIONS, entry, None if gone else new
-            )
+                _accept(context, new, [_accepted_names(rival.parsed()) for rival in rivals])
+                if new == old:
+                    settled[entry.name] = revisions
+                    continue
+                undecided.add(entry.name)
+                if any(rival.name in undecided for rival in rivals):
+                    continue
+            if new != old:
+                await _write(context, entry, new, rivals)
         except Changed:
             log.debug("an object changed meanwhile definition=%s", entry.name)
         except (KvError, ApiError, trio.TooSlowError) as error:
@@ -85,26 +88,49 @@ async def _round(context: Context, settled: _Settled) -> bool:
     return done
 
 
-def _accepted_names(entries: Sequence[Entry]) -> dict[str, dict[str, Obj]]:
-    """Return the accepted names of all definitions, by group and by the definition's name."""
-    found: dict[str, dict[str, Obj]] = {}
-    for entry in entries:
-        definition = entry.parsed()
-        names = (definition.get("status") or {}).get("acceptedNames") or {}
-        found.setdefault(definition["spec"]["group"], {})[entry.name] = names
-    return found
+async def _write(context: Context, entry: Entry, new: Obj, rivals: Sequence[Entry]) -> None:
+    """Store a definition, or remove it after its last finalizer, unless a rival has changed."""
+    track_own_status(context, CUSTOM_RESOURCE_DEFINITIONS, entry.parsed(), new)
+    gone = deleting(new) and not new["metadata"].get("finalizers")
+    await replace(
+        context, CUSTOM_RESOURCE_DEFINITIONS, entry, None if gone else new, rivals[:RIVALS_MAX]
+    )
+    if condition_is(new, "Established") and not condition_is(entry.parsed(), "Established"):
+        log.info("established definition=%s", entry.name)
 
 
-def _accept(context: Context, definition: Obj, accepted_names: Mapping[str, Obj]) -> None:
+def _with_rivals(entries: Sequence[Entry]) -> Iterator[tuple[Entry, list[Entry]]]:
+    """Yield each definition with the others that request or hold one of its names."""
+    claims = [_claims(entry.parsed()) for entry in entries]
+    claimants: dict[tuple[str, str], list[int]] = {}
+    for index, own in enumerate(claims):
+        for claim in own:
+            claimants.setdefault(claim, []).append(index)
+    for index, own in enumerate(claims):
+        rivals = {other for claim in own for other in claimants[claim]} - {index}
+        yield entries[index], [entries[other] for other in sorted(rivals)]
+
+
+def _claims(definition: Obj) -> set[tuple[str, str]]:
+    """Return (group, name) for each name that a definition requests or holds."""
+    spec = definition["spec"]
+    names = _names_in([spec["names"], _accepted_names(definition)])
+    return {(spec["group"], name) for name in names.resources | names.kinds}
+
+
+def _accepted_names(definition: Obj) -> Obj:
+    return (definition.get("status") or {}).get("acceptedNames") or {}
+
+
+def _accept(context: Context, definition: Obj, others: Iterable[Obj]) -> None:
     """Accept the names that are free. Establish the definition if it got all of them.
 
-    `accepted_names` holds those of all definitions in its group.
+    `others` holds the accepted names of its rivals.
     """
-    name, group = definition["metadata"]["name"], definition["spec"]["group"]
+    group = definition["spec"]["group"]
     status = definition["status"]
     if status.get("conditions") is None:
         status["conditions"] = []
-    others = [names for other, names in accepted_names.items() if other != name]
     accepted, conflict = accept_names(definition, _names_taken(group, others))
     status["acceptedNames"] = accepted
     now = format_time(context.now())
@@ -130,7 +156,6 @@ def _accept(context: Context, definition: Obj, accepted_names: Mapping[str, Obj]
         told = "The conversion webhook CABundle is invalid"
         condition |= {"reason": "InvalidCABundle", "message": told}
     elif not conflict:
-        log.info("established definition=%s", name)
         told = "the initial names have been accepted"
         condition |= {"status": "True", "reason": "InitialNamesAccepted", "message": told}
     set_condition(status, condition, now)
@@ -150,17 +175,23 @@ def _set_approval_condition(definition: Obj, now: str) -> None:
 
 def _names_taken(group: str, others: Iterable[Obj]) -> Names:
     """Return the names in use in a group: by built-in kinds, and by definitions with `others`."""
-    taken = Names(set(), set())
+    taken = _names_in(others)
     for kind in KINDS:
         if kind.group == group:
             taken.resources.update((kind.plural, kind.singular, *kind.short_names))
             taken.kinds.update((kind.kind, kind.list_kind))
-    for names in others:
-        taken.resources.update(
-            (names.get("plural", ""), names.get("singular", ""), *names.get("shortNames", ()))
-        )
-        taken.kinds.update((names.get("kind", ""), names.get("listKind", "")))
     return taken
+
+
+def _names_in(name_sets: Iterable[Obj]) -> Names:
+    """Collect the names in `spec.names` or `acceptedNames` values, where "" means not accepted."""
+    resources: set[str] = set()
+    kinds: set[str] = set()
+    for names in name_sets:
+        resources.update((names.get("plural", ""), names.get("singular", "")))
+        resources.update(names.get("shortNames") or ())
+        kinds.update((names.get("kind", ""), names.get("listKind", "")))
+    return Names(resources - {""}, kinds - {""})
 
 
 async def _clean(context: Context, definition: Obj) -> bool:

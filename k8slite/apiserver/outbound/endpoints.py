@@ -6,7 +6,7 @@ import ipaddress
 from typing import Any, NamedTuple
 
 from k8slite.api.kinds import ENDPOINT_SLICES
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, labels
 from k8slite.apiserver.watching.watch_cache import WatchCache
 from raftkv.base.host import Address
 
@@ -34,12 +34,14 @@ def ready_endpoints(
     watch_cache: WatchCache, namespace: str, service: str, port_name: str
 ) -> list[Endpoint]:
     """Return all ready endpoints of a Service's port."""
-    found: list[Endpoint] = []
-    for entry in watch_cache.cache(ENDPOINT_SLICES).select(f"{namespace}/"):
-        slice_ = entry.parsed()
-        if (slice_["metadata"].get("labels") or {}).get(_SERVICE) == service:
-            found += _endpoints(slice_, namespace, port_name)
-    return found
+    slices = slices_of(watch_cache, namespace, service)
+    return [found for slice_ in slices for found in _endpoints(slice_, namespace, port_name)]
+
+
+def slices_of(watch_cache: WatchCache, namespace: str, service: str) -> list[Obj]:
+    """Return a Service's EndpointSlices."""
+    nearby = (each.parsed() for each in watch_cache.cache(ENDPOINT_SLICES).select(f"{namespace}/"))
+    return [slice_ for slice_ in nearby if labels(slice_).get(_SERVICE) == service]
 
 
 def _endpoints(slice_: Obj, namespace: str, port_name: str) -> list[Endpoint]:

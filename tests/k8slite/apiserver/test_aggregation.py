@@ -334,11 +334,14 @@ async def test_what_is_not_available(tmp_path: Path) -> None:
         status, _ = await session.call("GET", GIZMOS)
         assert status == 200
         path = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/gizmos-1"
-        await session.call("DELETE", path)
+        merge = "application/merge-patch+json"
+        await session.call("PATCH", path, {"endpoints": []}, content_type=merge)
         condition = await available(server, "MissingEndpoints")
         assert condition["message"] == (
             'endpointslices for service/gizmos in "default" have no addresses with port name "s"'
         )
+        await session.call("DELETE", path)
+        await available(server, "EndpointsNotFound")
         await session.call("DELETE", "/api/v1/namespaces/default/services/gizmos")
         condition = await available(server, "ServiceNotFound")
         assert condition["message"] == 'service/gizmos in "default" is not present'
