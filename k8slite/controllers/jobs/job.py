@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from k8slite.api.kinds import JOBS
-from k8slite.api.meta import deleting
+from k8slite.api.meta import deleting, uid
 from k8slite.controllers.actions import Note, Update
 from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
@@ -22,6 +22,7 @@ async def run_job_controller(context: Context) -> None:
     recorder = context.recorder("job-controller")
     fleet = PodFleet(context, JOBS, recorder, finalizer=TRACKING)
     backoffs: dict[str, Backoff] = {}
+    uids: dict[str, str] = {}
 
     async def reconcile(where: str) -> float | None:
         job = fleet.owners.get(where)
@@ -32,8 +33,15 @@ async def run_job_controller(context: Context) -> None:
             await carry_out(context.api, recorder, released)
         if job is None:
             fleet.forget(where)
+            uids.pop(where, None)
             backoffs.pop(where, None)
             return None
+        if (previous := uids.get(where, uid(job))) != uid(job):
+            # The Job was deleted and recreated between two syncs, as Helm does with hooks.
+            left = filter(is_tracked, fleet.pods.by_index("controller", previous))
+            await carry_out(context.api, recorder, [release_tracking(p) for p in left])
+            backoffs.pop(where, None)
+        uids[where] = uid(job)
         if not is_ours(job):
             return None
         now = context.host.now()

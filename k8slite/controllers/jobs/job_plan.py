@@ -71,7 +71,8 @@ def plan(
     """Decide a Job's next step, given all of its pods, including finished ones."""
     old = job.get("status") or {}
     status = copy(old)
-    tally = count(job, pods)
+    # Pods that are deleted together with their Job have not failed.
+    tally = count(job, [p for p in pods if not deleting(p)] if deleting(job) else pods)
     active = [p for p in pods if not is_terminal(p) and not deleting(p)]
     notes: list[tuple[str, str, str]] = []
     actions: list[Action] = []

@@ -175,7 +175,7 @@ def plan(
             result.deletions += [delete(PODS, p) for p in surplus(daemon_set, living, now)]
             (surging if wanted else staying)[name(node)] = living
         else:
-            oldest, *extra = sorted(living, key=_oldest_first)
+            oldest, *extra = sorted(living, key=lambda pod: (deleting(pod), _oldest_first(pod)))
             result.deletions += [delete(PODS, p) for p in extra if not deleting(p)]
             kept.append(oldest)
     # A missing node may return, so its pods stay. Pods not yet bound to it can never start.
@@ -219,9 +219,9 @@ def _replace_ended(
             result.failed.append(node_name)
 
 
-def _oldest_first(pod: Obj) -> tuple[bool, bool, str, str]:
+def _oldest_first(pod: Obj) -> tuple[bool, str, str]:
     unbound = not pod["spec"].get("nodeName")
-    return deleting(pod), unbound, pod["metadata"].get("creationTimestamp") or "", name(pod)
+    return unbound, pod["metadata"].get("creationTimestamp") or "", name(pod)
 
 
 def _replacements(daemon_set: Obj, pods: Sequence[Obj], allowed: int, now: float) -> list[Action]:
@@ -250,7 +250,10 @@ def max_unavailable(daemon_set: Obj, desired: int) -> int:
 
 
 def status_of(daemon_set: Obj, pods: Sequence[Obj], nodes: Sequence[Obj], now: float) -> Obj:
-    """Return the status. It counts nodes, judged by their oldest pod."""
+    """Return the status. It counts nodes, judged by their oldest pod.
+
+    That pod may be terminating, so a surging rollout is complete only when the old pods are gone.
+    """
     digest = revision_hash(daemon_set)
     min_ready = daemon_set["spec"].get("minReadySeconds", 0)
     by_node: dict[str, list[Obj]] = {}
@@ -266,7 +269,8 @@ def status_of(daemon_set: Obj, pods: Sequence[Obj], nodes: Sequence[Obj], now: f
         if not wanted or not here:
             continue
         current += 1
-        pod = here[0]
+        # Timestamps have whole seconds. If they are equal, the outdated pod is the older one.
+        pod = min(here, key=lambda p: (_oldest_first(p)[:2], labels(p).get(HASH_LABEL) == digest))
         ready += is_ready(pod)
         available += available_in(pod, min_ready, now) <= 0
         updated += labels(pod).get(HASH_LABEL) == digest
@@ -303,17 +307,14 @@ async def run_daemonset_controller(context: Context) -> None:
 
     async def reconcile(where: str) -> float | None:
         daemon_set = fleet.owners.get(where)
-        if daemon_set is None:
+        if daemon_set is None or deleting(daemon_set):
             fleet.forget(where)
             failures.pop(where, None)
             return None
         pods = await fleet.claimed(where, daemon_set, finished=True)
-        if not deleting(daemon_set):
-            history = revisions.by_index("controller", uid(daemon_set))
-            live = [labels(p).get(HASH_LABEL, "") for p in pods]
-            await carry_out(
-                context.api, recorder, plan_history(DAEMON_SETS, daemon_set, history, live)
-            )
+        history = revisions.by_index("controller", uid(daemon_set))
+        live = [labels(p).get(HASH_LABEL, "") for p in pods]
+        await carry_out(context.api, recorder, plan_history(DAEMON_SETS, daemon_set, history, live))
         now = context.host.now()
         turn, backoff = failures.get(where, (0, Backoff(*FAILURE_SECONDS)))
         if turn != generation(daemon_set):  # the change may have fixed it

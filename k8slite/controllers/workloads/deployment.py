@@ -19,7 +19,7 @@ from k8slite.api.status import ApiError
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Note, Patch, Update, delete
 from k8slite.controllers.context import Context, enqueue_to
-from k8slite.controllers.execute import carry_out
+from k8slite.controllers.execute import carry_out, is_about_ending_namespace
 from k8slite.controllers.ownership import (
     adoption,
     claim,
@@ -77,6 +77,8 @@ def plan(deployment: Obj, replica_sets: Sequence[Obj], old_pods_running: bool, n
     undo = not deleting(deployment) and not deployment["spec"].get("paused")
     if undo and wanted_revision(deployment) is not None:
         return Plan(roll_back(deployment, replica_sets), None)
+    if deleting(deployment) and "orphan" in (deployment["metadata"].get("finalizers") or ()):
+        return Plan([], None)  # its pods keep running, so losing them is not an outage
     step = _Step(deployment, replica_sets, now)
     if deleting(deployment):
         step.finish(progress=False)
@@ -316,7 +318,7 @@ class _Controller:
                 await carry_out(self._api, self._recorder, [action])
             except ApiError as error:
                 if not isinstance(action, Create) or error.reason != "AlreadyExists":
-                    if isinstance(action, Create):
+                    if isinstance(action, Create) and not is_about_ending_namespace(error):
                         await self._note_failed_creation(deployment, action, error)
                     raise
                 await self._resolve_collision(deployment, action.obj)

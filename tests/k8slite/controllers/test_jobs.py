@@ -225,3 +225,22 @@ async def test_who_leaves_a_job_or_comes_to_it_takes_its_finalizer_along(
         back = cluster.api.read(PODS, where)["metadata"]
         assert back["ownerReferences"][0]["name"] == "work"
         assert back["finalizers"] == ["batch.kubernetes.io/job-tracking"]
+
+
+async def test_pods_of_a_replaced_job_lose_their_finalizer(autojump_clock) -> None:
+    template = {"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "c"}]}}
+    async with open_cluster("job-controller", coalesce=5) as cluster:
+        for run in ("first", "second"):
+            spec = {
+                "selector": {"matchLabels": {"run": run}},
+                "template": {**template, "metadata": {"labels": {"run": run}}},
+            }
+            if run == "second":
+                cluster.api.remove(JOBS, "default/hook")
+            metadata = {"name": "hook", "namespace": "default"}
+            await cluster.api.create(JOBS, {"metadata": metadata, "spec": spec})
+            await trio.sleep(1)
+        await trio.sleep(20)
+        pods = [pod["metadata"] for pod in cluster.pods()]
+        tracked = {pod["labels"]["run"]: bool(pod.get("finalizers")) for pod in pods}
+        assert tracked == {"first": False, "second": True}
