@@ -23,6 +23,10 @@ _PURPOSES: Final = {
 }
 CLUSTER: Final = {
     name: Benchmark(f"k8slite.bench.{name}", purpose) for name, purpose in _PURPOSES.items()
+} | {
+    "pods": Benchmark(
+        "k8slite.bench.pods.command", "measure real pods: startup, logs, exec, cp and port-forward"
+    )
 }
 
 
