@@ -39,6 +39,8 @@ def search_path() -> str:
 
 
 def _find(program: str) -> str:
+    if program == "etcd":  # as in the other benchmarks
+        program = os.environ.get("ETCD") or program
     return shutil.which(program, path=search_path()) or ""
 
 
