@@ -18,16 +18,12 @@ from k8slite.lab.faults.effects import LinkState
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import make_fault
 from k8slite.lab.injection.processes.addresses import Pattern, hosts_of, patterns_of, source_of
-from k8slite.lab.injection.processes.faulty_net import (
-    SO_ATTACH_FILTER,
-    FaultyNet,
-    can_filter,
-    program,
-)
+from k8slite.lab.injection.processes.faulty_net import FaultyNet, can_filter, program
 from k8slite.lab.injection.processes.links import dropped_by_switch, links_of, switch_rules
 from k8slite.lab.targets.resolution import Process, Snapshot
 from raftkv.base.host import Address
 
+SO_ATTACH_FILTER = 26
 PLACE = Place(port=6443, slot=3, first_port=20_000)
 PROCESSES = ClusterSpec()
 CONTAINERS = ClusterSpec(runtime="oci", proxy="iptables")

@@ -3,7 +3,7 @@
 Each component opens connections from an address of its own, so both ends know whose packets they
 get. A partition is a filter on the component's own sockets: the kernel drops what comes from that
 peer, as if the cable were cut. That changes no rule of the machine, costs nothing while there are
-no faults, and ends with the process.
+no faults, and ends with the process (`socket_filter.py`).
 
 Filters cannot delay packets, so delays and limits of bandwidth are a relay (`shaping.py`) in the
 process that opens the connection. So are partitions and losses where the kernel allows no filters
@@ -30,7 +30,17 @@ from k8slite.cluster.spec import CONTROL_PLANES_MAX, CONTROL_ROLES
 from k8slite.lab.injection.processes import addresses
 from k8slite.lab.injection.processes.addresses import Pattern
 from k8slite.lab.injection.processes.shaping import Shaper, relay, splice
-from raftkv.base.host import Address
+from k8slite.lab.injection.processes.socket_filter import (
+    ALL,
+    JUMP_AT_LEAST,
+    JUMP_EQUAL,
+    LOAD_HALF,
+    LOAD_WORD,
+    RANDOM,
+    RETURN,
+    SharedFilter,
+)
+from raftkv.base.host import Address, Listener
 from raftkv.base.linux.syscalls import libc
 
 __all__ = ["abort", "UNKNOWN_PEER", "FaultyNet", "can_filter", "program"]
@@ -40,21 +50,15 @@ UNKNOWN_PEER: Final = "?"
 SO_MEMINFO: Final = 55
 MEMINFO: Final = struct.Struct("=32xI")
 """The ninth number of SO_MEMINFO counts the packets that were dropped at a socket."""
-SO_ATTACH_FILTER: Final = 26
-SO_DETACH_FILTER: Final = 27
 IP_BIND_ADDRESS_NO_PORT: Final = 24
-LOAD_WORD, LOAD_HALF, JUMP_EQUAL, JUMP_AT_LEAST, RETURN = 0x20, 0x28, 0x15, 0x35, 0x06
-"""Opcodes of classic BPF, composed from constants in linux/filter.h."""
 NETWORK_HEADER: Final = 0x100000000 - 0x100000
-RANDOM: Final = 0x100000000 - 0x1000 + 56
 SOURCE_ADDRESS: Final = NETWORK_HEADER + 12
 SOURCE_PORT: Final = NETWORK_HEADER + 20
 """Offsets after an IPv4 header without options."""
-ALL: Final = 0xFFFFFFFF
 
 
 def program(losses: Mapping[Pattern, float]) -> bytes:
-    """A filter that drops these shares of the packets from each source."""
+    """Build a classic BPF filter that drops these shares of the packets from each source."""
     code = []
     for pattern, loss in losses.items():
         tests = [(SOURCE_ADDRESS, LOAD_WORD, int.from_bytes(socket.inet_aton(pattern.address)))]
@@ -70,12 +74,13 @@ def program(losses: Mapping[Pattern, float]) -> bytes:
 
 @functools.cache
 def can_filter() -> bool:
-    """Whether this user may filter TCP sockets. Recent kernels require CAP_NET_ADMIN for that."""
-    with socket.socket() as sock:
-        try:
-            _set_filter(sock, program({}))
-        except PermissionError:
-            return False
+    """Whether this process may attach eBPF filters to TCP sockets, which usually requires root."""
+    try:
+        with socket.socket() as sock, contextlib.closing(SharedFilter()) as shared:
+            shared.replace(program({Pattern("127.0.0.1", 1): 0.5}))
+            shared.attach(sock)
+    except OSError:
+        return False
     return True
 
 
@@ -101,7 +106,7 @@ class FaultyNet(InheritingNet):
         peers = [peer for peer in (*addresses.hosts_of(spec), *possible) if peer != host]
         self._peers = {a: peer for peer in peers for a in addresses.listeners_of(peer, place, spec)}
         self._losses: dict[Pattern, tuple[str, float]] = {}
-        self._filter = b""
+        self._filter: SharedFilter | None = None
         self._drops: dict[int, int] = {}
         """The last count of dropped packets at each socket, by inode."""
         self._counters: Counter[str] = Counter()
@@ -116,7 +121,7 @@ class FaultyNet(InheritingNet):
         The loss is that of the filter for packets from the peer. A shape has the arguments of
         `Shaper.set`. All three are optional.
         """
-        if not (links or self._filter or self._shapers):
+        if not (links or self._losses or self._shapers):
             return
         self._count_drops()
         self._losses = {
@@ -126,12 +131,14 @@ class FaultyNet(InheritingNet):
             for pattern in self._patterns_of(peer)
         }
         losses = {pattern: loss for pattern, (_, loss) in self._losses.items()}
-        self._filter = program(losses) if losses else b""
+        if losses or self._filter:
+            self._filter = self._filter or SharedFilter()
+            self._filter.replace(program(losses))
         for peer in {*links, *(peer for _, peer in self._shapers)}:
             for direction in ("to", "from"):
                 self._shapers[direction, peer].set(*links.get(peer, {}).get(direction, ()))
         for fd, sock in self._own_sockets():
-            _set_filter(sock, self._filter)
+            self._update_filter(sock)
             self._relay_if_shaped(fd, self._peers.get(_remote(sock), ""))
 
     def reset(self, peers: Collection[str]) -> int:
@@ -167,6 +174,12 @@ class FaultyNet(InheritingNet):
                 peer = lossy[0] if lossy else UNKNOWN_PEER
                 self._counters[f"dropped {peer}"] += self._drops[inode] - before.get(inode, 0)
 
+    def _update_filter(self, sock: socket.socket | trio.socket.SocketType) -> None:
+        if self._filter and self._losses:
+            self._filter.attach(sock)
+        elif self._filter:
+            self._filter.detach(sock)
+
     def _patterns_of(self, peer: str) -> list[Pattern]:
         return addresses.patterns_of(peer, self._spec, self._place)
 
@@ -181,6 +194,13 @@ class FaultyNet(InheritingNet):
                     yield fd, sock
 
     # --- connections ----------------------------------------------------------------------------
+
+    async def listen(self, address: Address) -> Listener:
+        listener = await super().listen(address)
+        if self._losses:  # the component has started during a fault
+            for _, sock in self._own_sockets():
+                self._update_filter(sock)
+        return listener
 
     async def open_stream(self, address: Address) -> trio.abc.Stream:
         peer = self._peers.get(address)
@@ -223,8 +243,7 @@ class FaultyNet(InheritingNet):
             ):
                 sock.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
                 await sock.bind((self._source, 0))
-            if self._filter:
-                _set_filter(sock, self._filter)
+            self._update_filter(sock)
             await sock.connect(address)
         except BaseException:
             sock.close()
@@ -256,14 +275,3 @@ def abort(sock: socket.socket) -> bool:
     """
     nowhere = ctypes.create_string_buffer(16)
     return bool(libc.connect(sock.fileno(), nowhere, len(nowhere)) == 0)
-
-
-def _set_filter(sock: socket.socket | trio.socket.SocketType, code: bytes) -> None:
-    """Attach a filter, or remove it if `code` is empty. Raises OSError."""
-    if code:
-        buffer = ctypes.create_string_buffer(code, len(code))
-        value = struct.pack("HP", len(code) // 8, ctypes.addressof(buffer))
-        sock.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, value)
-        return
-    with contextlib.suppress(FileNotFoundError):  # it had none
-        sock.setsockopt(socket.SOL_SOCKET, SO_DETACH_FILTER, 0)

@@ -1,6 +1,9 @@
 """The leader of an application: as a target, in the journal, and in the verdict."""
 
+from types import SimpleNamespace
+
 import pytest
+import trio
 
 from k8slite.experiments import Invalid, run_scenario
 from k8slite.lab.journal import (
@@ -9,9 +12,11 @@ from k8slite.lab.journal import (
     ClientStarted,
     FaultEnded,
     FaultStarted,
+    JournalWriter,
     LoadStarted,
     Step,
 )
+from k8slite.lab.runner.observers.apps import AppObserver
 from k8slite.lab.scenario.format import mapping_of, scenario_from
 from tests.k8slite.lab.journals import judged
 
@@ -197,3 +202,27 @@ def test_an_optional_wait_for_a_failover_ends_when_no_majority_is_left():
     )
     waits = [round(each.end - each.t) for each in outcome.journal.of(Step)]
     assert (waits, len(outcome.journal.faults)) == ([8, 0, 0], 2)
+
+
+async def test_a_leader_that_goes_before_its_fault_is_recorded_is_deposed(nursery, autojump_clock):
+    pods = SimpleNamespace(pods={}, include=lambda key: None)
+    running = {"name": "db", "state": {"running": {"startedAt": "2026-01-01T00:00:00Z"}}}
+
+    async def elect(leader):
+        for key in PODS:
+            labels = {"app": "db", "role": "primary" if key == leader else "replica"}
+            metadata = {"namespace": "default", "name": key[-4:], "uid": key, "labels": labels}
+            status = {"phase": "Running", "containerStatuses": [running]}
+            pods.pods[key] = {"metadata": metadata, "spec": {"nodeName": "n"}, "status": status}
+        await trio.sleep(5)
+
+    (app,) = scenario_from(scenario(apps=[APP])).apps
+    observer = AppObserver(app, None, JournalWriter(None, trio.current_time), pods)
+    await nursery.start(observer.run)
+    await elect(A)
+    await observer.begin(1)
+    await elect(B)
+    requested = trio.current_time()
+    await elect(A)
+    observer.saw_fault(FaultStarted(requested, 1, "kill", "kill", [B]))
+    assert observer.has_failed_over()[0]
