@@ -17,7 +17,8 @@ def medians(
 ) -> list[Row]:
     """Group rows by `fields` and `server`, and keep each group's median by `per_second`.
 
-    It gets the `rates` of all of them, and the row of `ours` its `ratio` to that of `theirs`.
+    That row also lists the whole group in `by_round`, and its throughputs in `rates`. The row of
+    `ours` gets its `ratio` to that of `theirs`.
     """
     cells: dict[tuple[Any, ...], dict[str, list[Row]]] = {}
     for row in rows:
@@ -35,4 +36,5 @@ def medians(
 
 def _median(rounds: list[Row]) -> Row:
     ordered = sorted(rounds, key=lambda row: row.get("per_second", 0))
-    return {**ordered[len(ordered) // 2], "rates": [row.get("per_second") for row in rounds]}
+    rates = [row.get("per_second") for row in rounds]
+    return {**ordered[len(ordered) // 2], "rates": rates, "by_round": rounds}

@@ -84,15 +84,21 @@ def run(arguments: argparse.Namespace) -> int:
         return 1
     if arguments.output == "json":
         print(json.dumps(results, indent=2))
-        return 0
+    else:
+        sys.stdout.write(show(results))
+    return 0
+
+
+def show(results: dict[str, Any]) -> str:
+    """Format the runs and their medians as a table."""
     runs = results["runs"]
     shown = {title: column for title, column in COLUMNS.items() if column[0] in runs[0]}
     median = {key: statistics.median(each[key] for each in runs) for key, _, _ in shown.values()}
-    print(f"{'RUN':6}" + "".join(f"{title:>12}" for title in shown))
+    lines = [f"{'RUN':6}" + "".join(f"{title:>12}" for title in shown)]
     for name, each in (*enumerate(runs, 1), ("median", median)):
         cells = (f"{each[key] / unit:12{form}}" for key, unit, form in shown.values())
-        print(f"{name:<6}" + "".join(cells))
-    return 0
+        lines.append(f"{name:<6}" + "".join(cells))
+    return "\n".join(lines) + "\n"
 
 
 def _progress(message: str) -> None:

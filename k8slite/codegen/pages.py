@@ -12,7 +12,7 @@ from pathlib import Path
 
 from k8slite.cli.command import parser as k8slite_parser
 from k8slite.codegen.cli_reference import reference
-from k8slite.codegen.results import record, with_results
+from k8slite.codegen.results import pages_with_results, record
 from raftkv.cli.command import build_parser as raftkv_parser
 
 __all__ = ["generated"]
@@ -20,8 +20,7 @@ __all__ = ["generated"]
 
 def generated(root: Path) -> dict[Path, str]:
     """The text that each page should have."""
-    pages = [root / "bench/README.md", *sorted(root.glob("docs/*.md"))]
-    texts = {page: with_results(page.read_text(), root / "bench/results") for page in pages}
+    texts = pages_with_results(root)
     return texts | {root / "docs/cli.md": reference(k8slite_parser(), raftkv_parser())}
 
 

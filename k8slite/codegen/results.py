@@ -11,11 +11,17 @@ import shlex
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
+
+from k8slite.codegen.comparisons import Comparison, summary_table, values_table
 
 __all__ = ["record", "with_results"]
 
 VERSION: Final = 1
+VERSION_MONITORED: Final = 2
+"""The format of `python -m bench.record`, which adds versions, disturbance and comparisons."""
+NOT_RECORDED: Final = "Not recorded yet: run `make figures`."
+SUMMARY: Final = re.compile(r"(<!-- summary -->\n).*?(<!-- end -->)", re.DOTALL)
 BLOCK: Final = re.compile(
     r"(<!-- result: ([\w-]+)(?: without (?P<rows>[^\n]+))? -->\n).*?(?P<end><!-- end -->)",
     re.DOTALL,
@@ -34,7 +40,7 @@ def record(file: Path, command: Sequence[str]) -> None:
         "version": VERSION,
         "command": shlex.join(command),
         "date": datetime.date.today().isoformat(),
-        "machine": _machine(),
+        "machine": machine(),
         "load_before": round(load, 1),
         "output": ran.stdout.rstrip().split("\n"),
     }
@@ -42,7 +48,7 @@ def record(file: Path, command: Sequence[str]) -> None:
     file.write_text(json.dumps(result, indent=1) + "\n")
 
 
-def _machine() -> str:
+def machine() -> str:
     model = re.search(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
     gigabytes = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") / 2**30
     return (
@@ -52,22 +58,70 @@ def _machine() -> str:
     )
 
 
+def pages_with_results(root: Path) -> dict[Path, str]:
+    """Return the text of each page of a checkout, with the current results inserted."""
+    pages = [root / "bench/README.md", *sorted(root.glob("docs/*.md"))]
+    return {page: with_results(page.read_text(), root / "bench/results") for page in pages}
+
+
 def with_results(page: str, directory: Path) -> str:
     """The page with the recorded result between each `<!-- result: NAME -->` and `<!-- end -->`.
 
     `<!-- result: NAME without EXPRESSION -->` leaves out the rows in which that is found.
+    `<!-- summary -->` shows the ratios of all comparisons on the page.
     """
+    results = {found[2]: _read(directory / f"{found[2]}.json") for found in BLOCK.finditer(page)}
 
     def block(found: re.Match[str]) -> str:
-        result = json.loads((directory / f"{found[2]}.json").read_text())
-        output = _without_targets(result["output"])
-        if found["rows"]:
-            output = [line for line in output if not re.search(found["rows"], line)]
-        lines = ["```text", f"$ {result['command']}", *output, "```"]
-        lines.append(f"<sub>{result['machine']}; load {result['load_before']} before.</sub>\n")
-        return found[1] + "\n".join(lines) + found["end"]
+        result = results[found[2]]
+        lines = shown(result, found["rows"]) if result else [NOT_RECORDED]
+        return found[1] + "\n".join([*lines, found["end"]])
 
-    return BLOCK.sub(block, page)
+    rows = [
+        (result["subject"], result["peers"][0], Comparison(**each))
+        for result in results.values()
+        for each in result.get("comparisons", ())
+    ]
+    summary = "\n".join(summary_table(rows)) if rows else NOT_RECORDED
+    return SUMMARY.sub(lambda found: f"{found[1]}\n{summary}\n\n{found[2]}", BLOCK.sub(block, page))
+
+
+def _read(file: Path) -> dict[str, Any]:
+    try:
+        result: dict[str, Any] = json.loads(file.read_text())
+    except FileNotFoundError:
+        return {}
+    except ValueError as error:
+        raise ValueError(f"{file} is not JSON, so record it again: {error}") from None
+    if result.get("version", VERSION) not in (VERSION, VERSION_MONITORED):
+        raise ValueError(f"{file} has the unknown version {result['version']}; record it again")
+    return result
+
+
+def shown(result: dict[str, Any], without: str | None = None) -> list[str]:
+    """Format a result and its caption as Markdown lines, except rows that match `without`."""
+
+    def kept(lines: list[str]) -> list[str]:
+        return [line for line in lines if not (without and re.search(without, line))]
+
+    if comparisons := [Comparison(**each) for each in result.get("comparisons", ())]:
+        table = kept(values_table(result["peers"][0], comparisons))
+        lines = ["```sh", result["command"], "```", "", *table, ""]
+    else:
+        output = kept(_without_targets(result["output"]))
+        lines = ["```text", f"$ {result['command']}", *output, "```"]
+    return [*lines, f"<sub>{_caption(result)}</sub>"]
+
+
+def _caption(result: dict[str, Any]) -> str:
+    if result.get("version", VERSION) == VERSION:
+        return f"{result['machine']}; load {result['load_before']} before."
+    programs = ", ".join([f"k8slite {result['k8slite']}", *result["peers"]])
+    lost = result["disturbance"]
+    return (
+        f"{programs}; {result['machine']}; "
+        f"other work {lost['others']:.1%} and steal time {lost['steal']:.1%} of the CPUs."
+    )
 
 
 def _without_targets(output: Sequence[str]) -> list[str]:

@@ -2,7 +2,10 @@
 
 import json
 
-from k8slite.codegen.results import with_results
+import pytest
+
+from k8slite.codegen.comparisons import Comparison
+from k8slite.codegen.results import record, with_results
 
 OUTPUT = [
     "# 3 members",
@@ -27,3 +30,34 @@ def test_targets_are_left_out(tmp_path):
 
 def test_a_page_can_leave_out_rows(tmp_path):
     assert shown(tmp_path, "rates without ^puts") == ["# 3 members", "LOAD  RATE", "gets    19"]
+
+
+@pytest.mark.slow
+def test_any_command_can_be_recorded_in_version_1(tmp_path):
+    record(tmp_path / "a.json", ["echo", "12"])
+    assert json.loads((tmp_path / "a.json").read_text())["version"] == 1
+    assert "$ echo 12\n12\n" in with_results("<!-- result: a -->\n<!-- end -->", tmp_path)
+
+
+@pytest.mark.parametrize("text", ['{"version": 3}', "{"])
+def test_an_unreadable_result_is_named(tmp_path, text):
+    (tmp_path / "a.json").write_text(text)
+    with pytest.raises(ValueError, match=r"a\.json .* record it again"):
+        with_results("<!-- result: a -->\n<!-- end -->", tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "is_paired", "verdict"),
+    [
+        ([13, 26, 40], [10, 20, 30], True, "better"),
+        ([13, 26, 40], [10, 20, 30], False, "within noise"),
+        ([10, 11, 12], [50, 60, 70], False, "worse"),
+        ([11, 12, 30], [10, 10, 10], True, "within noise"),
+        ([20] * 9 + [9], [10] * 10, True, "within noise"),
+        ([101, 101, 101], [100, 100, 100], True, "within noise"),
+        ([5], [10], True, "worse in one run"),
+    ],
+)
+def test_only_a_consistent_difference_counts(ours, theirs, is_paired, verdict):
+    found = Comparison("puts/s", ours, theirs, higher_is_better=True, is_paired=is_paired)
+    assert found.verdict == verdict

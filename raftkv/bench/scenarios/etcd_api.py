@@ -48,11 +48,15 @@ LOADS: Final = {
     "linearizable gets/s, 64 clients": ("get", 64),
 }
 LATENCY: Final = "median put of one client, ms"
+AT_LEADER: Final = "p50 put latency in ms, 1 client at the leader"
+AT_FOLLOWER: Final = "p50 put latency in ms, 1 client at a follower"
 MEMORY: Final = f"MB of a member after {MEMORY_PUTS:,} puts"
 TARGETS: Final = dict.fromkeys(LOADS, Target(least=1.5)) | {
     "puts/s, 256 clients": Target(least=2.0),
     LATENCY: Target(most=1.0),
     MEMORY: Target(most=1.5),
+    AT_LEADER: Target(),
+    AT_FOLLOWER: Target(),
 }
 COLUMNS: Final = {
     "MEASUREMENT": "what",
@@ -117,17 +121,19 @@ async def _one_round(running: Running, seconds: float, progress: Progress) -> di
         found[what] = figures([cell])["per_second"]
     with progress.step(f"{running.store}: one client", MEMBERS * (seconds + WARM_UP_SECONDS)):
         cells = [await load(running, 1, attrs.evolve(options, skip=n)) for n in range(MEMBERS)]
-    return found | {LATENCY: figures(cells)["p50_ms"]}
+    groups = {LATENCY: cells, AT_LEADER: cells[:1], AT_FOLLOWER: cells[1:]}
+    return found | {what: figures(group)["p50_ms"] for what, group in groups.items()}
 
 
 def _row(what: str, theirs: list[float], ours: list[float]) -> dict[str, Any]:
     ratio, target = median(ours) / median(theirs), TARGETS[what]
+    bound = f">= {target.least}" if target.least else f"<= {target.most}"
     return {
         "what": what,
         "etcd_by_round": theirs,
         "raftkv_by_round": ours,
         "ratio": round(ratio, 2),
-        "target": f">= {target.least}" if target.least else f"<= {target.most}",
+        "target": "" if target == Target() else bound,
         "met": target.least <= ratio <= target.most,
     }
 
@@ -136,7 +142,7 @@ def show(results: dict[str, Any]) -> str:
     rows = [
         row
         | {store: _with_range(row[f"{store}_by_round"]) for store in ("etcd", "raftkv")}
-        | {"met": "yes" if row["met"] else "NO"}
+        | {"met": ("yes" if row["met"] else "NO") if row["target"] else ""}
         for row in results["results"]
     ]
     return f"# {MEMBERS} members, etcd {results['machine']['etcd']}\n" + table(COLUMNS, rows)

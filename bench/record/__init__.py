@@ -1,0 +1,1 @@
+"""Records the published benchmark results: `python -m bench.record`."""
