@@ -9,7 +9,7 @@ COMPILE := .venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit
 # The set-up does not precompile the libraries, so Python must be allowed to cache their bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup test-environments test test-long test-all test-failed test-machines test-campaigns bytecode quick lint docs site demo soak lock clean
+.PHONY: setup test-environments test test-long test-all test-failed test-machines test-campaigns bytecode quick lint docs figures site demo soak lock clean
 
 setup:
 	@.ci/setup
@@ -48,6 +48,10 @@ quick: lint
 
 docs: setup
 	.venv/bin/python -m k8slite.codegen.pages
+
+# Records the published benchmark tables; see bench/README.md.
+figures: setup
+	exec env $(WITH_VENV) python -m bench.record
 
 site: setup
 	.venv/bin/python -m k8slite.codegen.site
