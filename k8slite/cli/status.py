@@ -6,7 +6,6 @@ import argparse
 import contextlib
 import json
 import sys
-import textwrap
 import time
 from typing import Any, Final
 
@@ -20,7 +19,7 @@ from k8slite.cli.output import (
     print_json,
     print_table,
 )
-from k8slite.cluster.health.reasons import fault_words
+from k8slite.cluster.health.reasons import fault_words, shortened
 from k8slite.cluster.layout import NoSuchCluster, find, known
 from k8slite.cluster.publishing import published, target_of
 from k8slite.cluster.spec import ClusterSpec
@@ -35,7 +34,7 @@ STATUS: Final = """\
 Show a cluster's health, the reasons for it, and how many more store members can fail:
 
   healthy       everything runs, is in contact, and has a leader; all nodes can take pods
-  degraded      the API works, but something else does not
+  degraded      the API works, but something else does not, such as DNS or a crash-looping process
   unavailable   the API cannot serve consistent reads and writes
 
 A table of all processes follows: their state, who leads, why one has failed, and how much memory
@@ -61,7 +60,7 @@ Print a self-contained admin kubeconfig, with embedded certificates.
 HEALTH_FIELDS: Final = ("health", "reasons", "members_may_fail", "members_to_repair")
 HEALTH_COLOURS: Final = {"healthy": "green", "degraded": "yellow", "unavailable": "red"}
 ANSWER_SECONDS: Final = 10.0
-"""How long the supervisor may take. Its own limits for components add up to 4 s."""
+"""How long the supervisor may take. Its own limits for components add up to 6 s."""
 APPEAR_SECONDS: Final = 2.0
 WAIT_SECONDS: Final = 0.2
 WATCH_SECONDS: Final = 1.0
@@ -305,7 +304,7 @@ def _figures(row: dict[str, Any]) -> str:
 def _last_life(row: dict[str, Any]) -> str:
     words = f"its last run {row['last_exit']}"
     if row["last_words"]:
-        words += ": " + textwrap.shorten(row["last_words"], WORDS_LENGTH, placeholder=" ...")
+        words += ": " + shortened(row["last_words"], WORDS_LENGTH)
     return words
 
 

@@ -24,6 +24,8 @@ import trio
 from k8slite.cluster.context import Context, Hooks, Jobs, Running
 from k8slite.cluster.forked import components
 from k8slite.cluster.forked.jobs import JOBS
+from k8slite.cluster.health import dns
+from k8slite.cluster.health.crashes import HelperCrashes
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Json, Request, as_line, from_json, parse
 from k8slite.cluster.processes.logs import open_log
@@ -31,6 +33,7 @@ from k8slite.cluster.processes.protocol import (
     GetStatus,
     JobResult,
     Probe,
+    QueryDns,
     Reply,
     SetRotation,
     Spawn,
@@ -41,6 +44,7 @@ from raftkv.base.linux.host import OsHost
 from raftkv.base.memory import release_memory
 from raftkv.base.nursery import first_leaf
 from raftkv.base.python import collect_less_often
+from raftkv.base.reports import LISTENERS
 from raftkv.base.starvation import Meter, stretching
 
 __all__ = ["run"]
@@ -48,6 +52,7 @@ __all__ = ["run"]
 FAILED: Final = 1
 REFUSED: Final = 3
 """Exit code for expected errors, whose reason is in the log."""
+ERROR_BYTES_MAX: Final = 4096
 LEAVE_SECONDS: Final = 5.0
 RELEASE_SECONDS: Final = 30.0
 
@@ -61,6 +66,24 @@ Equip = Callable[[Context, trio.Nursery], Context]
 def run(message: Json, fds: list[int], equip: Equip, more_jobs: Jobs) -> int:
     """Run the component or job of a `Spawn`. Returns the exit code."""
     spawn = from_json(Spawn, message)
+    error_pipe = fds.pop() if spawn.has_error_pipe else None
+    try:
+        return _run(spawn, fds, equip, more_jobs)
+    except BaseException as error:
+        group = BaseExceptionGroup("", [error])
+        _, unexpected = group.split(components.EXPECTED)
+        words = _told(first_leaf(unexpected or group))
+        if error_pipe is not None:
+            with contextlib.suppress(OSError):
+                os.write(error_pipe, words.encode(errors="replace")[:ERROR_BYTES_MAX])
+        if unexpected is None:
+            log.error("%s", words)
+            return REFUSED
+        log.critical("component=%s failed", spawn.name, exc_info=True)
+        return FAILED
+
+
+def _run(spawn: Spawn, fds: list[int], equip: Equip, more_jobs: Jobs) -> int:
     layout = Layout(Path(spawn.root))
     path = layout.log("supervisor" if spawn.job else spawn.name)
     open_log(spawn.name, path)
@@ -73,31 +96,17 @@ def run(message: Json, fds: list[int], equip: Equip, more_jobs: Jobs) -> int:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     collect_less_often()
     channel, *passed = fds
-    try:
-        abroad = NetnsThread(spawn.abroad) if spawn.abroad else None
-        if spawn.netns:
-            namespaces.enter(spawn.netns)
-        # Jobs reach the API servers as the control plane does.
-        component = spawn.spec.component("apiserver" if spawn.job else spawn.role, spawn.number)
-        host = OsHost(spawn.name)
-        context = Context(component, spawn.spec, spawn.place, layout, host, abroad, passed)
-        if spawn.job:
-            return _do_job(context, spawn.job, {**JOBS, **more_jobs}, channel)
-        with stretching(Meter()):
-            return trio.run(_live, context, spawn, equip, channel)
-    except components.EXPECTED as error:
-        log.error("%s", _told(error))
-        return REFUSED
-    except BaseExceptionGroup as group:
-        expected, rest = group.split(components.EXPECTED)
-        if rest is None and expected is not None:
-            log.error("%s", _told(first_leaf(expected)))
-            return REFUSED
-        log.critical("component=%s failed", spawn.name, exc_info=group)
-        return FAILED
-    except BaseException:
-        log.critical("component=%s failed", spawn.name, exc_info=True)
-        return FAILED
+    abroad = NetnsThread(spawn.abroad) if spawn.abroad else None
+    if spawn.netns:
+        namespaces.enter(spawn.netns)
+    # Jobs reach the API servers as the control plane does.
+    component = spawn.spec.component("apiserver" if spawn.job else spawn.role, spawn.number)
+    host = OsHost(spawn.name)
+    context = Context(component, spawn.spec, spawn.place, layout, host, abroad, passed)
+    if spawn.job:
+        return _do_job(context, spawn.job, {**JOBS, **more_jobs}, channel)
+    with stretching(Meter()):
+        return trio.run(_live, context, spawn, equip, channel)
 
 
 def _told(error: BaseException) -> str:
@@ -128,6 +137,12 @@ class _Life:
     signalled: bool = False
     component: Running | None = None
     sending: trio.Lock = attrs.field(factory=trio.Lock)
+    helpers: HelperCrashes = attrs.field(factory=HelperCrashes)
+
+    def note_report(self, event: str, fields: dict[str, Any]) -> None:
+        """Count the crashes of the helper processes that the component runs itself."""
+        if event == "helperCrashed":
+            self.helpers.add(fields["helper"], trio.current_time(), fields["error"])
 
     async def watch_signals(self) -> None:
         """Shut down at the first signal. Exit at once at the second, or if that takes too long."""
@@ -162,10 +177,11 @@ class _Life:
     def handle(self, message: Json) -> tuple[Request[Any] | None, object]:
         """Parse a message, and return the request and its answer. Probes are answered later."""
         component, routes = self.component, self.hooks.routes
-        kinds: list[type[Request[Any]]] = [GetStatus, Probe, SetRotation, *routes]
+        kinds: list[type[Request[Any]]] = [GetStatus, Probe, QueryDns, SetRotation, *routes]
         match request := parse(message, kinds):
             case GetStatus() if component is not None:
-                return request, component.status()
+                loops = self.helpers.loops(trio.current_time())
+                return request, {**component.status(), **({"crash_loops": loops} if loops else {})}
             case SetRotation() if component is not None and component.set_rotation:
                 component.set_rotation(request.in_rotation)
             case Request() if type(request) in routes:
@@ -175,6 +191,9 @@ class _Life:
     async def _reply(self, stream: trio.SocketStream, request: object, reply: Reply) -> None:
         if isinstance(request, Probe) and self.component is not None:
             reply = Reply(reply.sequence, await self.component.probe())
+        elif isinstance(request, QueryDns):
+            problem = await dns.query(request.address, request.port)
+            reply = Reply(reply.sequence, {"problem": problem})
         with contextlib.suppress(trio.BrokenResourceError):
             async with self.sending:
                 await stream.send_all(as_line(reply))
@@ -191,6 +210,7 @@ async def _live(context: Context, spawn: Spawn, equip: Equip, channel: int) -> i
     """Open the component, report it, and serve its channel until SIGTERM or the channel's end."""
     sock = trio.socket.from_stdlib_socket(socket.socket(fileno=channel))
     life = _Life()
+    LISTENERS.append(life.note_report)
     async with trio.SocketStream(sock) as stream, trio.open_nursery() as nursery:
         nursery.start_soon(life.watch_signals)
         context = equip(context, nursery)

@@ -6,14 +6,16 @@ sent to the supervisor.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any, Final
 
 import trio
 
-from k8slite.api.kinds import NODES
+from k8slite.api.kinds import ENDPOINT_SLICES, NODES, PODS, SERVICES, Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.apiserver.server import Apiserver
+from k8slite.cluster.health import dns
 from k8slite.cluster.nodes.machines import node_names
 from k8slite.cluster.spec import ClusterSpec
 from raftkv.base.starvation import stretched
@@ -36,7 +38,7 @@ async def probe(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
     """Probe an API server and, through its cache, the nodes.
 
     In the result, `reads` says whether a linearizable read succeeded, and `nodes` has the names of
-    nodes by their problem.
+    nodes by their problem. `dns_add_on` is the result of `dns.add_on_state`.
     """
     if server.core.leaving:
         return {"reads": False, "leaving": True}
@@ -51,7 +53,21 @@ async def probe(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
         problem = node_problem(found[name].peek(), taints) if name in found else "not registered"
         if problem:
             nodes.setdefault(problem, []).append(name)
-    return {"reads": True, "nodes": nodes}
+    return {"reads": True, "nodes": nodes, "dns_add_on": _dns_add_on(server, spec)}
+
+
+def _dns_add_on(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
+    if spec.runtime == "fake" or not spec.nodes:
+        return {}  # no pod runs that could serve or need DNS
+    cache = server.core.watch_cache.cache
+
+    def objects(kind: Kind) -> Iterator[Obj]:
+        return (entry.peek() for entry in cache(kind).select(f"{dns.NAMESPACE}/"))
+
+    service = cache(SERVICES).entries.get(f"{dns.NAMESPACE}/{dns.SERVICE}")
+    if service is None:
+        return {}
+    return dns.add_on_state(service.peek(), objects(ENDPOINT_SLICES), objects(PODS))
 
 
 async def _reads(server: Apiserver) -> bool:

@@ -5,7 +5,6 @@ A row is the entry of one component in the cluster's status: see `observing.py`.
 
 from __future__ import annotations
 
-import textwrap
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
@@ -14,7 +13,7 @@ __all__ = ["Row", "fault_words", "listed", "process_problem", "sentences"]
 Row = dict[str, Any]
 
 NAMES_MAX: Final = 5
-WORDS_MAX: Final = 100
+WORDS_MAX: Final = 200
 
 
 def listed(names: Sequence[str]) -> str:
@@ -36,6 +35,12 @@ def sentences(problems: Iterable[tuple[str, str]]) -> list[str]:
     ]
 
 
+def shortened(error: str, length: int = WORDS_MAX) -> str:
+    """Fit an error on one line. It keeps both ends, since the cause often follows a long path."""
+    line = " ".join(error.split())
+    return line if len(line) <= length else f"{line[: length // 2]} ... {line[-length // 2 :]}"
+
+
 def process_problem(row: Row) -> str:
     """Describe a process's problem so as to complete "It is ...", or return "" if it answers."""
     state: str = row["state"]
@@ -43,7 +48,7 @@ def process_problem(row: Row) -> str:
         return "" if row["status"] else "not answering"
     if state == "crashed":
         words = row["last_words"] or f"it {row['last_exit']}"
-        return f"down: {textwrap.shorten(words, WORDS_MAX, placeholder=' ...')}"
+        return f"down: {shortened(words)}"
     return {"waiting": "not started yet", "killed": "down: killed"}.get(state, state)
 
 

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.health.reasons import Row, fault_words, process_problem, sentences
+from k8slite.cluster.health.reasons import Row, fault_words, process_problem, sentences, shortened
 from k8slite.cluster.health.store import StoreHealth, judge_store
 
 __all__ = ["DEGRADED", "HEALTHY", "UNAVAILABLE", "Health", "judge", "of_role"]
@@ -60,13 +60,17 @@ def judge(status: Mapping[str, Any]) -> Health:
         reasons.append("the cluster is starting")
     reasons += store.reasons
     reasons += _processes(rows, status.get("deleted_machines", ()))
+    reasons += _crash_loops(rows, status.get("crash_loops", {}))
     if not outage:  # without the API, these would only repeat it
         reasons += sentences((name, _server_problem(row)) for name, row in servers.items())
         reasons += _elections(rows)
         reasons += _nodes(servers, status.get("deleted_machines", ()))
+        reasons += _dns(rows, status.get("dns_add_on"))
     acting = (fault for fault in status["faults"] if not fault.get("passive"))
     hidden = [f"chaos: {fault_words(fault)}" for fault in acting if _is_hidden(fault)]
     reasons += dict.fromkeys(hidden)  # a fault has an entry for each of its hosts
+    if reasons and status.get("disk_full"):
+        reasons.append(f"the disk is full: free some space on the file system of {status['dir']}")
 
     health = UNAVAILABLE if outage else DEGRADED if reasons else HEALTHY
     may_fail = None if status["spec"]["store"] == "etcd" else store.may_fail
@@ -108,6 +112,34 @@ def _processes(rows: Mapping[str, Row], deleted: Collection[str]) -> list[str]:
         *sentences((name, process_problem(row)) for name, row in others.items()),
         *(f"the machine of {node} is deleted: `k8slite cloud restore {node}`" for node in deleted),
     ]
+
+
+def _crash_loops(rows: Mapping[str, Row], helpers: Mapping[str, str]) -> list[str]:
+    """List the components and helper processes that keep crashing, even if they run right now."""
+    errors = dict(helpers)
+    for name, row in rows.items():
+        if row.get("crash_loop") and row["state"] != "crashed":  # else it is listed as down
+            errors[name] = row["crash_loop"]
+        for helper, error in row["status"].get("crash_loops", {}).items():
+            errors[f"{name}'s {helper}"] = error
+    return sentences((name, f"crash-looping: {shortened(e)}") for name, e in errors.items())
+
+
+def _dns(rows: Mapping[str, Row], add_on: Mapping[str, str] | None) -> list[str]:
+    """List the problems of the DNS add-on if one has taken over, and else of our own servers."""
+    if add_on:
+        return [add_on["reason"]] if add_on["reason"] else []
+    return [
+        f"cluster DNS is down on {row['node']}: {shortened(error)}"
+        for row in of_role(rows, "proxy").values()
+        if (error := row["status"].get("dns_error"))
+    ]
+
+
+def own_reasons(status: Mapping[str, Any]) -> list[str]:
+    """Return the reasons that k8slite is responsible for, which excludes the user's DNS add-on."""
+    add_on = status.get("dns_add_on") or {}
+    return [reason for reason in status["reasons"] if reason != add_on.get("reason")]
 
 
 def _elections(rows: Mapping[str, Row]) -> list[str]:

@@ -96,6 +96,7 @@ async def open_proxy(context: Context) -> AsyncIterator[Running]:
                 "ports": proxy.ports,
                 "syncs": proxy.syncs,
                 "dns": str(names.dns.address) if names.dns is not None else "",
+                "dns_error": "; ".join(names.problems) if names.dns is None else "",
                 "problems": [*proxy.problems, *names.problems, *problems],
             }
 

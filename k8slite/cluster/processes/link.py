@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import array
 import contextlib
+import io
 import json
+import os
 import socket
 import subprocess
 from collections.abc import Sequence
@@ -41,6 +43,9 @@ class Spawned:
         self.pid = pid
         self.ended = trio.Event()
         self.code: int | None = None
+        self.error = ""
+        """The error that the process reported before it ended."""
+        self.error_pipe: int | None = None
         self._channel = channel
         self._buffer = b""
         self._answers: dict[int, Reply | None] = {}
@@ -50,6 +55,11 @@ class Spawned:
         self._gone = False
 
     def end(self, code: int) -> None:
+        if self.error_pipe is not None:
+            with contextlib.suppress(BlockingIOError):
+                self.error = os.read(self.error_pipe, PACKET_BYTES).decode(errors="replace")
+            os.close(self.error_pipe)
+            self.error_pipe = None
         self.code = code
         self.ended.set()
 
@@ -127,6 +137,7 @@ def _pid_of(ancillary: list[tuple[int, int, bytes]]) -> int:
 @attrs.define
 class _Waiter:
     channel: trio.SocketStream
+    error_pipe: int
     answered: trio.Event = attrs.field(factory=trio.Event)
     spawned: Spawned | None = None
 
@@ -159,6 +170,7 @@ class Link:
                     pid = message["pid"]
                     ours = _pid_of(ancillary) or pid
                     waiter.spawned = self._spawned[pid] = Spawned(ours, waiter.channel)
+                    waiter.spawned.error_pipe = waiter.error_pipe
                     waiter.answered.set()
                 else:
                     spawned = self._spawned.pop(message["ended"], None)
@@ -177,20 +189,23 @@ class Link:
         """Fork a process. Raises LinkLost."""
         ours, theirs = socket.socketpair()
         channel = trio.SocketStream(trio.socket.from_stdlib_socket(ours))
-        waiter = _Waiter(channel)
-        with theirs, trio.CancelScope(shield=True):  # no process may be lost
-            fds = array.array("i", [theirs.fileno(), *listeners])
+        message = attrs.evolve(request, has_error_pipe=True)
+        reader, writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        waiter = _Waiter(channel, reader)
+        with theirs, io.FileIO(writer, "w"), trio.CancelScope(shield=True):  # lose no process
+            fds = array.array("i", [theirs.fileno(), *listeners, writer])
             rights = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, fds)]
             async with self._turn:
                 self._waiters.append(waiter)
                 try:
-                    await self._socket.sendmsg([as_line(request)], rights)
+                    await self._socket.sendmsg([as_line(message)], rights)
                 except OSError:
                     self._waiters.remove(waiter)
                     waiter.answered.set()
             await waiter.answered.wait()
         if waiter.spawned is None:
             ours.close()
+            os.close(reader)
             raise LinkLost
         return waiter.spawned
 

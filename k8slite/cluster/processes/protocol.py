@@ -2,6 +2,7 @@
 
 `Spawn` goes to the zygote. A component then sends an empty line of JSON when it is ready, and a
 `Reply` to each request that has the key `sequence`. A job sends one `JobResult` and ends.
+A process that fails writes its error to a separate pipe, which works even if the disk is full.
 """
 
 from __future__ import annotations
@@ -35,6 +36,8 @@ class Spawn:
     job: Any = None
     settings: Any = None
     """A request that the component handles before it opens."""
+    has_error_pipe: bool = attrs.field(default=False, kw_only=True)
+    """Whether the last descriptor is the pipe for the error with which the process ends."""
 
 
 # --- components ---------------------------------------------------------------------------------
@@ -50,6 +53,15 @@ class Probe(Request[Json]):
     """Makes a component test whether it can do its work."""
 
     op = "probe"
+
+
+@attrs.frozen
+class QueryDns(Request[Json]):
+    """Makes a component query a DNS server from its own network. The answer has the `problem`."""
+
+    op = "query-dns"
+    address: str
+    port: int
 
 
 @attrs.frozen

@@ -16,6 +16,7 @@ from typing import Final, TypeVar
 import attrs
 import trio
 
+from k8slite.cluster.health.crashes import CrashHistory
 from k8slite.cluster.health.store import needs_repair
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Json, Request
@@ -61,7 +62,7 @@ class SupervisedProcess:
     """Whether it died so often during the cluster's start that the start no longer waits for it."""
     last_code: int | None = None
     last_words: str = ""
-    """The last error in its log before it ended; empty if it was killed."""
+    """The error with which it ended; empty if it was killed."""
     dead_until: float | None = None
     """The time until which a fault keeps the component dead."""
     holds: int = 0
@@ -76,6 +77,13 @@ class SupervisedProcess:
     became_ready: trio.Event = attrs.field(factory=trio.Event)
     settled: trio.Event = attrs.field(factory=trio.Event)
     """Set when it was ready once, or was given up."""
+    ready_at: float = attrs.field(default=0.0, init=False)
+    crashes: CrashHistory = attrs.field(factory=CrashHistory, init=False)
+
+    @property
+    def uptime(self) -> float | None:
+        """For how many seconds its process has been ready; None if it is not ready."""
+        return trio.current_time() - self.ready_at if self.ready else None
 
     @property
     def name(self) -> str:
@@ -145,6 +153,7 @@ class SupervisedProcess:
     def start_afresh(self) -> None:
         """Schedule an immediate restart after `end`, clearing the backoff and last exit status."""
         self.pause, self.last_code, self.last_words = 0.0, None, ""
+        self.crashes.clear()
         self.set_dead_until(None)
 
     async def wait_start(self) -> None:
@@ -167,6 +176,7 @@ class SupervisedProcess:
     def is_ready(self) -> None:
         """Record that the component has reported ready."""
         self.ready, self.given_up = True, False
+        self.ready_at = trio.current_time()
         self.became_ready.set()
         self.settled.set()
 

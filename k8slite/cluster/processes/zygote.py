@@ -4,7 +4,7 @@ So components start in milliseconds and share the memory of the modules. The zyg
 thread and no event loop, as forking is only safe then. The supervisor sends requests for processes
 as packets on a socket, each with the descriptors for the new process:
 
-    -> {"role": "apiserver", "name": "apiserver-1", ...}  [channel, listeners...]
+    -> {"role": "apiserver", "name": "apiserver-1", ...}  [channel, listeners..., error pipe]
     <- {"started": "apiserver-1", "pid": 4711}
     <- {"ended": 4711, "code": -9}
 
@@ -22,6 +22,7 @@ translates pids for it (SCM_CREDENTIALS).
 from __future__ import annotations
 
 import array
+import contextlib
 import ctypes
 import gc
 import json
@@ -44,7 +45,7 @@ ON_MACHINE: Final = "on-machine"
 CREDENTIALS: Final = struct.Struct("iII")
 """pid, uid and gid, as in unix(7)."""
 FIRST_PID: Final = 1
-DESCRIPTORS_MAX: Final = 8
+DESCRIPTORS_MAX: Final = 16
 HOLE_BYTES: Final = (4096, 512, 128, 24)
 HOLES_MAX: Final = 2000
 """The most holes to fill, since with another allocator preloaded the heap never grows."""
@@ -134,8 +135,9 @@ class Zygote:
             os.close(self._wake_write)
             code = self._run(request, fds)
         finally:
-            sys.stdout.flush()
-            sys.stderr.flush()
+            with contextlib.suppress(OSError):  # the disk may be full
+                sys.stdout.flush()
+                sys.stderr.flush()
             os._exit(code)
 
     def _reap(self) -> None:

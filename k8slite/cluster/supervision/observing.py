@@ -13,7 +13,7 @@ from k8slite.cluster.health.store import quorum_is_possible
 from k8slite.cluster.health.verdict import judge
 from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.memory import pss_bytes
-from k8slite.cluster.processes.protocol import Probe
+from k8slite.cluster.processes.protocol import Probe, QueryDns
 from k8slite.cluster.processes.supervised import STATUS_SECONDS, SupervisedProcess, how_ended
 from k8slite.cluster.supervision.supervisor import Supervisor
 from raftkv.base.starvation import stretched
@@ -26,6 +26,8 @@ has succeeded, the others have only as long as for a status.
 """
 HOPELESS_SECONDS: Final = 0.5
 """The limit when too many members are down or cut off for an election."""
+DNS_SECONDS: Final = 2.0
+DISK_FULL_BYTES: Final = 1024 * 1024
 
 
 async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, Any]:
@@ -34,6 +36,7 @@ async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, 
     Measuring memory is the expensive part. Without `memory`, all sizes are 0.
     """
     probes = await _probe(list(supervisor.children.values()), supervisor.faults.listed())
+    dns_add_on = await _dns_add_on(supervisor, probes)
     rows = await rows_of(supervisor)
     for name, row in rows.items():
         if row["role"] == "apiserver":
@@ -51,6 +54,9 @@ async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, 
         "faults": supervisor.faults.listed(),
         "components": rows,
         "own": own,
+        "crash_loops": supervisor.helpers.loops(trio.current_time()),
+        "dns_add_on": dns_add_on,
+        "disk_full": _is_disk_full(supervisor.layout.root),
     }
     for row in (*rows.values(), *own.values()):
         row["memory"] = await _memory(row["pid"]) if memory else 0
@@ -95,6 +101,54 @@ async def _probe(
     return found
 
 
+async def _dns_add_on(
+    supervisor: Supervisor, probes: dict[str, dict[str, Any]]
+) -> dict[str, str] | None:
+    """Return the `reason` why the DNS add-on is down, "" if it is not. None if there is none."""
+    state = next((each["dns_add_on"] for each in probes.values() if each.get("reads")), None)
+    if not state:
+        return None
+    problem = state.get("problem", "")
+    # During a fault the cluster is degraded anyway, and a query would count as affected traffic.
+    if not problem and supervisor.spec.bridged and not supervisor.has_faults:
+        problem = await _query_dns(supervisor, state["endpoints"])
+    return {"reason": problem and f"cluster DNS is down: {problem}"}
+
+
+async def _query_dns(supervisor: Supervisor, endpoints: list[dict[str, Any]]) -> str:
+    """Describe the problem if all these DNS pods fail a query, and else return "".
+
+    Each pod is queried by its own kubelet, whose packets no network policy blocks.
+    """
+    running = (each for each in supervisor.children.values() if each.state == "running")
+    kubelets = {k.component.node: k.process for k in running if k.component.role == "kubelet"}
+    problems = []
+
+    async def ask(endpoint: dict[str, Any]) -> None:
+        kubelet = kubelets.get(endpoint["node"])
+        request = QueryDns(endpoint["address"], endpoint["port"])
+        if kubelet and (answer := await kubelet.ask(request)) and answer["problem"]:
+            problems.append(f"pod kube-system/{endpoint['pod']} {answer['problem']}")
+        else:
+            nursery.cancel_scope.cancel()
+
+    with trio.move_on_after(stretched(DNS_SECONDS)):
+        async with trio.open_nursery() as nursery:
+            for endpoint in endpoints:
+                nursery.start_soon(ask, endpoint)
+    return min(problems) if len(problems) == len(endpoints) else ""
+
+
+def _is_disk_full(directory: Path) -> bool:
+    try:
+        disk = os.statvfs(directory)
+    except OSError:
+        return False
+    free = disk.f_bavail * disk.f_frsize
+    # Some file systems report no totals.
+    return bool((disk.f_blocks and free < DISK_FULL_BYTES) or (disk.f_files and not disk.f_favail))
+
+
 def _has_files(directory: Path) -> bool:
     try:
         return bool(os.listdir(directory))
@@ -115,6 +169,7 @@ def _row(child: SupervisedProcess, status: dict[str, Any]) -> dict[str, Any]:
         "last_code": child.last_code,
         "last_exit": "" if child.last_code is None else how_ended(child.last_code),
         "last_words": child.last_words,
+        "crash_loop": child.crashes.loop_error(child.uptime),
         "seconds": now - child.started_at if pid else 0.0,
         "starts_in_seconds": None if starts_in == math.inf else starts_in,
         "status": status,

@@ -24,6 +24,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 import trio
 
+from k8slite.cluster.health.crashes import HelperCrashes
 from k8slite.cluster.health.store import needs_repair
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Request, from_json
@@ -60,6 +61,8 @@ T = TypeVar("T")
 
 OUTSIDE_JOBS: Final = (MakeNetwork, WaitReady)
 """Jobs that start in the machine's network; others can enter the nodes' networks."""
+HELPER_JOBS: Final = ("publish", "pod-faults")
+"""Jobs that are meant to keep running, and that their callers restart."""
 
 
 class Faults(Protocol):
@@ -108,6 +111,7 @@ class Supervisor:
         self.ready_seconds: float | None = None
         self.faults: Faults = _NoFaults()
         """The program's `operations.Extension` replaces this when it first injects a fault."""
+        self.helpers = HelperCrashes()
         self.stopping = trio.Event()
         self._starting = True
         self._failed = trio.Event()
@@ -116,6 +120,7 @@ class Supervisor:
         self.publisher = Publisher(self.job, nursery)
         self._link: Link | None = None
         self._linked = trio.Event()
+        self._zygote_error = ""
         self._listeners = list(listeners)
         self._inner: socket.socket | None = None
         self.machine = ""
@@ -162,13 +167,26 @@ class Supervisor:
             path = self.layout.log("zygote")
             log.error("the zygote has ended, and all components with it")
             deaths += 1
+            words = f"it {how_ended(process.returncode)} (see {path})"
+            self.helpers.add("zygote", trio.current_time(), words)
             if deaths >= GIVE_UP_DEATHS and self._starting:
                 self._fail(f"the zygote does not start (see {path})")
             await trio.sleep(RETRY_SECONDS if deaths > 1 else 0)
-            process, sock = start_zygote(self.layout, self.spec)
+            process, sock = await self._restart_zygote()
             if self._inner is not None and self._network.is_set():
                 self._network = trio.Event()
                 self.nursery.start_soon(self._renew_network)
+
+    async def _restart_zygote(self) -> tuple[subprocess.Popen[bytes], socket.socket]:
+        """Start a zygote as soon as that is possible. Until then, `status` shows the error."""
+        while True:
+            try:
+                self._zygote_error = ""
+                return start_zygote(self.layout, self.spec)
+            except OSError as error:
+                self._zygote_error = str(error)
+                self.helpers.add("zygote", trio.current_time(), str(error))
+            await trio.sleep(RETRY_SECONDS)
 
     async def _renew_network(self) -> None:
         """Create the nodes' network again, as a user namespace ends with its zygote."""
@@ -213,6 +231,8 @@ class Supervisor:
         netns = "" if isinstance(request, OUTSIDE_JOBS) else self.machine
         spawn = Spawn(role, role, root, spec or self.spec, self.place, netns=netns, job=request)
         while True:
+            if self._zygote_error and self.stopping.is_set():
+                raise StartFailed(f"{role}: {self._zygote_error}")
             process = await self._spawn(spawn, descriptors)
             link = self._link
             try:
@@ -227,9 +247,10 @@ class Supervisor:
             zygote_died = self._link is not link or not self._linked.is_set()
             if line is not None or process.code != SIGKILLED or not zygote_died:
                 break
-        if line is None:
-            raise StartFailed(f"{role}: it {how_ended(process.code)}")
-        done = from_json(JobResult, line)
+        ending = process.error or f"it {how_ended(process.code)}"
+        done = JobResult(failed=ending) if line is None else from_json(JobResult, line)
+        if role in HELPER_JOBS:
+            self.helpers.add(role, trio.current_time(), done.failed or ending)
         if done.failed is not None:
             raise StartFailed(f"{role}: {done.failed}")
         return request.read_answer(done.result)
@@ -290,6 +311,11 @@ class Supervisor:
         return [self.why(child) for child in self.children.values() if child.given_up]
 
     @property
+    def has_faults(self) -> bool:
+        """Whether chaos is disturbing the cluster, and not merely observing it."""
+        return any(not fault.get("passive") for fault in self.faults.listed())
+
+    @property
     def zygote_pid(self) -> int:
         return self._link.pid if self._link is not None else 0
 
@@ -336,7 +362,13 @@ class Supervisor:
             await process.ended.wait()
             nursery.cancel_scope.cancel()
         await process.aclose()
-        words = last_error(path, log_from) if process.code and process.code > 0 else ""
+        has_failed = process.code is not None and process.code > 0
+        words = (process.error or last_error(path, log_from)) if has_failed else ""
+        # Chaos also ends processes indirectly: a store member exits if a fault fills its disk.
+        if child.has_to_be_dead or self.has_faults:
+            child.crashes.clear()
+        else:
+            child.crashes.add(child.uptime, words or f"it {how_ended(process.code)}")
         child.ended(process.code, words)
         if not self.stopping.is_set():
             log.warning(

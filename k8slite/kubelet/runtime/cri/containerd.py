@@ -30,6 +30,7 @@ from k8slite.kubelet.images.store import StoredImage
 from k8slite.kubelet.runtime.cri.containerd_files import config_of, socket_of
 from k8slite.kubelet.runtime.interface import RuntimeFailure
 from k8slite.kubelet.runtime.shim.launcher import PATH
+from raftkv.base.reports import report
 
 __all__ = ["PAUSE", "Containerd", "export_image", "import_image"]
 
@@ -113,6 +114,8 @@ class Containerd:
 
     async def _begin(self) -> None:
         if self._process is None or self._process.poll() is not None:
+            if self._process is not None:
+                report("helperCrashed", helper="containerd", error=self._last_words())
             self._process = await trio.to_thread.run_sync(self._start, find_containerd())
         with trio.move_on_after(START_SECONDS):
             while not await self._answers():

@@ -22,6 +22,7 @@ import trio
 
 from k8slite.kubelet.runtime.interface import RuntimeFailure
 from raftkv.base.nursery import open_background
+from raftkv.base.reports import report
 
 log = logging.getLogger(__name__)
 
@@ -104,6 +105,8 @@ class Launcher:
             log.warning("launcher's output broke pid=%d", process.pid)
         code = await process.wait()
         log.warning("launcher ended pid=%d code=%d", process.pid, code)
+        if code:
+            report("helperCrashed", helper="container launcher", error=f"it ended with code {code}")
         for ticket in self._tickets.values():
             ticket.done.set()
 

@@ -14,6 +14,7 @@ from k8slite.api.kinds import PODS, by_gvk
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import Invalid, Key, unknown
+from k8slite.cluster.health.verdict import own_reasons
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.object_state import ObjectState
 from k8slite.lab.checkers.limits.recovery import Recovery
@@ -251,7 +252,7 @@ class Observers:
                 problem = str(error) or "the cluster does not report its status"
                 self._components.saw_health([problem], again=again)
                 return None
-            problems = status["reasons"] or self._not_caught_up(status)
+            problems = own_reasons(status) or self._not_caught_up(status)
             self._components.saw_status(status)
             self._components.saw_health(problems, again=again)
             return status
