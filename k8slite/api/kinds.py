@@ -9,6 +9,8 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 import orjson
+
+from k8slite.pinned_code import require_unchanged
 from attrs import field, frozen
 
 
@@ -96,6 +98,7 @@ def read_data(name: str) -> bytes:
     """Return the bytes of a file under k8slite/api/data."""
     # faster than importlib.resources, which would take 30 ms at the start of every process
     folder = __file__.removesuffix("kinds.py")
+    require_unchanged(f"{folder}data/{name}")
     loader: Any = __spec__.loader
     data: bytes = loader.get_data(f"{folder}data/{name}")
     return data

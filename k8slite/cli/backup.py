@@ -104,7 +104,7 @@ def _backup(arguments: argparse.Namespace) -> int:
     from k8slite.cluster.backup.saving import CannotSave, save
 
     name, path = arguments.name, arguments.file
-    layout = running(name)
+    layout = running(name, any_version=True)  # a backup is most wanted before an upgrade
     _clean_up_at_signals()
     volumes, images = arguments.volumes, arguments.images
     step = _steps() if sys.stderr.isatty() else lambda words: None

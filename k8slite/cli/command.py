@@ -12,6 +12,7 @@ import sys
 from collections.abc import Sequence
 from typing import Any, Final
 
+from k8slite import pinned_code
 from k8slite.cli import (
     backup,
     bench,
@@ -48,6 +49,8 @@ GROUPS: Final = {
     "back up and repair": "backup restore repair",
     "use with other tools": "kind envtest completion",
 }
+LONG_RUNNING: Final = ("chaos run", "chaos search", "chaos operator", "chaos matrix", "dashboard")
+"""Commands that may outlast an upgrade of k8slite, and therefore pin their code."""
 EPILOG: Final = """\
 examples:
   k8slite demo                     see a chaos test from start to finish
@@ -122,6 +125,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         made.print_help(sys.stderr)
         return 2
     try:
+        if arguments is None and " ".join(words).startswith(LONG_RUNNING):
+            pinned_code.pin(pinned_code.scan(), "run this command again")
         code: int = parsed.run(parsed)
         sys.stdout.flush()
         return code
@@ -136,4 +141,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 0
     except OSError as error:
         sys.stderr.write(f"error: {error_message(error)}\n")
+        return 1
+    except ExceptionGroup as group:
+        if (changed := group.subgroup(pinned_code.CodeChanged)) is None:
+            raise
+        from raftkv.base.nursery import first_leaf
+
+        sys.stderr.write(f"error: {first_leaf(changed)}\n")
         return 1

@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable
 from typing import Any, Final
 
+from k8slite.cluster.running_code import why_outdated
 from k8slite.cli.output import CommandFailed
 from k8slite.cluster.layout import Layout, find, known
 
@@ -70,11 +71,18 @@ def existing(name: str) -> Layout:
     return layout
 
 
-def running(name: str) -> Layout:
-    """The files of a running cluster. Raises CommandFailed."""
+def running(name: str, *, any_version: bool = False) -> Layout:
+    """The files of a running cluster. Raises CommandFailed.
+
+    A cluster that runs another version of k8slite is an error, or with `any_version` only a note.
+    """
     layout = existing(name)
     if not layout.is_running():
         raise CommandFailed(f"cluster {name!r} is not running: start it with {start_command(name)}")
+    if any_version:
+        note_if_outdated(layout)
+    elif outdated := why_outdated(layout):
+        raise CommandFailed(outdated)
     return layout
 
 
@@ -82,13 +90,21 @@ def start_command(name: str) -> str:
     return f"`k8slite start --name {name}`"
 
 
+def note_if_outdated(layout: Layout) -> None:
+    """Print what to do if the installed code has changed under a running cluster."""
+    if outdated := why_outdated(layout):
+        with contextlib.suppress(OSError):
+            sys.stderr.write(f"note: {outdated}\n")
+
+
 def note_if_stopped(name: str) -> None:
     """Print how to start the cluster if it is stopped, for example after a reboot.
 
     This is for commands that work on a stopped cluster, whose users would otherwise find out only
-    when kubectl fails.
+    when kubectl fails. A running cluster gets the note of `note_if_outdated`.
     """
     layout = find(name)
+    note_if_outdated(layout)
     if layout.exists() and not layout.is_running():
         with contextlib.suppress(OSError):
             sys.stderr.write(

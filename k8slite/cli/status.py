@@ -9,6 +9,7 @@ import sys
 import time
 from typing import Any, Final
 
+from k8slite.cluster.running_code import why_outdated
 from k8slite.cli.common import add_command, add_name, add_output, existing, note_if_stopped
 from k8slite.cli.output import (
     CommandFailed,
@@ -115,6 +116,16 @@ def read_status(
 
     It has `components` only if the supervisor has answered. Raises CommandFailed.
     """
+    status = _ask_for_status(name, memory, seconds)
+    outdated = why_outdated(find(name))
+    if outdated:
+        status["reasons"] = [outdated, *status["reasons"]]
+        if status["health"] == "healthy":
+            status["health"] = "degraded"
+    return {**status, "code_changed": bool(outdated)}
+
+
+def _ask_for_status(name: str, memory: bool, seconds: float) -> dict[str, Any]:
     from k8slite.cluster import control
     from k8slite.cluster.health.verdict import UNAVAILABLE, Health, judge
     from k8slite.cluster.requests import Status
@@ -198,6 +209,9 @@ def _wait(arguments: argparse.Namespace) -> int:
     told: list[str] = []
     while True:
         status = read_status(name)
+        if status["code_changed"]:  # waiting would not help
+            timeout = round(time.monotonic() - began)
+            break
         left = began + timeout - time.monotonic()
         if status["health"] == "healthy" or left <= 0:
             break
@@ -319,8 +333,8 @@ def _list(arguments: argparse.Namespace) -> int:
             found.append({**row, "state": "broken", "error": str(error)})
             continue
         found.append({**row, **spec.to_json(), "port": place.port})
-    for stopped in (each["name"] for each in found if each["state"] == "stopped"):
-        note_if_stopped(stopped)
+    for name in (each["name"] for each in found if each["state"] != "broken"):
+        note_if_stopped(name)
     if arguments.output == "json":
         print_json(found)
         return 0

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
+from k8slite.cluster import running_code
 from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, existing
 from k8slite.cli.output import CommandFailed, pluralize
 from k8slite.cluster.layout import Layout, locate
@@ -88,6 +89,8 @@ def _up(arguments: argparse.Namespace) -> int:
     name = arguments.name = DEFAULT_NAME if arguments.name is None else arguments.name
     layout = locate(name, arguments.dir)
     is_change = layout.exists() and (config is not None or arguments.publish is not None)
+    if outdated := running_code.why_outdated(layout):
+        raise CommandFailed(outdated)
     if layout.is_running() and not is_change:
         raise CommandFailed(starting.running_already(name))
     with _explained(config, flags):
@@ -272,6 +275,7 @@ def _stay(cluster: Started, interrupts: _Interrupts) -> int:
     """Wait for Ctrl-C or SIGTERM, then stop the cluster. Raises CommandFailed if it ends first."""
     try:
         with interrupts.raised():
+            running_code.pin(cluster.layout)
             cluster.wait_end()
     except KeyboardInterrupt:
         _tell(f"\nstopping cluster {cluster.name!r} ...")

@@ -28,6 +28,7 @@ from typing import Final
 
 import attrs
 
+from k8slite.pinned_code import require_unchanged
 from k8slite.cloud import disk_remains, disk_server
 from k8slite.cloud.disk_server import (
     COUNTERS,
@@ -400,6 +401,7 @@ def _serve(image: int, control: int, undo: int) -> int:
             mounts.callback(os.close, mount)
             os.set_blocking(fuse.fileno(), False)
             fds = (fuse.fileno(), image, control, undo)
+            require_unchanged(disk_server.__file__)
             _run(sys.executable, "-I", "-S", disk_server.__file__, *map(str, fds), fds=fds)
         return os.open(f"/proc/self/fd/{mount}", os.O_RDWR)
 

@@ -6,6 +6,7 @@ What a cluster is:
 spec.py           the requested cluster, and the names and addresses that follow from it (pure)
 timings.py        the timings of Kubernetes, and the shorter ones of `--fast` (pure)
 layout.py         the files of a cluster; which clusters exist
+running_code.py   which version of k8slite a running cluster was started with
 identity/, host/  certificates and kubeconfig; what is possible on this machine
 messages.py       typed messages (pure); requests.py has those of the control socket, control.py
 

@@ -23,6 +23,8 @@ from typing import Any, Final, Generic, TypeVar, cast, overload
 import trio
 
 from k8slite.cluster.messages import Json, Request, as_line, parse, to_json
+from k8slite.pinned_code import CodeChanged
+from raftkv.base.nursery import first_leaf
 
 __all__ = [
     "Handler", "Line", "NotRunning", "OpenAnswer", "Refused", "Routes", "ask", "listen", "request",
@@ -75,6 +77,17 @@ def listen(path: Path) -> trio.SocketListener:
     return trio.SocketListener(trio.socket.from_stdlib_socket(sock))
 
 
+def is_listening(path: Path) -> bool:
+    """Whether a server listens on a control socket. It does not wait for a paused server."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as sock:
+        try:
+            with _short(path) as address:
+                sock.connect(address)
+        except OSError:
+            return False
+    return True
+
+
 def route(routes: Routes, otherwise: Handler | None = None) -> Handler:
     """A handler that checks each request and passes it to its function, or else to `otherwise`."""
 
@@ -105,8 +118,8 @@ async def serve(listener: trio.SocketListener, handle: Handler) -> None:
                 if line:
                     try:
                         reply = await handle(_request(line))
-                    except Refused as refused:
-                        reply = {"error": str(refused)}
+                    except* (Refused, CodeChanged) as refused:
+                        reply = {"error": str(first_leaf(refused))}
                     await _send_reply(stream, reply)
 
     await trio.serve_listeners(answer, [listener])

@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from k8slite.pinned_code import CodeChanged
 from k8slite.cluster.launcher import stop
 from k8slite.cluster.layout import Layout
 from raftkv.base.python import module_command
@@ -33,10 +34,15 @@ def deleted_if_killed(name: str, layout: Layout) -> Iterator[None]:
         stderr=subprocess.DEVNULL,
         start_new_session=True,
     )
+    word = b"done\n"
     try:
         yield
+    except stop.CannotEnd as error:
+        if isinstance(error.__cause__, CodeChanged):
+            word = b""  # only a new process can load the code that deletes the cluster
+        raise
     finally:
-        janitor.communicate(b"done\n")
+        janitor.communicate(word)
 
 
 def main(name: str, root: str) -> None:

@@ -5,9 +5,13 @@ It may first have to enter a user namespace, so it imports nothing large before 
 
 from __future__ import annotations
 
+import os
 import sys
+from pathlib import Path
 from typing import Any
 
+from k8slite.cluster import running_code
+from k8slite.cluster.layout import MARK, Layout
 from k8slite.cluster.processes.zygote import main
 
 
@@ -29,6 +33,7 @@ def _run(message: dict[str, Any], descriptors: list[int]) -> int:
 
 
 if __name__ == "__main__":
+    running_code.pin(Layout(Path(os.environ[MARK])))
     # No `collect_less_often`: garbage that is freed late leaves holes among the modules' objects,
     # and each component would copy the pages in which it fills them.
     main(int(sys.argv[1]), sys.argv[2], sys.argv[3:], _load, _run)

@@ -26,7 +26,9 @@ from k8slite.cluster.launcher import stop as ending
 from k8slite.cluster.layout import Layout, register, unregister
 from k8slite.cluster.messages import from_json
 from k8slite.cluster.processes import launch
+from k8slite.cluster.running_code import why_outdated
 from k8slite.cluster.spec import ClusterSpec
+from k8slite.pinned_code import CodeChanged
 
 __all__ = ["CannotStart", "Started", "running_already", "start"]
 
@@ -72,7 +74,7 @@ def start(
             process, sock = launch.start_supervisor(layout, held, place.api, place.block)
             place.close()
         except lock.Held as error:
-            raise CannotStart(running_already(name)) from error
+            raise CannotStart(why_outdated(layout) or running_already(name)) from error
         except (allocate.PortTaken, OSError) as error:
             ours = layout.is_ours() and (held is not None or not layout.is_running())
             if new is not None and ours:
@@ -187,6 +189,11 @@ class Started:
                     cleanup.delete_files(self.layout, keep_logs=keep_logs)
         except lock.Held:
             return ""  # another process is starting or deleting it
+        except CodeChanged:
+            return (
+                "note: the installed version of k8slite has changed: finish cleaning up with "
+                f"`k8slite stop --name {self.name}`"
+            )
         except OSError as error:
             return f"note: not all of cluster {self.name!r} could be undone ({error}): k8slite down"
         if self.made and not keep_logs:

@@ -15,6 +15,7 @@ from k8slite.cluster.layout import Layout
 from k8slite.cluster.lock import Lock
 from k8slite.cluster.processes.zygote import IN_USER_NAMESPACE, ON_MACHINE
 from k8slite.cluster.spec import ClusterSpec, components
+from k8slite.pinned_code import require_unchanged
 from raftkv.base.python import module_command
 
 __all__ = ["Progress", "start_supervisor", "start_zygote"]
@@ -42,6 +43,7 @@ def start_supervisor(
 
     It gets the lock, which is closed here, and the sockets that reserve the cluster's ports.
     """
+    require_unchanged()
     ours, theirs = socket.socketpair()
     with theirs, open(layout.log("supervisor"), "ab") as output:
         fds = [theirs.fileno(), lock.fd, api.fileno(), block.fileno()]
@@ -65,6 +67,7 @@ def start_zygote(
     layout: Layout, spec: ClusterSpec
 ) -> tuple[subprocess.Popen[bytes], socket.socket]:
     """Start the zygote. Returns it, and the socket for `link.Link`. Raises OSError."""
+    require_unchanged()
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     scope: tuple[str, ...] = ()
     if spec.user_namespace:

@@ -17,6 +17,7 @@ import socket
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from k8slite.cluster import running_code
 from k8slite.cluster.identity.certificates import begin_certificates
 from k8slite.cluster.layout import Layout, NoSuchCluster
 from k8slite.cluster.lock import Lock
@@ -47,6 +48,7 @@ def main(arguments: list[str], extension: Extension) -> int:
     open_log("supervisor", layout.log("supervisor"))
     try:
         spec, place = layout.read()
+        running_code.record(layout)
         reporter.step("certificates")
         zygote = start_zygote(layout, spec)
         certificates = begin_certificates(layout, spec, place)

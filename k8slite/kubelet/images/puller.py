@@ -17,6 +17,7 @@ import attrs
 import orjson
 import trio
 
+from k8slite.pinned_code import require_unchanged
 from k8slite.kubelet.images.credentials import Credential
 from k8slite.kubelet.images.store import ImageStore, StoredImage
 from raftkv.base.python import module_command
@@ -129,6 +130,7 @@ class Puller:
 
 async def _run(way: Way, request: bytes) -> subprocess.CompletedProcess[bytes]:
     """Run the pull subprocess. Raises OSError or subprocess.SubprocessError."""
+    require_unchanged(os.path.dirname(__file__))
     command = module_command("k8slite.kubelet.images.child")
     if not callable(way):
         return await trio.run_process(

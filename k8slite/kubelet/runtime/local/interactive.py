@@ -25,6 +25,7 @@ from pathlib import Path
 import trio
 from attrs import define
 
+from k8slite.pinned_code import require_unchanged
 from k8slite.kubelet.runtime.interface import RuntimeFailure, Streams
 from k8slite.kubelet.runtime.local.execute import Exec, start
 from k8slite.kubelet.runtime.local.sessions import kill_session, session_of
@@ -96,6 +97,7 @@ async def _run_with_terminal(how: Exec, client: Streams, *, stdin: bool) -> int:
                 _give_size(how.process, size)
         argv = how.argv
         if not how.process:
+            require_unchanged(TERMINAL)
             argv = (sys.executable, "-I", "-S", str(TERMINAL), *argv)
         async with _open_process(how, argv, stdin=slave, stdout=slave, stderr=slave) as process:
             os.close(slave)

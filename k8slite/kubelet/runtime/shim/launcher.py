@@ -20,6 +20,8 @@ from typing import Any
 import attrs
 import trio
 
+from k8slite.pinned_code import CodeChanged
+from k8slite.pinned_code import require_unchanged
 from k8slite.kubelet.runtime.interface import RuntimeFailure
 from raftkv.base.nursery import open_background
 from raftkv.base.reports import report
@@ -63,6 +65,8 @@ class Launcher:
             await ticket.done.wait()
         except trio.BrokenResourceError:
             raise RuntimeFailure("the launcher of containers has died") from None
+        except CodeChanged as error:
+            raise RuntimeFailure(str(error)) from None
         finally:
             del self._tickets[number]
         if ticket.answer is None:
@@ -80,6 +84,7 @@ class Launcher:
         return self._process.stdin
 
     async def _start(self) -> None:
+        require_unchanged(SHIM.parent)
         self._process = await trio.lowlevel.open_process(
             [sys.executable, "-I", "-S", "-Xutf8", str(SHIM), str(self._directory)],
             stdin=subprocess.PIPE,

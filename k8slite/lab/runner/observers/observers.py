@@ -13,8 +13,8 @@ import trio
 from k8slite.api.kinds import PODS, by_gvk
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.grammar.fields import Invalid, Key, unknown
 from k8slite.cluster.health.verdict import own_reasons
+from k8slite.grammar.fields import Invalid, Key, unknown
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.object_state import ObjectState
 from k8slite.lab.checkers.limits.recovery import Recovery

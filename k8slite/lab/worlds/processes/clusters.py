@@ -8,6 +8,7 @@ import secrets
 import signal
 from collections.abc import Callable, Iterator
 
+from k8slite.cluster.running_code import why_outdated
 from k8slite.cloud import disks
 from k8slite.cluster import control
 from k8slite.cluster.host.capabilities import UnsupportedOption, why_no_user
@@ -71,6 +72,8 @@ def find_running(name: str) -> Layout:
         raise NoSuchCluster(f"{problem}\nWithout --name, a cluster is made for the run.")
     if not layout.is_running():
         raise NoSuchCluster(f"cluster {name!r} is not running: k8slite start --name {name}")
+    if outdated := why_outdated(layout):
+        raise NoSuchCluster(outdated)
     return layout
 
 

@@ -15,6 +15,7 @@ from typing import Final
 
 import attrs
 
+from k8slite.pinned_code import require_unchanged
 from k8slite.api.values.quantity import value
 from k8slite.kubelet.runtime.local.oci import cgroups
 from k8slite.kubelet.runtime.local.usage import BASE
@@ -95,6 +96,7 @@ class Stressors:
                     self._start(each, pressure, container)
 
     def _start(self, each: _Stressor, pressure: Pressure, container: Container) -> None:
+        require_unchanged(stressor.__file__)
         command = [sys.executable, "-I", "-S", stressor.__file__, each.kind, str(each.amount)]
         each.started_at = time.monotonic()
         process = subprocess.Popen(command, 0, stdin=subprocess.PIPE, stdout=subprocess.PIPE)

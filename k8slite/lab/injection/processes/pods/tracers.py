@@ -14,6 +14,7 @@ from typing import Any, Final
 import attrs
 import trio
 
+from k8slite.pinned_code import require_unchanged
 from k8slite.cluster import control
 from k8slite.cluster.context import Context
 from k8slite.kubelet.runtime.local.process import MARK, marked
@@ -95,6 +96,7 @@ class Tracers:
 
     async def _start(self, pod: PodInfo) -> _Tracer:
         """Start a tracer in its own session, so that it can heal its pod if this process dies."""
+        require_unchanged(Path(clock_tracer.__file__).parent)
         path = Path(tracer_socket(str(self._runtime_directory(pod)), pod.uid))
         path.parent.mkdir(parents=True, exist_ok=True)
         events, events_of_tracer = os.pipe()
