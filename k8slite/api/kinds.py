@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 import orjson
+from attrs import field, frozen
 
 from k8slite.pinned_code import require_unchanged
-from attrs import field, frozen
 
 
 class Column(NamedTuple):

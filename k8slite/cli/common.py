@@ -8,9 +8,9 @@ import sys
 from collections.abc import Callable
 from typing import Any, Final
 
-from k8slite.cluster.running_code import why_outdated
 from k8slite.cli.output import CommandFailed
 from k8slite.cluster.layout import Layout, find, known
+from k8slite.cluster.running_code import why_outdated
 
 __all__ = [
     "DEFAULT_NAME", "add_command", "add_name", "add_output", "ask", "existing", "note_if_stopped",

@@ -9,7 +9,6 @@ import sys
 import time
 from typing import Any, Final
 
-from k8slite.cluster.running_code import why_outdated
 from k8slite.cli.common import add_command, add_name, add_output, existing, note_if_stopped
 from k8slite.cli.output import (
     CommandFailed,
@@ -23,6 +22,7 @@ from k8slite.cli.output import (
 from k8slite.cluster.health.reasons import fault_words, shortened
 from k8slite.cluster.layout import NoSuchCluster, find, known
 from k8slite.cluster.publishing import published, target_of
+from k8slite.cluster.running_code import why_outdated
 from k8slite.cluster.spec import ClusterSpec
 from raftkv.base.cli.colour import colour
 

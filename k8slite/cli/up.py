@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from k8slite.cluster import running_code
 from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, existing
 from k8slite.cli.output import CommandFailed, pluralize
+from k8slite.cluster import running_code
 from k8slite.cluster.layout import Layout, locate
 from k8slite.cluster.options.flags import add_flags, flag_of
 from k8slite.cluster.options.reading import (

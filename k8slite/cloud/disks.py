@@ -28,7 +28,6 @@ from typing import Final
 
 import attrs
 
-from k8slite.pinned_code import require_unchanged
 from k8slite.cloud import disk_remains, disk_server
 from k8slite.cloud.disk_server import (
     COUNTERS,
@@ -39,6 +38,7 @@ from k8slite.cloud.disk_server import (
     READABLE,
     SETTINGS,
 )
+from k8slite.pinned_code import require_unchanged
 from raftkv.base.linux.syscalls import (
     FSCONFIG_CMD_CREATE,
     FSCONFIG_SET_STRING,

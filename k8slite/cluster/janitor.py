@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from k8slite.pinned_code import CodeChanged
 from k8slite.cluster.launcher import stop
 from k8slite.cluster.layout import Layout
+from k8slite.pinned_code import CodeChanged
 from raftkv.base.python import module_command
 
 __all__ = ["deleted_if_killed"]

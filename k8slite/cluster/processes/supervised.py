@@ -176,7 +176,6 @@ class SupervisedProcess:
     def is_ready(self) -> None:
         """Record that the component has reported ready."""
         self.ready, self.given_up = True, False
-        self.ready_at = trio.current_time()
         self.became_ready.set()
         self.settled.set()
 

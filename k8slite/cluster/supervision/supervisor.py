@@ -383,6 +383,7 @@ class Supervisor:
         if await process.next_line() is not None:
             if child.component.role == "raftkv":
                 self._record_start(child)
+            child.ready_at = trio.current_time()
             child.is_ready()
             await process.listen()
 

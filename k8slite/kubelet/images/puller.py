@@ -17,9 +17,9 @@ import attrs
 import orjson
 import trio
 
-from k8slite.pinned_code import require_unchanged
 from k8slite.kubelet.images.credentials import Credential
 from k8slite.kubelet.images.store import ImageStore, StoredImage
+from k8slite.pinned_code import require_unchanged
 from raftkv.base.python import module_command
 
 __all__ = ["PullError", "Puller", "Way", "docker_config_path"]

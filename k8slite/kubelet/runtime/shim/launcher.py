@@ -20,9 +20,8 @@ from typing import Any
 import attrs
 import trio
 
-from k8slite.pinned_code import CodeChanged
-from k8slite.pinned_code import require_unchanged
 from k8slite.kubelet.runtime.interface import RuntimeFailure
+from k8slite.pinned_code import CodeChanged, require_unchanged
 from raftkv.base.nursery import open_background
 from raftkv.base.reports import report
 

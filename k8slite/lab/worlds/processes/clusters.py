@@ -8,7 +8,6 @@ import secrets
 import signal
 from collections.abc import Callable, Iterator
 
-from k8slite.cluster.running_code import why_outdated
 from k8slite.cloud import disks
 from k8slite.cluster import control
 from k8slite.cluster.host.capabilities import UnsupportedOption, why_no_user
@@ -19,6 +18,7 @@ from k8slite.cluster.lock import holder
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.options.files import with_paths_from
 from k8slite.cluster.options.reading import new_spec, parse_options
+from k8slite.cluster.running_code import why_outdated
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.checkers.conditions.http import HttpProbe

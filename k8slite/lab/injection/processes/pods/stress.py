@@ -15,7 +15,6 @@ from typing import Final
 
 import attrs
 
-from k8slite.pinned_code import require_unchanged
 from k8slite.api.values.quantity import value
 from k8slite.kubelet.runtime.local.oci import cgroups
 from k8slite.kubelet.runtime.local.usage import BASE
@@ -25,6 +24,7 @@ from k8slite.lab.injection.processes.pods.mechanism import Part, PodCluster, Pod
 from k8slite.lab.injection.processes.pods.processes import Container, ProcessTable
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
+from k8slite.pinned_code import require_unchanged
 from k8slite.text_files import read_host_file
 
 __all__ = ["PodStress", "Stressors", "check_memory"]

@@ -14,7 +14,6 @@ from typing import Any, Final
 import attrs
 import trio
 
-from k8slite.pinned_code import require_unchanged
 from k8slite.cluster import control
 from k8slite.cluster.context import Context
 from k8slite.kubelet.runtime.local.process import MARK, marked
@@ -22,6 +21,7 @@ from k8slite.kubelet.runtime.shim.tracing import tracer_socket
 from k8slite.lab.injection.processes.pods import clock_threads, clock_tracer
 from k8slite.lab.injection.processes.pods.processes import Container, ProcessTable
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.pinned_code import require_unchanged
 
 ANSWER_SECONDS: Final = 15.0
 ALL: Final = ""
