@@ -6,6 +6,7 @@ import argparse
 import contextlib
 import json
 import sys
+import textwrap
 import time
 from typing import Any, Final
 
@@ -19,7 +20,7 @@ from k8slite.cli.output import (
     print_json,
     print_table,
 )
-from k8slite.cluster.health.reasons import fault_words, shortened
+from k8slite.cluster.health.reasons import fault_words
 from k8slite.cluster.layout import NoSuchCluster, find, known
 from k8slite.cluster.publishing import published, target_of
 from k8slite.cluster.running_code import why_outdated
@@ -318,7 +319,7 @@ def _figures(row: dict[str, Any]) -> str:
 def _last_life(row: dict[str, Any]) -> str:
     words = f"its last run {row['last_exit']}"
     if row["last_words"]:
-        words += ": " + shortened(row["last_words"], WORDS_LENGTH)
+        words += ": " + textwrap.shorten(row["last_words"], WORDS_LENGTH, placeholder=" ...")
     return words
 
 

@@ -35,10 +35,10 @@ def sentences(problems: Iterable[tuple[str, str]]) -> list[str]:
     ]
 
 
-def shortened(error: str, length: int = WORDS_MAX) -> str:
+def shortened(error: str) -> str:
     """Fit an error on one line. It keeps both ends, since the cause often follows a long path."""
-    line = " ".join(error.split())
-    return line if len(line) <= length else f"{line[: length // 2]} ... {line[-length // 2 :]}"
+    line, half = " ".join(error.split()), WORDS_MAX // 2
+    return line if len(line) <= WORDS_MAX else f"{line[:half]} ... {line[-half:]}"
 
 
 def process_problem(row: Row) -> str:
