@@ -67,7 +67,9 @@ class Sampler:
         self.node = Sample(at, total) if self.node is None else self.node.next(total, at)
 
 
-def _advance(before: Mapping[str, Sample], found: Mapping[str, Usage], at: float) -> dict[str, Sample]:
+def _advance(
+    before: Mapping[str, Sample], found: Mapping[str, Usage], at: float
+) -> dict[str, Sample]:
     return {
         each: before[each].next(usage, at) if each in before else Sample(at, usage)
         for each, usage in found.items()
