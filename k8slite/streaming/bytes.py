@@ -7,15 +7,21 @@ raised for a lost connection. Several tasks may write; each `send` is atomic.
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import os
 import ssl
+import termios
 from collections.abc import Awaitable, Callable
 
 import trio
 
+from k8slite.streaming.batching import BATCH_BYTES, Batcher, reuse_large_buffers
+from raftkv.base import streams
+from raftkv.base.tls import TlsStream
+
 __all__ = ["BROKEN", "ByteStream", "LINGER_SECONDS", "HangUp", "relay", "watch_idle", "why"]
 
-READ_BYTES = 64 * 1024
+DELIVERY_SECONDS = 600.0  # for a slow reader to take what is left in the send buffer
 LINGER_SECONDS = 3.0
 """How long to wait for the peer to close a finished connection. Closing it with unread data would
 reset it, and the peer could lose our last data.
@@ -47,6 +53,7 @@ class ByteStream:
         send: Callable[[bytes], Awaitable[None]],
         send_eof: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
+        reuse_large_buffers()
         self._receive = receive
         self._send = send
         self._send_eof = send_eof
@@ -62,7 +69,7 @@ class ByteStream:
             if early:
                 data, early = early, b""
                 return data
-            return bytes(await stream.receive_some(READ_BYTES))
+            return await _receive_batch(stream, merge=False)
 
         # TLS in trio cannot close one direction, but the connection below it can.
         transport = getattr(stream, "transport_stream", stream)
@@ -95,6 +102,50 @@ class ByteStream:
         self.used_at = trio.current_time()
 
 
+class Endpoint:
+    """A connection to a client or a pod, whose small writes are collected into batches.
+
+    `early` has already been read from the stream. Methods raise the errors in BROKEN.
+    """
+
+    def __init__(self, stream: trio.abc.Stream, early: bytes = b"") -> None:
+        self._stream = stream
+        self._early = early
+        self._batcher = Batcher()
+
+    async def receive(self) -> bytes:
+        early, self._early = self._early, b""
+        return early or await self._batcher.read(lambda: _receive_batch(self._stream, merge=True))
+
+    async def send(self, data: bytes) -> None:
+        self._batcher.reset()
+        await self._stream.send_all(data)
+
+
+async def _receive_batch(stream: trio.abc.Stream, *, merge: bool) -> bytes:
+    if isinstance(stream, TlsStream):
+        return await stream.receive_records(BATCH_BYTES, merge=merge)
+    return bytes(await streams.receive(stream, BATCH_BYTES))
+
+
+async def wait_delivered(stream: trio.abc.Stream) -> None:
+    """Discard input until the peer has acknowledged all of our data, or has disconnected.
+
+    If the socket were closed earlier, a slow reader's next ping would reset the connection, and
+    the kernel would drop the end of the output.
+    """
+    transport = getattr(stream, "transport_stream", stream)
+    with trio.move_on_after(DELIVERY_SECONDS), contextlib.suppress(*BROKEN):
+        while _has_unacknowledged_data(streams.plain_socket(transport)):
+            with trio.move_on_after(0.1):
+                if not await transport.receive_some():
+                    return
+
+
+def _has_unacknowledged_data(fd: int) -> bool:
+    return fd >= 0 and any(fcntl.ioctl(fd, termios.TIOCOUTQ, bytes(4)))
+
+
 async def watch_idle(stream: ByteStream, seconds: float, scope: trio.CancelScope) -> None:
     """Cancel `scope` after this long without traffic."""
     while True:
@@ -109,12 +160,12 @@ async def relay(client: ByteStream, server: ByteStream) -> None:
     """Copy data in both directions until the client disconnects, or shortly after the server has
     closed its side.
 
-    Each direction buffers at most READ_BYTES, so a slow reader blocks the sender.
+    Each direction buffers at most one batch, so a slow reader blocks the sender.
     """
 
     async def to_server() -> None:
-        with contextlib.suppress(HangUp):
-            while data := await client.receive():
+        while data := await client.receive():
+            with contextlib.suppress(HangUp):  # its last output may still be waiting to be read
                 await server.send(data)
         nursery.cancel_scope.cancel()
 

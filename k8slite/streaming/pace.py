@@ -8,43 +8,60 @@ import trio
 
 __all__ = ["Latest", "Queue"]
 
-PIECES_MAX = 16  # each is at most as large as one read from the connection
+BYTES_MAX = 1024 * 1024  # the last chunk may exceed it
 STALL_SECONDS = 5.0
 
 
 class Queue:
-    """A queue of byte chunks. If it is full, `put` waits, and calls `stalled` periodically."""
+    """A queue of bytes. If it is full, `put` waits, and calls `stalled` periodically."""
 
     def __init__(self) -> None:
-        self._send, self._receive = trio.open_memory_channel[bytes](PIECES_MAX)
+        self._data = bytearray()
+        self._waiting = trio.lowlevel.ParkingLot()
+        self._is_refused = False
         self.is_closed = False  # no more chunks follow
 
     async def put(self, data: bytes, stalled: Callable[[], Awaitable[None]]) -> None:
-        """Add a chunk; discarded after `refuse`."""
-        while True:
-            with trio.move_on_after(STALL_SECONDS):
-                try:
-                    await self._send.send(data)
-                except (trio.BrokenResourceError, trio.ClosedResourceError):
-                    return
-                return
-            await stalled()
+        """Add a chunk; discarded after `refuse` or `close`.
+
+        This is not a checkpoint while there is room, so all frames of one read become one write.
+        """
+        while len(self._data) >= BYTES_MAX and not self.is_closed:
+            with trio.move_on_after(STALL_SECONDS) as stall:
+                await self._waiting.park()
+            if stall.cancelled_caught:
+                await stalled()
+        if not (self.is_closed or self._is_refused):
+            self._data += data
+            if self._waiting:
+                self._waiting.unpark_all()
 
     def close(self) -> None:
         """Close the queue after its last chunk."""
         self.is_closed = True
-        self._send.close()
+        self._waiting.unpark_all()
 
     async def get(self) -> bytes:
-        """Return the next chunk, or b"" after the last."""
-        try:
-            return await self._receive.receive()
-        except (trio.EndOfChannel, trio.ClosedResourceError):
-            return b""
+        """Return all waiting data, or b"" after the last."""
+        if self._is_readable():
+            await trio.lowlevel.checkpoint()
+        while not self._is_readable():
+            await self._waiting.park()
+        data = bytes(self._data)
+        self._clear()
+        return data
 
     def refuse(self) -> None:
         """Discard all waiting and future chunks."""
-        self._receive.close()
+        self._is_refused = True
+        self._clear()
+
+    def _is_readable(self) -> bool:
+        return bool(self._data) or self.is_closed or self._is_refused
+
+    def _clear(self) -> None:
+        self._data.clear()
+        self._waiting.unpark_all()
 
 
 class Latest:

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 import trio
 from attrs import define
 
-from k8slite.streaming.bytes import BROKEN, LINGER_SECONDS, ByteStream, HangUp, watch_idle
+from k8slite.streaming.bytes import BROKEN, LINGER_SECONDS, ByteStream, Endpoint, HangUp, watch_idle
 from k8slite.streaming.pace import Queue
 from k8slite.streaming.spdy_session import SpdySession, SpdyStream
 from k8slite.streaming.upgrade import (
@@ -32,7 +32,6 @@ __all__ = ["needs_ports", "negotiate", "serve_port_forward"]
 TUNNEL = "SPDY/3.1+portforward.k8s.io"
 WEBSOCKET_PROTOCOLS = (TUNNEL, "v4.channel.k8s.io", "v4.base64.channel.k8s.io", "")
 SPDY_PROTOCOLS = ("portforward.k8s.io",)
-READ_BYTES = 32 * 1024
 PAIR_SECONDS = 30.0  # Kubernetes' streamCreationTimeout
 PAIRS_MAX = 256  # incomplete pairs
 
@@ -171,22 +170,26 @@ async def _join(
 
     Raises HangUp if the client has disconnected.
     """
+    pod = Endpoint(target)
 
     async def outward() -> None:
         try:
             while piece := await receive():
-                await target.send_all(piece)
+                await pod.send(piece)
             if isinstance(target, trio.abc.HalfCloseableStream):
                 await target.send_eof()
         except BROKEN:
-            nursery.cancel_scope.cancel()
+            # Reading from the target ends too. Cancelling it could cut off a frame, which would
+            # corrupt the client's other connections.
+            while await receive():
+                pass
 
     gone = False
     try:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(outward)
             try:
-                while piece := bytes(await target.receive_some(READ_BYTES)):
+                while piece := await pod.receive():
                     await send(piece)
                 await send_eof()
             except BROKEN:

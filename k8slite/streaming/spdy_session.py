@@ -1,7 +1,7 @@
 """One end of a SPDY connection with bidirectional streams.
 
 Owns the connection's frames and its streams. One task, `run`, reads. Kubernetes uses SPDY without
-flow control, so a stream that is not read blocks the connection after PIECES_MAX chunks (`pace`).
+flow control, so a stream that is not read blocks the connection once its `Queue` is full.
 Pings are sent meanwhile, to detect a lost peer.
 """
 
@@ -36,12 +36,16 @@ class SpdyStream:
 
     async def send(self, data: bytes) -> None:
         """Send data on the stream. Raises HangUp if the stream or the connection has ended."""
-        for start in range(0, len(data), SEND_BYTES):
-            if self.is_sent:
-                raise HangUp("the stream is closed")
-            piece = data[start : start + SEND_BYTES]
-            self._session.touch()
-            await self._session.write(self._session.writer.data(self.stream_id, piece))
+        if not data:
+            return
+        if self.is_sent:
+            raise HangUp("the stream is closed")
+        frames = [
+            self._session.writer.data(self.stream_id, data[start : start + SEND_BYTES])
+            for start in range(0, len(data), SEND_BYTES)
+        ]
+        self._session.touch()
+        await self._session.write(b"".join(frames))
 
     async def send_eof(self) -> None:
         """Close the sending side of the stream. Raises HangUp."""

@@ -19,6 +19,10 @@ from k8slite.streaming.bytes import ByteStream, HangUp
 __all__ = ["Piece", "Tunnel", "WebSocket"]
 
 NORMAL, TOO_BIG = 1000, 1009
+CHANNEL_BYTES = 32 * 1024 - 5
+"""The most data in a channel's message. With its header and channel number, it fills two TLS
+records exactly. Messages must not share a record: Kubernetes' Python client polls its socket before
+each message, and would not notice one that OpenSSL has already decrypted."""
 
 
 class Piece(NamedTuple):
@@ -57,6 +61,15 @@ class WebSocket:
                 self._ended = True
         return self._pieces.popleft()
 
+    async def receive_bytes(self) -> bytes:
+        """Return the data of all parts that have arrived, or b"" at the end."""
+        while (first := await self.receive()) is not None:
+            data = b"".join([piece.data for piece in (first, *self._pieces)])
+            self._pieces.clear()
+            if data:
+                return data
+        return b""
+
     async def _feed(self, data: bytes) -> None:
         connection = self._connection
         connection.receive_data(data)
@@ -86,20 +99,22 @@ class WebSocket:
             await self._write(BytesMessage(data=data))
 
     async def send_on(self, channel: int, data: bytes, *, base64: bool) -> None:
-        """Send a message on a Kubernetes channel, as text or binary. Raises HangUp."""
+        """Send data on a Kubernetes channel, as text or binary. Raises HangUp."""
         self.stream.touch()
+        parts = [data[at : at + CHANNEL_BYTES] for at in range(0, len(data) or 1, CHANNEL_BYTES)]
         if base64:
-            await self.send(bytes((0x30 + channel,)) + b64encode(data), text=True)
+            for part in parts:
+                await self.send(bytes((0x30 + channel,)) + b64encode(part), text=True)
         else:
-            await self.send(bytes((channel,)) + data)
+            await self._write(*(BytesMessage(data=bytes((channel,)) + part) for part in parts))
 
     async def ping(self) -> None:
         """Send a ping frame. Raises HangUp if the connection has ended."""
         await self._write(Ping())
 
-    async def _write(self, event: BytesMessage | TextMessage | Ping | CloseConnection) -> None:
+    async def _write(self, *events: BytesMessage | TextMessage | Ping | CloseConnection) -> None:
         try:
-            data = self._connection.send(event)
+            data = b"".join(map(self._connection.send, events))
         except LocalProtocolError as error:  # already closed by either side
             raise HangUp(str(error)) from None
         await self.stream.send(data)
@@ -118,16 +133,8 @@ class Tunnel(ByteStream):
     """A byte stream in a WebSocket's binary messages; message boundaries have no meaning."""
 
     def __init__(self, websocket: WebSocket) -> None:
-        super().__init__(self._next, websocket.send)
+        super().__init__(websocket.receive_bytes, websocket.send)
         self._websocket = websocket
-
-    async def _next(self) -> bytes:
-        while True:
-            piece = await self._websocket.receive()
-            if piece is None:
-                return b""
-            if piece.data:
-                return piece.data
 
     async def send(self, data: bytes) -> None:
         """Send data through the WebSocket. Raises HangUp if the connection has ended."""

@@ -98,7 +98,7 @@ class TlsStream(trio.abc.Stream):
         self._file = transport.socket.fileno() if isinstance(transport, trio.SocketStream) else -1
         self._unsent = b""
         self.ended = False
-        """Whether `decrypt` has seen the peer's close_notify."""
+        """Whether `decrypt` or `receive_records` has seen the peer's close_notify."""
 
     def fileno(self) -> int:
         """The socket's descriptor after the handshake, if usable directly; else negative."""
@@ -107,6 +107,10 @@ class TlsStream(trio.abc.Stream):
     def certificate(self) -> bytes | None:
         """The verified certificate of the peer (DER)."""
         return self._tls.getpeercert(binary_form=True)
+
+    def getpeercert(self) -> Any:
+        """Return that certificate's fields, like `ssl.SSLSocket.getpeercert`."""
+        return self._tls.getpeercert()
 
     def common_name(self) -> str:
         """The common name in that certificate. Of several, the last one counts, as in Go."""
@@ -170,6 +174,33 @@ class TlsStream(trio.abc.Stream):
                 return b""
             waited = True
 
+    async def receive_records(self, read_bytes: int, *, merge: bool = False) -> bytes:
+        """Like `receive_some`, but read up to `read_bytes` and decrypt many records at once.
+
+        Without `merge`, the result ends at the first record that is not full, so a proxy that
+        forwards it keeps the record boundaries. The handshake must be complete.
+        """
+        pieces: list[bytes] = []
+        if self._incoming.pending or self._tls.pending() or self.ended:
+            await trio.lowlevel.checkpoint()
+        elif not await self._fill(read_bytes):
+            return b""
+        while True:
+            try:
+                while piece := self._tls.read(RECORD_BYTES):
+                    pieces.append(piece)
+                    if not self._incoming.pending or (len(piece) < RECORD_BYTES and not merge):
+                        return b"".join(pieces)
+                self.ended = True
+            except ssl.SSLWantReadError:
+                pass
+            except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
+                self.ended = True
+            except ssl.SSLError as error:
+                raise trio.BrokenResourceError(explain(error)) from error
+            if pieces or self.ended or not await self._fill(read_bytes):
+                return b"".join(pieces)
+
     def decrypt(self, received: bytes | bytearray) -> bytes:
         """Decrypt the records that these bytes complete, for callers that read the socket.
 
@@ -191,23 +222,23 @@ class TlsStream(trio.abc.Stream):
             raise trio.BrokenResourceError(explain(error)) from error
         return data
 
-    async def _fill(self) -> bool:
+    async def _fill(self, size: int = READ_BYTES) -> bool:
         """Receive encrypted data. False at the end of the connection."""
         if self._file < 0:
-            data = bytes(await self.transport_stream.receive_some(READ_BYTES))
+            data = bytes(await self.transport_stream.receive_some(size))
         else:
-            data = await self._read_file()
+            data = await self._read_file(size)
         if not data:
             self._incoming.write_eof()
             return False
         self._incoming.write(data)
         return True
 
-    async def _read_file(self) -> bytes:
+    async def _read_file(self, size: int) -> bytes:
         while True:
             await trio.lowlevel.wait_readable(self._file)
             try:
-                return os.read(self._file, READ_BYTES)
+                return os.read(self._file, size)
             except BlockingIOError:
                 continue
             except OSError as error:

@@ -33,6 +33,7 @@ from k8slite.apiserver.http.message import (
     peer_of,
 )
 from k8slite.apiserver.http.parser import BadRequest, RequestParser
+from k8slite.streaming.bytes import Endpoint, wait_delivered
 from raftkv.base.host import Address
 from raftkv.base.http.parser import CONTINUE
 from raftkv.base.streams import Wakeup, send_nowait
@@ -40,7 +41,6 @@ from raftkv.base.tls import TlsStream
 
 __all__ = ["serve_connection"]
 
-READ_BYTES = 64 * 1024
 HANDSHAKE_SECONDS = 10.0
 IDLE_SECONDS = 90.0  # between requests; kube-apiserver's limit
 RECEIVE_SECONDS = 60.0  # from a request's first byte to its last
@@ -428,13 +428,6 @@ class _Connection:
             if not begun and answer.abandon is not None:
                 with trio.CancelScope(shield=True):
                     await answer.abandon()
-        early = self._parser.upgraded or b""
-
-        async def receive() -> bytes:
-            nonlocal early
-            if early:
-                data, early = early, b""
-                return data
-            return bytes(await self._stream.receive_some(READ_BYTES))
-
-        await answer.run(receive, self._stream.send_all)
+        client = Endpoint(self._stream, self._parser.upgraded or b"")
+        await answer.run(client.receive, client.send)
+        await wait_delivered(self._stream)

@@ -16,6 +16,7 @@ from k8slite.api.status import ApiError
 from k8slite.streaming.bytes import ByteStream, why
 from raftkv.base.host import Address
 from raftkv.base.http.client import HEAD_BYTES_MAX, request_line, response_parser
+from raftkv.base.tls import TlsStream
 
 __all__ = ["Backend", "secured", "unreachable"]
 
@@ -128,7 +129,7 @@ async def secured(stream: trio.abc.Stream, address: Address, tls: ssl.SSLContext
     """Use an existing connection, with TLS if given. Raises an error in BROKEN."""
     if tls is None:
         return Backend(stream, address)
-    secure = trio.SSLStream(stream, tls, server_hostname=address.host, https_compatible=True)
+    secure = TlsStream(stream, tls, address.host)
     await secure.do_handshake()
     return Backend(secure, address)
 

@@ -354,8 +354,7 @@ class Streams(Protocol):
         ...
 
     async def write(self, name: str, data: bytes) -> None:
-        """Send output to the client; `name` is "stdout" or "stderr". Returns when it has been
-        sent."""
+        """Send output on "stdout" or "stderr", and return when it has been sent."""
         ...
 
     async def next_size(self) -> tuple[int, int]:

@@ -12,7 +12,7 @@ import attrs
 import trio
 
 from k8slite.recovery import recover
-from k8slite.streaming.bytes import ByteStream
+from k8slite.streaming.bytes import ByteStream, wait_delivered
 from raftkv.base.host import Listener
 from raftkv.base.http import server
 from raftkv.base.http.server import PIPELINED_MAX, Answer, Identity, Request, Upgrade, identity_of
@@ -44,6 +44,7 @@ async def serve(listener: Listener, handler: Handler, tls: ssl.SSLContext | None
 
         async def run(stream: trio.abc.Stream, early: bytes) -> None:
             await answer.run(ByteStream.over(stream, early))
+            await wait_delivered(stream)
 
         return Upgrade(answer.headers, run, answer.abandon)
 

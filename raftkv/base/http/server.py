@@ -21,6 +21,7 @@ import trio
 
 from raftkv.base.http.parser import CONTINUE, HEAD_BYTES_MAX, BadRequest, Parser
 from raftkv.base.renewal import current
+from raftkv.base.tls import TlsStream
 
 __all__ = [
     "ONE_REQUEST",
@@ -263,7 +264,7 @@ class _Connection:
         scope.cancel()
 
 
-def identity_of(stream: trio.SSLStream[trio.abc.Stream]) -> Identity | None:
+def identity_of(stream: TlsStream | trio.SSLStream[trio.abc.Stream]) -> Identity | None:
     """The identity in the peer's verified certificate; None without one."""
     certificate = stream.getpeercert()
     if not certificate:
@@ -302,9 +303,7 @@ async def serve(
         identity: Identity | None = None
         try:
             if tls is not None:
-                secured = trio.SSLStream(
-                    stream, current(tls), server_side=True, https_compatible=True
-                )
+                secured = TlsStream(stream, current(tls))
                 with trio.fail_after(HANDSHAKE_SECONDS):
                     await secured.do_handshake()
                 identity, stream = identity_of(secured), secured

@@ -27,13 +27,14 @@ from attrs import define
 
 from k8slite.kubelet.runtime.interface import RuntimeFailure, Streams
 from k8slite.kubelet.runtime.local.execute import Exec, start
+from k8slite.kubelet.runtime.local.pipes import Pipe
 from k8slite.kubelet.runtime.local.sessions import kill_session, session_of
 from k8slite.pinned_code import require_unchanged
+from k8slite.streaming.batching import Batcher
 
 __all__ = ["run_interactive"]
 
 TERMINAL = Path(__file__).parents[1] / "shim" / "terminal.py"
-READ_BYTES = 32 * 1024
 QUIET_SECONDS = 1.0  # how long a remaining child may keep idle pipes open
 HANGUP_SECONDS = 0.5
 SIZE_SECONDS = 0.2  # how long a command with a terminal waits for its size
@@ -72,14 +73,13 @@ async def _run(how: Exec, client: Streams, *, stdin: bool) -> int:
         stderr=subprocess.PIPE,
     ) as process:
         async with trio.open_nursery() as nursery:
+            batcher = Batcher()
             if process.stdin is not None:
-                nursery.start_soon(_feed, client, process.stdin)
+                nursery.start_soon(_feed, client, process.stdin, batcher)
             pumps = [_Pump(), _Pump()]
             async with trio.open_nursery() as outputs:
-                assert process.stdout is not None
-                assert process.stderr is not None
-                outputs.start_soon(_pump, process.stdout, "stdout", client, pumps[0])
-                outputs.start_soon(_pump, process.stderr, "stderr", client, pumps[1])
+                outputs.start_soon(_pump, Pipe(process.stdout, batcher), "stdout", client, pumps[0])
+                outputs.start_soon(_pump, Pipe(process.stderr), "stderr", client, pumps[1])
                 await process.wait()
                 nursery.start_soon(_until_quiet, pumps, outputs.cancel_scope)
             nursery.cancel_scope.cancel()
@@ -105,10 +105,10 @@ async def _run_with_terminal(how: Exec, client: Streams, *, stdin: bool) -> int:
             pump = _Pump()
             async with trio.open_nursery() as nursery:
                 if stdin:
-                    nursery.start_soon(_pass_input, client, stream)
+                    nursery.start_soon(_pass_input, client, Pipe(stream))
                 nursery.start_soon(_follow_size, client, master, process)
                 async with trio.open_nursery() as outputs:
-                    outputs.start_soon(_pump, stream, "stdout", client, pump)
+                    outputs.start_soon(_pump, Pipe(stream), "stdout", client, pump)
                     await process.wait()
                     nursery.start_soon(_until_quiet, [pump], outputs.cancel_scope)
                 nursery.cancel_scope.cancel()
@@ -172,13 +172,10 @@ async def _pid_inside(process: trio.Process, pid_file: str) -> int:
     return 0
 
 
-async def _pump(source: trio.abc.ReceiveStream, name: str, client: Streams, state: _Pump) -> None:
+async def _pump(source: Pipe, name: str, client: Streams, state: _Pump) -> None:
     while True:
-        try:
-            state.is_reading = True
-            data = bytes(await source.receive_some(READ_BYTES))
-        except trio.BrokenResourceError:  # a terminal ends like this
-            data = b""
+        state.is_reading = True
+        data = await source.receive()
         state.is_reading = False
         if not data:
             state.is_reading = True
@@ -202,17 +199,17 @@ async def _until_quiet(pumps: list[_Pump], scope: trio.CancelScope) -> None:
         await trio.sleep(QUIET_SECONDS)
 
 
-async def _feed(client: Streams, stdin: trio.abc.SendStream) -> None:
+async def _feed(client: Streams, stdin: trio.abc.SendStream, batcher: Batcher) -> None:
     async with stdin:
-        await _pass_input(client, stdin)
+        await _pass_input(client, Pipe(stdin, batcher))
 
 
-async def _pass_input(client: Streams, target: trio.abc.SendStream) -> None:
+async def _pass_input(client: Streams, target: Pipe) -> None:
     """Copy the client's input to `target`, leaving it open at EOF as a terminal requires."""
     try:
         while data := await client.read_stdin():
-            await target.send_all(data)
-    except (trio.BrokenResourceError, trio.ClosedResourceError):
+            await target.send(data)
+    except (trio.BrokenResourceError, trio.ClosedResourceError, OSError):
         client.refuse_stdin()
 
 
