@@ -10,7 +10,6 @@ from __future__ import annotations
 import argparse
 import datetime
 import json
-import os
 import shlex
 import signal
 import sys
@@ -162,9 +161,8 @@ def _plan(options: argparse.Namespace) -> dict[str, Json]:
         conditions = _conditions(table, programs, options.trial)
         if not options.names and _is_recorded(name, conditions):
             _say(name, "already recorded")
-        elif table.needs_root and os.geteuid():
-            raise BenchFailed(f"the table {name} needs root; use sudo, or name the other tables")
         else:
+            table.check_requirements()
             plan[name] = conditions
     return plan
 

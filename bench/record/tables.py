@@ -1,4 +1,4 @@
-"""The published tables: their commands, and how to read the commands' JSON output. Pure."""
+"""The published tables: their commands, and how to read the commands' JSON output."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.bench import startup
+from k8slite.bench.pods import requirements
 from k8slite.bench.rounds import K8SLITE, KUBERNETES
 from k8slite.codegen.comparisons import Comparison
 from raftkv.bench.report import decision
@@ -32,7 +33,8 @@ class Table:
     compare: Callable[[Json], Iterable[Comparison]] = lambda data: ()
     show: Callable[[Json], str] = lambda data: ""
     exit_codes: tuple[int, ...] = (0,)
-    needs_root: bool = False
+    check_requirements: Callable[[], None] = lambda: None
+    """Raises BenchFailed if anything but `programs` is missing."""
 
 
 def _row(data: Json, **wanted: object) -> Json:
@@ -94,6 +96,14 @@ def _scheduler(data: Json) -> Iterator[Comparison]:
     yield _servers(data, "pods/s created and bound, with events", "with_events_per_second")
 
 
+def _pods(data: Json) -> Iterator[Comparison]:
+    for row in data["results"]:
+        action, _, quantity = row["measurement"].replace(" (WebSocket)", "").rpartition(": ")
+        if quantity != "CPU":
+            work = f"{action}, {quantity} in {row['unit']}"
+            yield Comparison(work, row[K8SLITE], row[KUBERNETES], higher_is_better=False)
+
+
 TABLES: Final = {
     "etcd-api": Table(
         command="raftkv bench etcd-api --seconds 1 --rounds 5",
@@ -105,17 +115,18 @@ TABLES: Final = {
         exit_codes=(0, 1),  # A missed performance target is still a result.
     ),
     "native": Table(
-        command="raftkv bench --sizes 3 --clients 64 --compare etcd --seconds 2 --rounds 5",
+        command="raftkv bench --sizes 3 --clients 64 --compare etcd --seconds 1 --rounds 5",
         trial="--seconds 0.3 --rounds 2",
-        seconds=50,
+        seconds=40,
         subject="Native protocol",
         programs=("etcd",),
         compare=_native,
     ),
     "outages": Table(
-        command="raftkv bench failover --faults kill,freeze --compare etcd --kills 5",
+        command="raftkv bench failover --faults kill,freeze --compare etcd --kills 10 "
+        "--election-timeout 500ms",
         trial="--kills 1",
-        seconds=70,
+        seconds=95,
         subject="Failover",
         programs=("etcd",),
         compare=_outages,
@@ -136,11 +147,21 @@ TABLES: Final = {
     ),
     "scheduler": Table(
         command="k8slite bench scheduler --compare kubernetes --nodes 100 --pods 1000 --rounds 3",
-        trial="--rounds 1",
+        trial="--pods 100 --rounds 1",
         seconds=80,
         subject="Scheduling",
         programs=CONTROL_PLANE,
         compare=_scheduler,
+    ),
+    "pods": Table(
+        command="k8slite bench pods --compare kubernetes --only scale,exec,port-forward "
+        "--protocols websocket --pods 10 --repeats 2 --megabytes 40 --idle-seconds 1 --rounds 3",
+        trial="--rounds 1",
+        seconds=170,
+        subject="Pods",
+        programs=(*CONTROL_PLANE, "kubelet", "containerd"),
+        compare=_pods,
+        check_requirements=lambda: requirements.check_requirements(compare=True),
     ),
     "failures": Table(
         command="raftkv bench --sizes 3,5,7 --failures --seconds 1",

@@ -32,7 +32,7 @@ from raftkv.bench.stores.table import leader_of, open_store, timeout_options
 
 JSON_VERSION: Final = 1
 FREEZES, KILLS = 3, 2
-"""Failovers per round. A freeze is repeated more often, since election timeouts are random."""
+"""Failovers per round. A freeze is repeated more often, since etcd's timeouts are random."""
 
 Step = Callable[[str, float], contextlib.AbstractContextManager[None]]
 
