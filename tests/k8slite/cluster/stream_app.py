@@ -32,7 +32,7 @@ class Stream(http.server.BaseHTTPRequestHandler):
 def follow(connection, closer, heard, name):
     token = (ACCOUNT / "token").read_text()
     headers = {"Authorization": f"Bearer {token}", "Connection": "close"}
-    path = WATCH + ("&timeoutSeconds=1" if closer == "server" else "")
+    path = WATCH + ("&timeoutSeconds=2" if closer == "server" else "")
     while True:
         with contextlib.suppress(OSError, http.client.HTTPException):
             connection.request("GET", path, headers=headers)
@@ -55,7 +55,7 @@ def run_clients(service):
             name = f"{peer} {number}, closed by {closer}"
             heard[name] = 0
             threading.Thread(target=follow, args=(connection, closer, heard, name)).start()
-        time.sleep(0.15)  # so that a fault meets connections in different states
+        time.sleep(0.75)  # so that a fault meets connections in different states
     while True:
         sys.stdout.write(json.dumps(heard) + "\n")
         sys.stdout.flush()

@@ -59,6 +59,11 @@ def deploy(lab):
         assert eventually(lambda name=name: lab.container(name).get("ready"))
 
 
+def send_event(lab):
+    leases = "/apis/coordination.k8s.io/v1/namespaces/default/leases"
+    lab.cluster.get(leases, {"metadata": {"generateName": "event-"}})
+
+
 def wait_for_all_clients(lab):
     # Data that a fault has held back arrives even on a connection that then hangs, so look twice.
     for _ in range(2):
@@ -93,7 +98,9 @@ def lab(request):
 
 def inject(lab, fault, target):
     kind, options = FAULTS[fault]
-    return lab.faults.inject(parse_step({kind: TARGETS[target] | options}))
+    active = lab.faults.inject(parse_step({kind: TARGETS[target] | options}))
+    send_event(lab)  # so that the end of a watch has to queue behind unacknowledged data
+    return active
 
 
 @pytest.mark.parametrize(
