@@ -50,7 +50,9 @@ LOOK_AGAIN_SECONDS: Final = 0.05
 
 async def remove_surplus(supervisor: Supervisor) -> None:
     """Clean up after members and nodes removed by a scale-down. Raises StartFailed."""
-    if surplus(supervisor.layout, supervisor.spec):
+    spec = supervisor.spec
+    # With an external etcd, a removed control plane leaves its system pods but no directory.
+    if surplus(supervisor.layout, spec) or (spec.metrics and spec.store == "etcd"):
         await supervisor.job(RemoveSurplus())
 
 
