@@ -6,7 +6,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from attrs import frozen
+from attrs import field, frozen
 
 from raftkv.base.host import Address, Tls
 
@@ -131,7 +131,7 @@ class ApiserverConfig:
     """The addresses of `listen` on which other servers accept connections too."""
     advertise_address: str = ""
     advertise_port: int = 0
-    expected_addresses: Callable[[], Sequence[str]] = tuple
+    expected_addresses: Callable[[], Sequence[str]] = field(default=tuple, kw_only=True)
     """Lists the advertised addresses of all servers. Those that are down stay in the endpoints of
     `kubernetes` as not ready, so that Prometheus reports them instead of forgetting them."""
     service_cidr: str = "10.96.0.0/16"
