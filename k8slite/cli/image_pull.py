@@ -7,7 +7,7 @@ import math
 import sys
 from typing import Any, Final
 
-from k8slite.cli.common import add_command, add_name, add_output
+from k8slite.cli.common import add_command, add_name, add_output, existing
 from k8slite.cli.image_store import open_store
 from k8slite.cli.output import CommandFailed, UsageError, pluralize, print_json
 from raftkv.base.cli.parser import seconds
@@ -76,6 +76,7 @@ def _pull(arguments: argparse.Namespace) -> int:
     import trio
 
     from k8slite.cli.pulling import Bars, credentials_for, credentials_for_others
+    from k8slite.cluster.nodes.settings import use_cluster_mirrors
     from k8slite.kubelet.images.cache import user_cache
     from k8slite.kubelet.images.pull import PullFailed, pull
     from k8slite.kubelet.images.reference import InvalidReference, parse_reference
@@ -89,6 +90,7 @@ def _pull(arguments: argparse.Namespace) -> int:
         raise CommandFailed(str(error)) from error
     password = sys.stdin.readline().rstrip("\r\n") if arguments.password_stdin else ""
     credentials = credentials_for(reference.repository, arguments.username, password)
+    use_cluster_mirrors(existing(arguments.name).read()[0])
     credentials += credentials_for_others(reference.repository)
     store = open_store(arguments)
     with Bars(sys.stderr) as bars:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import atexit
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from k8slite.cli.common import existing, note_if_stopped
@@ -28,13 +26,9 @@ def open_store(arguments: argparse.Namespace) -> ImageStore:
     spec = layout.read()[0]
     note_if_stopped(arguments.name)
     if spec.registry_mirrors:
-        import tempfile
+        from k8slite.cluster.nodes.settings import use_cluster_mirrors
 
-        from k8slite.cluster.nodes.settings import use_mirrors
-
-        directory = tempfile.TemporaryDirectory(prefix="k8slite-mirrors-")
-        atexit.register(directory.cleanup)
-        use_mirrors(spec, Path(directory.name))
+        use_cluster_mirrors(spec)
     if spec.user_namespace and user_namespace.is_needed():
         try:
             user_namespace.enter()  # where files of an image can have other owners

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+import sys
 import time
-from pathlib import Path
 from types import TracebackType
 from typing import Final, TextIO
 
 from k8slite.cli.output import CommandFailed
-from k8slite.kubelet.images.credentials import BadCredentials, Credential, Keyring, read_config
-from k8slite.kubelet.images.helpers import ask_helper
+from k8slite.kubelet.images.credentials import BadCredentials, Credential
+from k8slite.kubelet.images.logins import podman_auth_paths, read_logins
 from k8slite.kubelet.images.pull import Progress
 from k8slite.kubelet.images.puller import docker_config_path
 from raftkv.base.cli.progress import meter
@@ -20,32 +21,28 @@ REDRAW_SECONDS: Final = 0.1
 
 
 def credentials_for(repository: str, username: str, password: str) -> list[Credential]:
-    """Return the given credentials, or else those from Docker's config. Raises CommandFailed."""
+    """Return the given credentials, or else Docker's and Podman's. Raises CommandFailed."""
     if username:
         return [Credential(username, password)]
-    config, keyring = _docker_config()
-    return keyring.lookup(repository) or (ask_helper(config, repository) if config else [])
+    try:
+        found = read_logins(docker_config_path()).for_registry(repository)
+    except BadCredentials as error:
+        raise CommandFailed(str(error)) from error
+    for path in podman_auth_paths():
+        try:
+            found += read_logins(path).for_registry(repository)
+        except BadCredentials as error:
+            print(f"warning: {error}", file=sys.stderr)
+    return found
 
 
 def credentials_for_others(repository: str) -> list[Credential]:
-    """Read Docker's credentials for other hosts, which a mirror or redirect may lead to."""
-    try:
-        return _docker_config()[1].others(repository)
-    except CommandFailed:  # with --username, the file need not be usable
-        return []
-
-
-def _docker_config() -> tuple[bytes, Keyring]:
-    path = Path(docker_config_path())
-    keyring = Keyring()
-    try:
-        config = path.read_bytes()
-        keyring.add(read_config(config))
-    except FileNotFoundError:
-        return b"", keyring
-    except (OSError, BadCredentials) as error:
-        raise CommandFailed(f"{path} cannot be used: {error}") from error
-    return config, keyring
+    """Read the saved credentials for other hosts, which a mirror or redirect may lead to."""
+    found = []
+    for path in (docker_config_path(), *podman_auth_paths()):
+        with contextlib.suppress(BadCredentials):  # with --username, the file need not be usable
+            found += read_logins(path).for_other_hosts(repository)
+    return found
 
 
 class Bars:

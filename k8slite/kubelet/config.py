@@ -125,6 +125,10 @@ class KubeletConfig:
     timings: KubeletTimings = KubeletTimings()
     before_start: Callable[[Obj, Sequence[str]], Awaitable[None]] | None = None
     """Awaited with a pod and its addresses before each of its containers starts, for faults."""
+    podman_auth: tuple[str, ...] = ()
+    """Podman's `auth.json` files, which are tried after `docker_config`; they may not exist."""
+    node_dns: str = ""
+    """The address of a DNS server on this node that forwards to the host's name servers."""
 
     @property
     def node_ips(self) -> tuple[str, ...]:

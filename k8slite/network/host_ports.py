@@ -51,9 +51,11 @@ def rules_for(pods: Mapping[str, Obj], *, six: bool) -> str:
                     f"-A {TO_PODS}{only} {match} {port['hostPort']}"
                     f" -j DNAT --to-destination {target}:{inner}"
                 )
-                lines.append(
-                    f"-A {TO_THEMSELVES} -s {address} -d {address} {match} {inner} -j MASQUERADE"
-                )
+                # The pod could answer neither its own address nor the node's loopback address.
+                lines += [
+                    f"-A {TO_THEMSELVES} -s {source} -d {address} {match} {inner} -j MASQUERADE"
+                    for source in ([address] if six else [address, "127.0.0.0/8"])
+                ]
     return "\n".join([*lines, "COMMIT", ""])
 
 

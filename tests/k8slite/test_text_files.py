@@ -60,3 +60,7 @@ def test_pods_get_no_stub_resolver(tmp_path, spec):
     pod, machine = {"metadata": {"namespace": "a"}, "spec": spec}, read_host_file(tmp_path / "conf")
     made = resolv_conf(pod, cluster_dns=["10.96.0.10"], cluster_domain="c", machine=machine)
     assert made == "nameserver 10.96.0.10\n"
+    made = resolv_conf(
+        pod, cluster_dns=["10.96.0.10"], cluster_domain="c", machine=machine, node_dns="10.89.0.11"
+    )
+    assert made == "nameserver 10.89.0.11\n", "CoreDNS would forward to its own Service"

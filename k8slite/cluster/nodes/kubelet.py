@@ -43,6 +43,7 @@ async def open_kubelet(context: Context) -> AsyncIterator[Running]:
     if spec.bridged and spec.proxy != "none":
         network = _GatedNetwork(network, pod_cidr)
     prepare_files(spec, context.component.number, root)
+    _export_node_network(context)
     withdraw_stale_pods(context.layout, spec)
     config = configured(spec, context.component.number, _kubelet_config(context, root, pod_cidr))
     images = ImageStore(context.layout.images)
@@ -77,6 +78,7 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
     from k8slite.kubelet.config import KubeletConfig, KubeletTimings
     from k8slite.kubelet.eviction_thresholds import HARD, MEMORY, NODE_FS, Threshold
     from k8slite.kubelet.images.garbage import Policy
+    from k8slite.kubelet.images.logins import podman_auth_paths
     from k8slite.kubelet.images.puller import docker_config_path
 
     spec, place, number = context.spec, context.place, context.component.number
@@ -93,8 +95,10 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
         authorized_users=("kube-apiserver-kubelet-client",),
         pod_cidr=pod_cidr,
         cluster_dns=(place.dns_address,) if spec.bridged and spec.proxy != "none" else (),
+        node_dns=place.node_address(number),
         provider_id=f"k8slite://{spec.name}/{context.component.node}",
         docker_config=docker_config_path(),
+        podman_auth=podman_auth_paths(),
         static_pod_path=str(root / "manifests"),
         log_files={
             "kubelet.log": context.layout.log(context.component.name),
@@ -201,6 +205,16 @@ async def open_fake_nodes(context: Context) -> AsyncIterator[Running]:
     adapt = partial(configured, context.spec)
     async with open_fleet(template, context.host, numbers, labels, adapt) as fleet:
         yield Running(fleet.statistics)
+
+
+def _export_node_network(context: Context) -> None:
+    """Tell image pulls how to reach the registries that run in the cluster."""
+    from k8slite.kubelet.images.node_network import NodeNetwork
+
+    place = context.place
+    ranges = f"{place.service_cidr},{place.cluster_cidr},{place.subnet}".split(",")
+    address = place.node_address(context.component.number)
+    NodeNetwork(address, _netns(context), ranges if context.spec.bridged else []).export()
 
 
 def _way_to_registries(context: Context) -> Way:

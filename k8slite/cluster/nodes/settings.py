@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -45,6 +44,7 @@ def configured(spec: ClusterSpec, number: int, config: KubeletConfig) -> Kubelet
         eviction=tuple(hard.values()),
         host_paths=tuple((each.node_path, each.host_path, each.read_only) for each in mounts),
         docker_config=settings.on_machine(CREDENTIALS) or config.docker_config,
+        podman_auth=() if settings.on_machine(CREDENTIALS) else config.podman_auth,
     )
 
 
@@ -59,23 +59,17 @@ def prepare_files(spec: ClusterSpec, number: int, root: Path) -> None:
         if mounted := settings.on_machine(mirrors.DIRECTORY):
             os.environ[mirrors.VARIABLE] = mounted
     if spec.registry_mirrors:
-        shutil.rmtree(root / "certs.d", ignore_errors=True)
-        use_mirrors(spec, root / "certs.d")
+        use_cluster_mirrors(spec)
+
+
+def use_cluster_mirrors(spec: ClusterSpec) -> None:
+    """Make the pulls of this process and its children try `--registry-mirrors` first."""
+    from k8slite.cluster.options.settling import mirrors_of
+    from k8slite.kubelet.images.mirrors import set_cluster_mirrors
+
+    set_cluster_mirrors(mirrors_of(spec))
 
 
 def use_mirrors(spec: ClusterSpec, directory: Path) -> None:
-    """Configure registries for this process in an empty directory. Raises OSError.
-
-    The cluster's mirrors replace the configuration of their registries only.
-    """
-    from k8slite.cluster.options.settling import mirrors_of
-    from k8slite.kubelet.images import mirrors
-
-    for registry, urls in mirrors_of(spec).items():
-        file = directory / registry.replace("*", "_default") / mirrors.FILE
-        file.parent.mkdir(parents=True)
-        file.write_text("".join(f'[host."{url}"]\n' for url in dict.fromkeys(urls)))
-    for other in Path(mirrors.hosts_directory()).glob("*"):
-        if not (directory / other.name).exists():
-            (directory / other.name).symlink_to(other)
-    os.environ[mirrors.VARIABLE] = str(directory)
+    """Call `use_cluster_mirrors`. This is its released form, and `directory` is not used."""
+    use_cluster_mirrors(spec)

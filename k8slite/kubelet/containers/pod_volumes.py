@@ -354,6 +354,7 @@ class PodVolumes:
                 cluster_dns=config.cluster_dns,
                 cluster_domain=config.cluster_domain,
                 machine=read_host_file("/etc/resolv.conf"),
+                node_dns=config.node_dns,
             ),
         }
 

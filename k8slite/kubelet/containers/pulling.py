@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from pathlib import Path
+from collections.abc import Sequence
 
 import trio
 
@@ -17,10 +17,9 @@ from k8slite.kubelet.images.credentials import (
     BadCredentials,
     Credential,
     Keyring,
-    read_config,
     read_secret,
 )
-from k8slite.kubelet.images.helpers import ask_helper
+from k8slite.kubelet.images.logins import read_logins
 from k8slite.kubelet.images.reference import InvalidReference, Reference, parse_reference
 from k8slite.kubelet.problem import StartProblem
 from k8slite.kubelet.runtime.interface import Image, RuntimeFailure
@@ -99,21 +98,20 @@ async def _credentials(context: Context, pod: Obj, reference: Reference) -> tupl
             "attempting to pull the image may not succeed."
         )
         context.event(pod, "Warning", "FailedToRetrieveImagePullSecret", text)
-    path, repository = context.config.docker_config, reference.repository
-    own = await trio.to_thread.run_sync(_of_node, path, repository) if path else []
+    config, repository = context.config, reference.repository
+    paths = [path for path in (config.docker_config, *config.podman_auth) if path]
+    own = await trio.to_thread.run_sync(_of_node, paths, repository) if paths else []
     return tuple(dict.fromkeys((*keyring.lookup(repository), *keyring.others(repository), *own)))
 
 
-def _of_node(path: str, repository: str) -> list[Credential]:
-    """Return the credentials from docker's configuration file, or from its credential helper."""
-    keyring = Keyring()
-    try:
-        config = Path(path).read_bytes()
-        keyring.add(read_config(config))
-    except FileNotFoundError:
-        return []
-    except (OSError, BadCredentials) as error:
-        log.warning("%s cannot be used: %s", path, error)
-        return []
-    own = keyring.lookup(repository) or ask_helper(config, repository)
-    return [*own, *keyring.others(repository)]
+def _of_node(paths: Sequence[str], repository: str) -> list[Credential]:
+    """Return the credentials from the node's login files, or from their credential helpers."""
+    found = []
+    for path in paths:
+        try:
+            logins = read_logins(path)
+        except BadCredentials as error:
+            log.warning("%s", error)
+            continue
+        found += [*logins.for_registry(repository), *logins.for_other_hosts(repository)]
+    return found

@@ -16,6 +16,7 @@ import trio
 
 from k8slite.kubelet.images.cache import user_cache
 from k8slite.kubelet.images.credentials import Credential
+from k8slite.kubelet.images.node_network import NodeNet, current_node
 from k8slite.kubelet.images.pull import PATIENT, QUICK, PullFailed, pull
 from k8slite.kubelet.images.reference import parse_reference
 from k8slite.kubelet.images.store import ImageStore
@@ -28,9 +29,10 @@ async def _pull(request: dict[str, Any]) -> dict[str, Any]:
     credentials = [Credential(**each) for each in request["credentials"]]
     reference = parse_reference(request["image"])
     store, patience = ImageStore(request["store"]), QUICK if request.get("quick") else PATIENT
+    net = NodeNet(node) if (node := current_node()) else TcpNet()
     try:
         image = await pull(
-            store, reference, credentials, TcpNet(), cache=user_cache(), patience=patience
+            store, reference, credentials, net, cache=user_cache(), patience=patience
         )
     except PullFailed as failure:
         return {

@@ -11,13 +11,15 @@
 `$K8SLITE_REGISTRY_CONFIG` overrides the directory /etc/containerd/certs.d. Hosts are tried in the
 file's order, then the registry itself (`server`). The directory `_default` applies to all
 registries without one of their own. A directory without `hosts.toml` has docker's layout: `*.crt`
-are CAs, and `NAME.cert` with `NAME.key` is a client certificate.
+are CAs, and `NAME.cert` with `NAME.key` is a client certificate. The cluster's own mirrors
+(`--registry-mirrors`) come before those of the files. Nothing is cached between pulls.
 
 https://github.com/containerd/containerd/blob/main/docs/hosts.md
 """
 
 from __future__ import annotations
 
+import json
 import os
 import ssl
 import tomllib
@@ -36,6 +38,8 @@ __all__ = ["BadHosts", "Host", "hosts_directory", "own_host", "parse_hosts", "wa
 DIRECTORY: Final = "/etc/containerd/certs.d"
 VARIABLE: Final = "K8SLITE_REGISTRY_CONFIG"
 FILE: Final = "hosts.toml"
+CLUSTER_MIRRORS: Final = "_K8SLITE_CLUSTER_MIRRORS"
+"""The variable through which the processes that pull inherit `set_cluster_mirrors`."""
 
 
 class BadHosts(Exception):
@@ -59,6 +63,11 @@ class Host:
     headers: tuple[tuple[str, str], ...] = ()
     resolves: bool = True
     """Whether it is trusted to say which digest a tag has: the capability `resolve`."""
+
+    @property
+    def netloc(self) -> str:
+        """The `HOST[:PORT]` of `root`."""
+        return urlsplit(self.root).netloc
 
     def context(self, *, verify: bool = True) -> ssl.SSLContext:
         """Return the TLS context with the configured CAs and client certificates.
@@ -97,44 +106,88 @@ def ways_to(domain: str, environ: Mapping[str, str] = os.environ) -> list[Host |
 
     Raises BadHosts.
     """
-    found = _read(domain, environ)
+    in_files = _read(domain, environ)
+    first = []
+    for url in _cluster_mirrors(domain, environ):
+        root = _root(url, {})
+        listed = (host for host in in_files if host.stands_for and host.root == root)
+        first.append(next(listed, Host(root, domain)))
+    found = list(dict.fromkeys([*first, *in_files]))
     itself = any(not host.stands_for for host in found)
     return [*found] if itself else [*found, None]
 
 
+def set_cluster_mirrors(mirrors: Mapping[str, list[str]]) -> None:
+    """Set the mirror URLs by registry, or `*` for any, for this process and its children."""
+    if mirrors:
+        os.environ[CLUSTER_MIRRORS] = json.dumps(mirrors)
+    else:
+        os.environ.pop(CLUSTER_MIRRORS, None)
+
+
+def _cluster_mirrors(domain: str, environ: Mapping[str, str]) -> list[str]:
+    mirrors: dict[str, list[str]] = json.loads(environ.get(CLUSTER_MIRRORS) or "{}")
+    if domain in mirrors:
+        return mirrors[domain]
+    return [] if os.path.exists(directory_of(domain, environ) / FILE) else mirrors.get("*", [])
+
+
+def with_certificates(host: Host, netloc: str) -> Host:
+    """Add the TLS settings from the directory of the server that is contacted. Raises BadHosts.
+
+    So `HOST/ca.crt` and `HOST/client.cert` always apply: whether HOST is a registry, a mirror, a
+    token server or the target of a redirect, and whether or not it has a hosts.toml.
+    """
+    listed = [each for each in _read(netloc, os.environ) if each.netloc in ("", netloc)]
+    if not os.path.isdir(directory_of(netloc)):  # `_default` must not weaken a registry's own file
+        listed = [attrs.evolve(each, skip_verify=False) for each in listed]
+    sources = [host, *listed, *_certificate_files(directory_of(netloc), "ca.crt", "client.cert")]
+    return attrs.evolve(
+        host,
+        skip_verify=any(each.skip_verify for each in sources),
+        authorities=tuple(dict.fromkeys(path for each in sources for path in each.authorities)),
+        certificates=next((each.certificates for each in sources if each.certificates), ()),
+    )
+
+
 def hosts_directory(environ: Mapping[str, str] = os.environ) -> str:
-    """Return the directory of these files, also used by the node's containerd."""
+    """Return the directory that has a subdirectory for each configured host."""
     return environ.get(VARIABLE) or DIRECTORY
 
 
-def _read(domain: str, environ: Mapping[str, str]) -> list[Host]:
+def directory_of(netloc: str, environ: Mapping[str, str] = os.environ) -> Path:
+    """Return a host's own directory, `HOST:PORT` or `HOST_PORT_`. It may not exist."""
     top = Path(hosts_directory(environ))
-    name, _, port = domain.rpartition(":")
-    names = [domain, f"{name}_{port}_", "_default"] if name else [domain, "_default"]
-    for each in names:
-        path = top / each / FILE
+    name, _, port = netloc.rpartition(":")
+    paths = [top / netloc, top / f"{name}_{port}_"]
+    return next(filter(os.path.isdir, paths), paths[0])
+
+
+def _read(domain: str, environ: Mapping[str, str]) -> list[Host]:
+    for directory in (directory_of(domain, environ), Path(hosts_directory(environ), "_default")):
+        path = directory / FILE
         try:
             text = read_config(path)
         except (FileNotFoundError, NotADirectoryError):
-            if os.path.isdir(path.parent):
-                return _certificate_files(path.parent)
+            if os.path.isdir(directory):
+                return _certificate_files(directory, "*.crt", "*.cert")
             continue
         except OSError as error:
             raise BadHosts(f"{path}: {error.strerror}") from None
         except ValueError as error:
             raise BadHosts(f"{path}: {error}") from None
         try:
-            return parse_hosts(text, domain, path.parent)
+            return parse_hosts(text, domain, directory)
         except (ValueError, LookupError, TypeError, AttributeError) as error:
             raise BadHosts(f"{path}: {error}") from None
     return []
 
 
-def _certificate_files(directory: Path) -> list[Host]:
-    authorities = tuple(str(path) for path in sorted(directory.glob("*.crt")))
+def _certificate_files(directory: Path, ca_pattern: str, client_pattern: str) -> list[Host]:
+    authorities = tuple(str(path) for path in sorted(directory.glob(ca_pattern)))
     certificates = tuple(
         (str(path), str(key) if (key := path.with_suffix(".key")).exists() else "")
-        for path in sorted(directory.glob("*.cert"))
+        for path in sorted(directory.glob(client_pattern))
     )
     host = Host("", authorities=authorities, certificates=certificates)
     return [host] if authorities or certificates else []

@@ -8,6 +8,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from k8slite.kubelet.images.mirrors import BadHosts, ways_to
+from k8slite.kubelet.images.node_network import current_node
 
 __all__ = ["VARIABLE", "is_loopback", "is_offline", "may_contact"]
 
@@ -28,12 +29,18 @@ def is_loopback(host: str) -> bool:
         return False
 
 
+def is_local(host: str) -> bool:
+    """Return whether a host is a loopback address, or an address inside the node's cluster."""
+    node = current_node()
+    return is_loopback(host) or (node is not None and node.contains(host))
+
+
 def may_contact(domain: str) -> bool:
     """Return whether the setting allows the registry itself or one of its mirrors."""
     if not is_offline():
         return True
     try:
         urls = [(host and host.root) or f"//{domain}" for host in ways_to(domain)]
-        return any(is_loopback(urlsplit(url).hostname or "") for url in urls)
+        return any(is_local(urlsplit(url).hostname or "") for url in urls)
     except (BadHosts, ValueError):
         return False

@@ -28,10 +28,16 @@ from k8slite.kubelet.images.archive import (
 )
 from k8slite.kubelet.images.cache import BYTES_MAX, BlobCache, Download, lock_file
 from k8slite.kubelet.images.credentials import Credential, Keyring
-from k8slite.kubelet.images.mirrors import BadHosts, ways_to
+from k8slite.kubelet.images.mirrors import BadHosts, Host, ways_to
 from k8slite.kubelet.images.offline import is_offline
 from k8slite.kubelet.images.reference import Reference
-from k8slite.kubelet.images.registry import MANIFEST_BYTES_MAX, Registry, RegistryError
+from k8slite.kubelet.images.registry import (
+    MANIFEST_BYTES_MAX,
+    Registry,
+    RegistryError,
+    is_mirror,
+    repository_at,
+)
 from k8slite.kubelet.images.store import ImageStore, StoredImage
 from raftkv.base.host import Net
 from raftkv.base.nursery import first_leaf
@@ -158,11 +164,15 @@ def _registries(
     client = partial(
         Registry, keyring=keyring, offline=is_offline(), contact_seconds=patience.contact_seconds
     )
+
+    def candidates(host: Host | None) -> Sequence[Credential | None]:
+        if host is None or not host.root:
+            return own or [None]
+        of_host = keyring.lookup(repository_at(host, reference.repository))
+        return [*([] if is_mirror(host) else own), *of_host] or [None]
+
     return [
-        [
-            client(net, reference.repository, credential, host)
-            for credential in (own if own and not (host and host.stands_for) else [None])
-        ]
+        [client(net, reference.repository, credential, host) for credential in candidates(host)]
         for host in ways_to(reference.repository.partition("/")[0])
     ]
 

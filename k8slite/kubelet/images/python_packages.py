@@ -21,6 +21,8 @@ __all__ = ["EXTRA", "Selection", "needs_of", "normal_name", "select"]
 
 REQUIREMENT: Final = re.compile(r"\s*([\w.-]*)\s*(?:\[([^\]]*)\])?")
 EXTRA: Final = re.compile(r"""extra\s*==\s*["']([^"']+)""")
+DISTUTILS_HOOK: Final = "distutils-precedence.pth"
+"""Imports setuptools' `_distutils_hack` at each start. Debian's metadata does not list the file."""
 
 
 @attrs.frozen
@@ -76,4 +78,6 @@ def _tops(packages: Iterable[Distribution]) -> frozenset[str]:
     # Debian's packages have no RECORD.
     texts = (each.read_text("RECORD") or each.read_text("top_level.txt") for each in packages)
     names = {re.split("[/,]", line)[0] for text in texts for line in (text or "").splitlines()}
+    if "_distutils_hack" in names:
+        names.add(DISTUTILS_HOOK)
     return frozenset(names - {"__pycache__"})

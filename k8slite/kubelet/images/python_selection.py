@@ -26,7 +26,7 @@ from urllib.parse import unquote, urlsplit
 import attrs
 
 from k8slite.kubelet.images.host_files import CannotBuild, walk
-from k8slite.kubelet.images.python_packages import EXTRA, needs_of, normal_name
+from k8slite.kubelet.images.python_packages import DISTUTILS_HOOK, EXTRA, needs_of, normal_name
 from k8slite.kubelet.images.python_uses import LOADERS, Uses, imports_in, strings_in
 
 __all__ = ["Choice", "choose"]
@@ -221,6 +221,7 @@ def _distribution(site: str, info: str, modules: dict[str, str]) -> _Package:
     package.modules = {modules[name] for name in tops} - {""}
     if "_distutils_hack" in package.modules:
         package.modules.add("distutils")
+        package.paths |= {f"{site}/{name}" for name in modules if name == DISTUTILS_HOOK}
     package.outside = [os.path.normpath(f"{site}/{f}") for f in files if f.startswith("../")]
     groups = re.findall(r"^\[(.+)\]", package.read("entry_points.txt"), re.MULTILINE)
     package.groups = set(groups) - {"console_scripts", "gui_scripts"}

@@ -2,7 +2,7 @@
 
 Supports Basic authentication and token servers. Redirects are followed, and each host is authorized
 on its own: it never gets the password or token of another. Registries on loopback addresses may use
-any certificate or plain HTTP, as with docker and containerd.
+any certificate or plain HTTP, as with docker and containerd. So may those at cluster addresses.
 
 https://github.com/opencontainers/distribution-spec/blob/main/spec.md
 https://distribution.github.io/distribution/spec/auth/token/
@@ -25,14 +25,16 @@ from urllib.parse import quote, urlencode, urljoin, urlsplit
 
 import orjson
 
+from k8slite.kubelet.images import advice
 from k8slite.kubelet.images.challenge import parse_challenges
 from k8slite.kubelet.images.credentials import Credential, Keyring
-from k8slite.kubelet.images.mirrors import BadHosts, Host, own_host
-from k8slite.kubelet.images.offline import is_loopback
+from k8slite.kubelet.images.mirrors import BadHosts, Host, own_host, with_certificates
+from k8slite.kubelet.images.offline import is_local
 from k8slite.kubelet.images.transport import (
     HINT,
     USER_AGENT,
     NoTls,
+    PlainHttp,
     RegistryError,
     Response,
     Transport,
@@ -67,10 +69,26 @@ class Manifest(NamedTuple):
 
 
 def base_url(domain: str) -> tuple[str, bool]:
-    """Return a registry's base URL, and whether it is on a loopback address."""
+    """Return a registry's base URL, and whether it is on this machine."""
     if domain == HUB:
         return HUB_URL, False
     return f"https://{domain}", _is_local(domain)
+
+
+def is_mirror(host: Host) -> bool:
+    """Return whether a host is another server than the registry, whose password it must not get.
+
+    A hosts.toml often lists the registry itself as a `[host]`, just to give it settings.
+    """
+    domain = host.stands_for
+    itself = base_url(domain)[0].removeprefix("https://")
+    return bool(domain) and host.netloc.removesuffix(":443") != itself.removesuffix(":443")
+
+
+def repository_at(host: Host, repository: str) -> str:
+    """Return the `HOST/PATH` under which a configured host serves an image's `DOMAIN/PATH`."""
+    prefix = urlsplit(host.root).path.removeprefix("/v2").removesuffix("/v2")
+    return f"{host.netloc}{prefix}/{repository.partition('/')[2]}"
 
 
 class Registry:
@@ -97,11 +115,12 @@ class Registry:
         domain, _, self._path = repository.partition("/")
         self._repository = repository
         self._host = host or Host("")
-        default, is_local = base_url(domain)
+        default, on_machine = base_url(domain)
         self._root = self._host.root or f"{default}/v2"
         self._netloc = urlsplit(default if not self._host.root else self._root).netloc
-        self._is_local = is_local and not self._host.root
-        self._credential = credential
+        self._is_local = on_machine and not self._host.root
+        is_withheld = credential and not credential.only_for and is_mirror(self._host)
+        self._credential = None if is_withheld else credential
         self._keyring = keyring or Keyring()
         self._authorizations: dict[str, str] = {}
         self._contexts: dict[str, ssl.SSLContext] = {}
@@ -172,9 +191,14 @@ class Registry:
         async with contextlib.AsyncExitStack() as stack:
             try:
                 response = await stack.enter_async_context(self._follow(method, url, headers))
-            except NoTls:
-                if not self._is_local or not url.startswith("https://"):
+            except NoTls as error:
+                if not url.startswith("https://"):
                     raise
+                if not self._is_local:
+                    if not isinstance(error, PlainHttp) or error.transient:
+                        raise
+                    fix = advice.for_plain_http(self._netloc, is_configured=bool(self._host.root))
+                    raise NoTls(f"{error} ({fix})", unreachable=True) from error
                 self._root = self._root.replace("https://", "http://", 1)
                 response = await stack.enter_async_context(self._open(method, path, headers))
             yield response
@@ -211,8 +235,9 @@ class Registry:
         if netloc not in self._contexts:
             try:
                 own = None if netloc == self._netloc else own_host(netloc)
-                is_local = self._is_local and _is_local(netloc)
-                self._contexts[netloc] = (own or self._host).context(verify=not is_local)
+                host = with_certificates(own or with_certificates(self._host, self._netloc), netloc)
+                verify = not (self._is_local and _is_local(netloc))
+                self._contexts[netloc] = host.context(verify=verify)
             except (OSError, BadHosts) as error:
                 raise RegistryError(f"certificates for {netloc}: {error}") from None
         return self._contexts[netloc]
@@ -230,8 +255,10 @@ class Registry:
                 realm = challenge.parameters.get("realm", "")
                 fields = {"scope": f"repository:{path}:pull"}
                 fields |= {k: v for k in ("service", "scope") if (v := challenge.parameters.get(k))}
-                token = credential.registry_token or await self._token(realm, fields, credential)
-                return f"Bearer {token}"
+                if credential.registry_token:
+                    return f"Bearer {credential.registry_token}"
+                registry = urlsplit(refusal.url).netloc
+                return f"Bearer {await self._token(realm, fields, credential, registry)}"
             if challenge.scheme == "basic" and credential.username:
                 return _basic(credential)
         return ""
@@ -242,11 +269,13 @@ class Registry:
         is_downgrade = parts.scheme == "http" and self._root.startswith("https://")
         if is_downgrade and not _is_local(parts.netloc):
             return Credential()
-        if parts.netloc == self._netloc and not self._host.stands_for:
-            return self._credential or Credential()
+        if parts.netloc == self._netloc and self._credential:
+            return self._credential
         return next(iter(self._keyring.lookup(f"{parts.netloc}/{path}")), Credential())
 
-    async def _token(self, realm: str, fields: dict[str, str], credential: Credential) -> str:
+    async def _token(
+        self, realm: str, fields: dict[str, str], credential: Credential, registry: str
+    ) -> str:
         if not realm.startswith(("https://", "http://")):
             raise RegistryError(f"{self._netloc} names no realm for tokens")
         method, url, headers, form = "GET", realm, {}, None
@@ -263,16 +292,16 @@ class Registry:
             async with self._transport.request(method, url, headers, form) as response:
                 target = _redirect_of(response)
                 if not target:
-                    return await _read_token(response)
+                    return await _read_token(response, registry)
             if origin_of(target) != origin_of(url):
                 method, headers, form = "GET", {}, None
             url = target
         raise RegistryError(f"{realm}: more than {REDIRECTS_MAX} redirects")
 
 
-async def _read_token(response: Response) -> str:
+async def _read_token(response: Response, registry: str) -> str:
     if response.status != 200:
-        raise _failure(response, await _error_body(response), "token request")
+        raise _failure(response, await _error_body(response), "token request", registry)
     try:
         document = orjson.loads(await response.read(TOKEN_BYTES_MAX))
         token = document.get("token") or document.get("access_token")
@@ -285,7 +314,7 @@ async def _read_token(response: Response) -> str:
 
 def _is_local(netloc: str) -> bool:
     try:
-        return is_loopback(urlsplit(f"//{netloc}").hostname or "")
+        return is_local(urlsplit(f"//{netloc}").hostname or "")
     except ValueError:
         return False
 
@@ -332,12 +361,14 @@ async def _error_body(response: Response) -> bytes:
         return b""
 
 
-def _failure(response: Response, body: bytes, what: str) -> RegistryError:
+def _failure(response: Response, body: bytes, what: str, registry: str = "") -> RegistryError:
+    """Describe an error response. `registry` is where to log in, if a token server sent it."""
     status, server = response.status, urlsplit(response.url).netloc
     text = f"{what}: {server} answers {_describe(status, body)}"
     if status in (401, 403):
         denied = "pull access denied, repository does not exist or may require authorization"
-        return RegistryError(f"{denied}: {text}", status=status)
+        fix = advice.for_denied(registry or server)
+        return RegistryError(f"{denied}: {text} ({fix})", status=status)
     if not _is_transient(status):
         return RegistryError(text, status=status)
     wait = retry_after_of(response.headers, time.time())

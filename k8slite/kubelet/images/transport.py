@@ -19,8 +19,9 @@ import attrs
 import trio
 
 from k8slite.client.proxy import Proxy, proxy_for, tunnel
-from k8slite.kubelet.images.mirrors import hosts_directory
-from k8slite.kubelet.images.offline import VARIABLE, is_loopback
+from k8slite.kubelet.images import advice
+from k8slite.kubelet.images.node_network import current_node
+from k8slite.kubelet.images.offline import VARIABLE, is_local, is_loopback
 from raftkv.base.host import Address, Net
 from raftkv.base.http.client import Connection, ConnectionLost, encode_request
 from raftkv.base.tls import explain, verifying_context
@@ -32,6 +33,8 @@ SILENCE_SECONDS: Final = 60.0
 """The timeout without receiving any data."""
 HINT: Final = "an image from a file: k8slite image load FILE"
 USER_AGENT: Final = "k8slite"
+NOT_TLS: Final = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
+CLIENT_CERTIFICATE_ALERTS: Final = ("_CERTIFICATE_REQUIRED", "_BAD_CERTIFICATE", "_UNKNOWN_CA")
 
 
 class RegistryError(Exception):
@@ -64,6 +67,10 @@ class NoTls(RegistryError):
     """Raised when the TLS handshake failed, for another reason than the server's certificate."""
 
 
+class PlainHttp(NoTls):
+    """Raised when the server answered the TLS handshake with something other than TLS."""
+
+
 class Response(NamedTuple):
     """A response whose body has not been read yet. Header names are in lower case."""
 
@@ -93,7 +100,7 @@ class Transport:
     """Sends the requests of one pull.
 
     `context_for` returns the TLS context for a `HOST[:PORT]`. If `offline` is true, refuse all
-    hosts but loopback addresses. `contact_seconds` is the timeout for a host's first response,
+    hosts outside this machine. `contact_seconds` is the timeout for a host's first response,
     including DNS and TLS.
     """
 
@@ -122,7 +129,7 @@ class Transport:
                 with trio.fail_after(self.contact_seconds if is_first else math.inf):
                     connection = await self._connect(url, address, is_first=is_first)
                     stack.push_async_callback(connection.aclose)
-                    with _exchange(address):
+                    with _exchange(address), _client_certificate_check(parts.netloc):
                         head = await connection.request(data)
             except trio.TooSlowError:
                 text = f"{address} does not answer within {self.contact_seconds:g} s"
@@ -131,7 +138,7 @@ class Transport:
             yield Response(url, head.status, head.headers, connection)
 
     async def _connect(self, url: str, address: Address, *, is_first: bool) -> Connection:
-        if self.offline and not is_loopback(address.host):
+        if self.offline and not is_local(address.host):
             text = f"{address} is not contacted, because {VARIABLE} is set ({HINT})"
             raise RegistryError(text, unreachable=True)
         parts = urlsplit(url)
@@ -139,19 +146,23 @@ class Transport:
             with trio.fail_after(CONNECT_SECONDS):
                 if parts.scheme == "http":
                     proxy = _proxy_for(address, "http")
-                    opening = self._open_proxy(proxy) if proxy else self.net.open_stream(address)
+                    opening = self._open_proxy(proxy) if proxy else self._open_directly(address)
                     return Connection(await opening, address)
                 context = self.context_for(parts.netloc)
                 stream = await self._open_stream(address)
                 try:
-                    return Connection(await _start_tls(stream, context, address), address)
+                    with _client_certificate_check(parts.netloc):
+                        return Connection(await _start_tls(stream, context, address), address)
                 except trio.BrokenResourceError as error:
                     raise _handshake_failure(error, url, is_first=is_first) from error
         except trio.TooSlowError:
             text = f"{address} does not answer within {CONNECT_SECONDS:g} s ({HINT})"
             raise RegistryError(text, transient=not is_first, unreachable=is_first) from None
         except OSError as error:
-            text = f"{address} cannot be reached: {error.strerror or error} ({HINT})"
+            hint = HINT
+            if is_loopback(address.host) and current_node() is None:
+                hint = f"{advice.for_unpublished(address.port)}; {HINT}"
+            text = f"{address} cannot be reached: {error.strerror or error} ({hint})"
             is_unknown = is_first and error.errno == socket.EAI_NONAME
             raise RegistryError(text, transient=not is_unknown, unreachable=is_first) from error
 
@@ -159,10 +170,15 @@ class Transport:
         """Connect to an HTTPS server, through the proxy if there is one. Raises OSError."""
         proxy = _proxy_for(address, "https")
         if proxy is None:
-            return await self.net.open_stream(address)
+            return await self._open_directly(address)
         stream = await self._open_proxy(proxy)
         await tunnel(stream, address, proxy)
         return stream
+
+    async def _open_directly(self, address: Address) -> trio.abc.Stream:
+        # RFC 6761 reserves NAME.localhost for loopback, but many resolvers do not know it.
+        host = "localhost" if address.host.endswith(".localhost") else address.host
+        return await self.net.open_stream(Address(host, address.port))
 
     async def _open_proxy(self, proxy: Proxy) -> trio.abc.Stream:
         try:
@@ -181,6 +197,8 @@ def origin_of(url: str) -> str:
 
 
 def _proxy_for(address: Address, scheme: str) -> Proxy | None:
+    if is_local(address.host):
+        return None
     try:
         return proxy_for(address, os.environ, scheme)
     except ValueError as error:
@@ -216,11 +234,30 @@ def _handshake_failure(error: Exception, url: str, *, is_first: bool) -> Registr
     if isinstance(cause, ssl.SSLCertVerificationError):
         return RegistryError(
             f"the certificate of {host} is not trusted: {cause.verify_message} "
-            f"(a private CA belongs in {hosts_directory()}/{host}/ca.crt)"
+            f"({advice.for_untrusted(host, cause)})"
         )
     was_cut = not isinstance(cause, ssl.SSLError) or isinstance(cause, ssl.SSLEOFError)
     text = f"{host}: the TLS handshake failed: {_reason(error)}"
-    return NoTls(text, transient=was_cut or not is_first, unreachable=is_first)
+    kind = PlainHttp if getattr(cause, "reason", "") in NOT_TLS else NoTls
+    return kind(text, transient=was_cut or not is_first, unreachable=is_first)
+
+
+@contextlib.contextmanager
+def _client_certificate_check(host: str) -> Iterator[None]:
+    """Explain a server's demand for a client certificate.
+
+    TLS 1.2 reports it during the handshake, but TLS 1.3 only with the first response.
+    """
+    try:
+        yield
+    except (trio.BrokenResourceError, ConnectionLost) as error:
+        cause: BaseException | None = error
+        while cause is not None and not isinstance(cause, ssl.SSLError):
+            cause = cause.__cause__ or cause.__context__
+        if cause is None or not (cause.reason or "").endswith(CLIENT_CERTIFICATE_ALERTS):
+            raise
+        text = f"{host}: {explain(cause)} ({advice.for_client_certificate(host)})"
+        raise RegistryError(text) from error
 
 
 def _reason(error: BaseException) -> str:

@@ -49,10 +49,13 @@ def kernel_hostname(pod: Obj, node_name: str, cluster_domain: str) -> str:
     return full
 
 
-def resolv_conf(pod: Obj, *, cluster_dns: Sequence[str], cluster_domain: str, machine: str) -> str:
+def resolv_conf(
+    pod: Obj, *, cluster_dns: Sequence[str], cluster_domain: str, machine: str, node_dns: str = ""
+) -> str:
     """Generate a pod's resolv.conf from `dnsPolicy` and `dnsConfig`.
 
-    `machine` is the content of the node's own file.
+    `machine` is the content of the node's own file. `node_dns` replaces those of its name servers
+    that pods cannot reach.
     """
     spec = pod["spec"]
     policy = spec.get("dnsPolicy", "ClusterFirst")
@@ -67,7 +70,12 @@ def resolv_conf(pod: Obj, *, cluster_dns: Sequence[str], cluster_domain: str, ma
         servers, search, options = list(cluster_dns), own + search, ["ndots:5"]
     elif cluster_dns:
         # The node's DNS server asks the machine's servers from the machine's own network.
-        servers = [each if _is_reached(each) else cluster_dns[0] for each in servers or [""]]
+        # A DNS add-on always uses it, to resolve the host's name too. The address of the cluster's
+        # DNS Service would lead the add-on back to itself.
+        forwarder = node_dns or cluster_dns[0]
+        if not servers or (node_dns and _is_dns_add_on(pod)):
+            servers = [forwarder]
+        servers = [each if _is_reached(each) else forwarder for each in servers]
     extra = spec.get("dnsConfig") or {}
     servers += extra.get("nameservers") or []
     search += extra.get("searches") or []
@@ -80,6 +88,10 @@ def resolv_conf(pod: Obj, *, cluster_dns: Sequence[str], cluster_domain: str, ma
     lines += [f"nameserver {server}" for server in dict.fromkeys(servers)]
     lines += [f"options {' '.join(options)}"] if options else []
     return "\n".join(lines) + "\n"
+
+
+def _is_dns_add_on(pod: Obj) -> bool:
+    return (pod["metadata"].get("labels") or {}).get("k8s-app") in ("kube-dns", "coredns")
 
 
 def _is_reached(server: str) -> bool:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
+import ssl
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -37,6 +38,7 @@ class FakeRegistry:
     asked: list[str] = attrs.field(factory=list)
     seen: set[str] = attrs.field(factory=set)
     port: int = 0
+    scheme: str = "http"
     challenges: str = "{}"
     """The lines of WWW-Authenticate, with `{}` for the one that works."""
     script: Any = lambda method, path, headers: None
@@ -117,7 +119,7 @@ def _handler(registry: FakeRegistry) -> type[BaseHTTPRequestHandler]:
                 scope = f'scope="repository:{path.split("/")[2]}:pull"'
                 how = {
                     "basic": 'Basic realm="here"',
-                    "bearer": f'Bearer realm="http://{registry.domain}/token",{scope}',
+                    "bearer": f'Bearer realm="{registry.scheme}://{registry.domain}/token",{scope}',
                 }
                 headers = {"WWW-Authenticate": registry.challenges.format(how[registry.auth])}
                 self.refuse(401, "UNAUTHORIZED", "authentication required", headers)
@@ -201,10 +203,29 @@ def _handler(registry: FakeRegistry) -> type[BaseHTTPRequestHandler]:
     return Handler
 
 
+class _Server(ThreadingHTTPServer):
+    tls: ssl.SSLContext | None = None
+
+    def finish_request(self, request: Any, client_address: Any) -> None:
+        if self.tls is None:
+            super().finish_request(request, client_address)
+            return
+        with contextlib.suppress(OSError):
+            try:
+                with self.tls.wrap_socket(request.dup(), server_side=True) as secure:
+                    super().finish_request(secure, client_address)
+            except ssl.SSLError:
+                while request.recv(4096):  # A reset could overtake the TLS alert.
+                    pass
+
+
 @contextlib.contextmanager
-def open_registry(**how: Any) -> Iterator[FakeRegistry]:
+def open_registry(tls: ssl.SSLContext | None = None, **how: Any) -> Iterator[FakeRegistry]:
     registry = FakeRegistry(**how)
-    server = ThreadingHTTPServer(("127.0.0.1", 0), _handler(registry))
+    server = _Server(("127.0.0.1", 0), _handler(registry))
+    if tls is not None:
+        server.tls = tls
+        registry.scheme = "https"
     server.daemon_threads = True
     registry.port = server.server_address[1]
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.02})

@@ -6,6 +6,7 @@ import pytest
 
 from k8slite.kubelet.images.build import CannotBuild, Recipe
 from k8slite.kubelet.images.python_app import python_recipe
+from k8slite.kubelet.images.python_packages import select
 from k8slite.kubelet.images.python_selection import choose
 from k8slite.kubelet.images.python_uses import uses_of_source
 
@@ -79,6 +80,18 @@ def test_a_package_that_runs_at_each_start_stays(site):
     install(site, "hook", "import base", files=["hook.pth"])
     (site / "hook.pth").write_text("import hook")
     assert taken(site, "") == {"hook", "base"}
+
+
+def test_the_startup_hook_of_debians_setuptools_goes_with_it(site):
+    info = install(site, "setuptools")
+    (info / "RECORD").unlink()
+    (info / "top_level.txt").write_text("_distutils_hack\nsetuptools\n")
+    (site / "_distutils_hack").mkdir()
+    (hook := site / "distutils-precedence.pth").write_text("import _distutils_hack")
+    for name, is_left_out in (("plain", True), ("setuptools", False)):
+        choice = choose(uses_of_source(f"import {name}", ""), (), [str(site)], [])
+        assert (str(hook) in choice.skipped) == is_left_out
+        assert (hook.name in select([name], [str(site)]).unneeded) == is_left_out
 
 
 def test_an_editable_project_comes_only_if_it_is_imported(site, tmp_path):

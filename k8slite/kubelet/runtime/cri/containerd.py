@@ -25,7 +25,6 @@ import attrs
 import trio
 
 from k8slite.kubelet.images.export import write_archive
-from k8slite.kubelet.images.mirrors import hosts_directory
 from k8slite.kubelet.images.store import StoredImage
 from k8slite.kubelet.runtime.cri.containerd_files import config_of, socket_of
 from k8slite.kubelet.runtime.interface import RuntimeFailure
@@ -105,6 +104,11 @@ class Containerd:
     def data(self) -> Path:
         """Images and containers' file systems. Images are kept when a node is cleaned up."""
         return self.root_dir / "containerd"
+
+    @property
+    def registries(self) -> Path:
+        """The directory of hosts.toml files, which the kubelet updates before each pull."""
+        return self.root_dir / "runtime" / "certs.d"
 
     async def ensure(self) -> None:
         """Start containerd unless it is already running. Raises RuntimeFailure or OSError."""
@@ -191,7 +195,7 @@ class Containerd:
             "socket": self.socket,
             "plugins": plugins,
             "networks": networks,
-            "registries": hosts_directory(),
+            "registries": self.registries,
             "runc": runc,
             "runc_state": runtime / "runc-state",
         }

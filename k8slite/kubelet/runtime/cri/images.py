@@ -15,11 +15,14 @@ from typing import Any, Final
 import attrs
 import trio
 
-from k8slite.kubelet.images.credentials import Credential
+from k8slite.kubelet.images import advice
+from k8slite.kubelet.images.containerd_hosts import write_hosts
+from k8slite.kubelet.images.credentials import Credential, Keyring
 from k8slite.kubelet.images.garbage import Candidate, Plan, Policy, make_plan
-from k8slite.kubelet.images.offline import VARIABLE, may_contact
+from k8slite.kubelet.images.mirrors import BadHosts, ways_to
+from k8slite.kubelet.images.offline import VARIABLE, is_loopback, may_contact
 from k8slite.kubelet.images.reference import parse_reference
-from k8slite.kubelet.images.registry import HINT
+from k8slite.kubelet.images.registry import HINT, repository_at
 from k8slite.kubelet.images.store import ImageConfig, ImageStore, StoredImage
 from k8slite.kubelet.runtime.cri.client import CriClient
 from k8slite.kubelet.runtime.cri.config import image_of
@@ -60,6 +63,8 @@ class CriImages:
     _giving: trio.Lock = attrs.field(factory=trio.Lock)
     _seen: dict[str, float] = attrs.field(factory=dict)
     _used: dict[str, float] = attrs.field(factory=dict)
+    registries: Path | None = attrs.field(default=None, kw_only=True)
+    """Where the node's own containerd reads hosts.toml files; None for an external runtime."""
 
     @property
     def store(self) -> ImageStore:
@@ -128,9 +133,13 @@ class CriImages:
         if not may_contact(domain := name.partition("/")[0]):
             raise RuntimeFailure(f"{domain} is not contacted, because {VARIABLE} is set ({HINT})")
         failure: RuntimeFailure | None = None
-        own = tuple(each for each in credentials if not each.only_for)
-        for credential in own or (None,):
-            auth = None if credential is None else _auth_config(credential)
+        try:
+            if self.registries is not None:
+                write_hosts(self.registries, domain)
+            auths = _auth_configs(parse_reference(image).repository, credentials)
+        except (BadHosts, OSError) as error:
+            raise RuntimeFailure(str(error)) from error
+        for auth in auths:
             try:
                 answer = await self.client.call(
                     "PullImage", image=MESSAGES["ImageSpec"](image=name), auth=auth
@@ -142,7 +151,9 @@ class CriImages:
             if found is not None:
                 return image_of(found)
             failure = RuntimeFailure(f"image {image} was removed while it was pulled")
-        raise RuntimeFailure(f"{failure} ({HINT})") from None
+        host, _, port = domain.rpartition(":")
+        hint = f"{advice.for_unpublished(port)}; {HINT}" if is_loopback(host) else HINT
+        raise RuntimeFailure(f"{failure} ({hint})") from None
 
     async def list(self) -> list[Image]:
         """Return the images of the runtime, and of our store."""
@@ -203,9 +214,25 @@ class CriImages:
         return plan
 
 
-def _auth_config(credential: Credential) -> Any:
+def _auth_configs(repository: str, credentials: Sequence[Credential]) -> list[Any]:
+    """Return the AuthConfig of each attempt, since CRI takes only one. Raises BadHosts."""
+    keyring = Keyring()
+    for each in credentials:
+        if each.only_for:
+            keyring.add({each.only_for: each})
+    for_mirrors = [
+        _auth_config(credential, host.root)
+        for host in ways_to(repository.partition("/")[0])
+        if host and host.root
+        for credential in keyring.lookup(repository_at(host, repository))
+    ]
+    own = [_auth_config(each) for each in credentials if not each.only_for]
+    return [*for_mirrors, *(own or [None])]
+
+
+def _auth_config(credential: Credential, server: str = "") -> Any:
     fields = attrs.asdict(credential, filter=attrs.filters.exclude("only_for"))
-    return MESSAGES["AuthConfig"](**fields)
+    return MESSAGES["AuthConfig"](**fields, server_address=server)
 
 
 def _is_pause(image: Any) -> bool:

@@ -106,7 +106,8 @@ ListImagesRequest:
 ListImagesResponse: images=1 Image*
 ImageStatusRequest: image=1 ImageSpec
 ImageStatusResponse: image=1 Image
-AuthConfig: username=1 string, password=2 string, identity_token=5 string, registry_token=6 string
+AuthConfig: username=1 string, password=2 string, server_address=4 string, \
+identity_token=5 string, registry_token=6 string
 PullImageRequest: image=1 ImageSpec, auth=2 AuthConfig, sandbox_config=3 PodSandboxConfig
 PullImageResponse: image_ref=1 string
 RemoveImageRequest: image=1 ImageSpec

@@ -67,6 +67,7 @@ async def open_cri_runtime(
                 volumes,
                 partial(import_image, socket, temporary=images.temporary),
                 partial(export_image, socket),
+                registries=own.registries if own else None,
             )
             runtime = CriRuntime(root, host, client, calls, volumes, own)
             await runtime.learn_name()
