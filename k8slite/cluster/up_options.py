@@ -13,7 +13,16 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 
 from k8slite.cluster.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, NODE_POOLS
-from k8slite.cluster.option_types import FILE, PATH, PORTS, SCALAR, SWITCH, WORDS, assignments
+from k8slite.cluster.option_types import (
+    FILE,
+    PATH,
+    PORTS,
+    SCALAR,
+    SWITCH,
+    WORDS,
+    assignments,
+    joined,
+)
 from k8slite.grammar.fields import BOOLEAN, TEXT, Type, choice, integer, matching
 
 if TYPE_CHECKING:
@@ -184,6 +193,14 @@ class UpOptions:
         PODS,
         assignments(WORDS),
         "registry mirror to try first, such as docker.io=https://mirror.example.com",
+        action=_Joined,
+        metavar="LIST",
+    )
+    host_loopback_ports: str = flag(
+        PODS,
+        joined(SCALAR),
+        "TCP ports on this machine's localhost that pods may reach at host.k8slite.internal, "
+        "such as 5432,8080",
         action=_Joined,
         metavar="LIST",
     )

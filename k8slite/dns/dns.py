@@ -53,6 +53,8 @@ class DnsConfig:
     resolv_conf: str = "/etc/resolv.conf"
     upstream_port: int = 53
     open_socket: OpenSocket = open_socket
+    host_address: Callable[[], str] | None = None
+    """Returns the current address of `host.k8slite.internal`."""
 
 
 class Dns:
@@ -84,7 +86,7 @@ async def open_dns(
     Raises OSError if the address is not available. See `Keeper` for `on_add_on`.
     """
     datagrams, connections = bind(config.listen.host, config.listen.port)
-    zone = Zone(config.domain, config.cluster_ip)
+    zone = Zone(config.domain, config.cluster_ip, config.host_address)
     services, slices = informers.of(SERVICES), informers.of(ENDPOINT_SLICES)
     namespaces = informers.of(NAMESPACES)
     services.add_handler(zone.service_changed)

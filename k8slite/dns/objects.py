@@ -45,6 +45,8 @@ MANAGER: Final = "kube-proxy"
 POLICY: Final = "f:internalTrafficPolicy"
 RETRY_SECONDS: Final = 5.0
 LOOK_SECONDS: Final = 300.0
+UNINSTALL_SECONDS: Final = 10.0
+"""How long an add-on's Service stays deleted, since `helm uninstall --wait` must see it gone."""
 
 
 @attrs.frozen
@@ -103,6 +105,9 @@ def service(place: Place) -> Obj:
 
 def endpoint_slice(place: Place, owner: Obj) -> Obj:
     """Return the EndpointSlice of one node."""
+    # Proxies match ports by name, and an add-on may have renamed those of the Service.
+    ports = owner.get("spec", {}).get("ports") or ()
+    names = {(each["port"], each.get("protocol")): each.get("name", "") for each in ports}
     pod = {"kind": "Pod", "namespace": NAMESPACE, "name": f"{NAME}-{place.node}"}
     return {
         "apiVersion": "discovery.k8s.io/v1",
@@ -129,8 +134,12 @@ def endpoint_slice(place: Place, owner: Obj) -> Obj:
             }
         ],
         "ports": [
-            {"name": name, "port": place.target_of(name), "protocol": protocol}
-            for name, _, protocol in place.ports()
+            {
+                "name": names.get((number, protocol), name),
+                "port": place.target_of(name),
+                "protocol": protocol,
+            }
+            for name, number, protocol in place.ports()
         ],
     }
 
@@ -204,6 +213,8 @@ class Keeper:
         wanted = service(self._place)
         there = self._services.get(f"{NAMESPACE}/{NAME}")
         if there is None:
+            if self._has_add_on:
+                await trio.sleep(UNINSTALL_SECONDS)
             await self._create(SERVICES, wanted)
             return
         if there["metadata"].get("deletionTimestamp"):

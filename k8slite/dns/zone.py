@@ -6,6 +6,7 @@
     _PORT._PROTOCOL.SERVICE.NAMESPACE.svc...  a named port (SRV)
     1-2-3-4.NAMESPACE.pod.DOMAIN              the address in the name
     4.3.2.1.in-addr.arpa                      reverse lookup (PTR)
+    host.k8slite.internal                     the host; not part of the specification
 
 Parents of existing names exist too. Queries for them return NODATA instead of NXDOMAIN, which
 resolvers may apply to all names below.
@@ -16,7 +17,7 @@ Changes only mark a service as changed; its records are computed with the next q
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from k8slite.api.meta import Obj
@@ -24,6 +25,7 @@ from k8slite.api.meta import Obj
 __all__ = ["Answer", "Record", "Zone"]
 
 SERVICE_NAME_LABEL: Final = "kubernetes.io/service-name"
+HOST_NAME: Final = "host.k8slite.internal"
 SPECIFICATION: Final = "1.1.0"
 REVERSE_4: Final = ".in-addr.arpa"
 REVERSE_6: Final = ".ip6.arpa"
@@ -78,10 +80,13 @@ class _Service(NamedTuple):
 class Zone:
     """The DNS records of a cluster domain such as "cluster.local".
 
-    `server` is the address of the DNS server.
+    `server` is the address of the DNS server. `host_address` returns the host's current address.
     """
 
-    def __init__(self, domain: str, server: str) -> None:
+    def __init__(
+        self, domain: str, server: str, host_address: Callable[[], str] | None = None
+    ) -> None:
+        self._host_address = host_address
         self.domain = domain.lower().strip(".")
         self._server = server
         self._services: dict[Key, Obj] = {}
@@ -146,6 +151,8 @@ class Zone:
     def _find(self, name: str, type_: str, depth: int) -> Answer | None:
         if name.endswith((REVERSE_4, REVERSE_6)):
             return self._lookup_address(name, type_)
+        if name == HOST_NAME and self._host_address is not None:
+            return self._give(name, {"A": [self._host_address()]}, type_)
         if name == self.domain:
             return self._give(name, self._apex(), type_)
         if not name.endswith("." + self.domain):

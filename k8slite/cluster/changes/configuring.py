@@ -15,6 +15,7 @@ __all__ = [
 
 CHANGEABLE: Final = (
     "control_planes", "nodes", "vacant", "publish", "registry_mirrors", "node_settings",
+    "host_loopback_ports",
 )  # fmt: skip
 IMPLIED: Final = ("name", "user_namespace", "runtime_endpoint", "etcd_servers")
 
@@ -52,9 +53,12 @@ def with_changeable(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
     names = [node.name for node in nodes if node.name]
     if len(set(names)) < len(names):
         raise InvalidSpec("two nodes would have one name: run the command again")
-    mirrors = wanted.registry_mirrors
     return attrs.evolve(
-        old, publish=wanted.publish, registry_mirrors=mirrors, node_settings=tuple(nodes)
+        old,
+        publish=wanted.publish,
+        registry_mirrors=wanted.registry_mirrors,
+        host_loopback_ports=wanted.host_loopback_ports,
+        node_settings=tuple(nodes),
     )
 
 

@@ -13,6 +13,7 @@ __all__ = ["UMASK", "add_system_directories", "cluster_environment"]
 
 SYSTEM_DIRECTORIES: Final = ("/usr/local/sbin", "/usr/sbin", "/sbin")
 """Where iptables, nft and runc are. Debian leaves them out of a non-root user's PATH."""
+PATHS: Final = ("K8SLITE_REGISTRY_CONFIG", "DOCKER_CONFIG", "REGISTRY_AUTH_FILE")
 UMASK: Final = 0o022
 """The umask of a cluster's processes, since containers of any user read what kubelets write.
 
@@ -37,4 +38,6 @@ def own_script() -> Path:
 
 def cluster_environment(layout: Layout) -> dict[str, str]:
     """The environment variables of a cluster's processes."""
-    return {**os.environ, MARK: str(layout.root), "PYTHONUTF8": "1"}
+    # They run in another directory, where a relative path would silently name a missing file.
+    paths = {name: os.path.abspath(os.environ[name]) for name in PATHS if os.environ.get(name)}
+    return {**os.environ, **paths, MARK: str(layout.root), "PYTHONUTF8": "1"}

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from k8slite.api.meta import Obj
     from k8slite.client.client import Client
     from k8slite.client.informer import SharedInformers
+    from k8slite.cluster.nodes.host_access import HostAccess
     from k8slite.dns.dns import Dns, DnsConfig
     from k8slite.network.announce import Announcer
     from k8slite.network.netns_thread import NetnsThread
@@ -77,9 +78,11 @@ async def open_proxy(context: Context) -> AsyncIterator[Running]:
             open_proxy_over(informers, config, writer, followers, node)
         )
         proxy.metrics.include(client.metrics)
-        names = _Names(context)
+        access = _host_access(context)
+        names = _Names(context, lambda: access.address if access else context.place.host)
         nursery.start_soon(names.run, client, informers)
-        others: list[Enforcer | Gate | Announcer | PodPorts] = [
+        others: list[Enforcer | Gate | Announcer | PodPorts | HostAccess] = [
+            *([access] if access else []),
             *_enforcers(context, informers),
             *_announcers(context, informers),
         ]
@@ -117,6 +120,15 @@ def _enforcers(context: Context, informers: SharedInformers) -> list[Enforcer | 
     balancer = ApiBalancer(place.host, place.port, servers) if context.spec.metrics else None
     enforcers = [Enforcer(informers, node, PolicyWriter(family), balancer) for family in families]
     return [*enforcers, Gate(enforcers)]
+
+
+def _host_access(context: Context) -> HostAccess | None:
+    """Create the node's access to the host, unless its pods share the host's network."""
+    if not context.spec.bridged:
+        return None
+    from k8slite.cluster.nodes.host_access import HostAccess
+
+    return HostAccess(context, _host_sockets(context))
 
 
 def _announcers(context: Context, informers: SharedInformers) -> list[Announcer]:
@@ -227,8 +239,9 @@ async def _open_pod_ports(context: Context, client: Client) -> AsyncIterator[Pod
 class _Names:
     """The node's DNS server. Retries until it can start."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: Context, host_address: Callable[[], str]) -> None:
         self._context = context
+        self._host_address = host_address
         self.dns: Dns | None = None
         self.problems: list[str] = []
 
@@ -274,12 +287,13 @@ class _Names:
             cluster_ip=place.dns_address,
             metrics_port=DNS_METRICS_PORT if self._context.spec.metrics else 0,
             high_port=0 if bridged else HIGH_DNS_PORT,
-            open_socket=self._outside() if bridged else open_socket,
+            host_address=self._host_address,
+            open_socket=_host_sockets(self._context) if bridged else open_socket,
         )
 
-    def _outside(self) -> Callable[[int, int], socket.socket]:
-        abroad = self._context.abroad
-        return _outer_socket if abroad is None else abroad.socket
+
+def _host_sockets(context: Context) -> Callable[[int, int], socket.socket]:
+    return _outer_socket if context.abroad is None else context.abroad.socket
 
 
 def _outer_socket(family: int, kind: int) -> socket.socket:

@@ -115,7 +115,7 @@ def new_spec(
         node_settings=getattr(arguments, "node_settings", None) or (),
     )
     check_store(spec)
-    lists = spec.publish, spec.registry_mirrors, spec.cert_sans
+    lists = spec.publish, spec.registry_mirrors, spec.cert_sans, spec.host_loopback_ports
     if any((*lists, spec.node_settings, spec.service_node_port_range, before)):
         from k8slite.cluster.options.settling import settled, with_numbered_nodes
 

@@ -165,6 +165,11 @@ def _check_words(spec: ClusterSpec) -> None:
     for name in filter(None, spec.cert_sans.split(",")):
         if not re.fullmatch(r"(\*\.)?[-_.:A-Za-z0-9]{1,253}", name):
             raise InvalidSpec(f"--cert-sans: {name!r} is neither a host name nor an address")
+    for port in filter(None, spec.host_loopback_ports.split(",")):
+        if not re.fullmatch(r" *[0-9]{1,5} *", port) or not 0 < int(port) <= 65535:
+            raise InvalidSpec(f"--host-loopback-ports: {port!r} must be a port from 1 to 65535")
+        if spec.proxy == "none":
+            raise InvalidSpec("--host-loopback-ports needs the built-in proxy: omit --proxy none")
     if ports := spec.service_node_port_range:
         match = re.fullmatch(r"([0-9]{1,5})-([0-9]{1,5})", ports)
         if not match or not 0 < int(match[1]) <= int(match[2]) <= 65535:

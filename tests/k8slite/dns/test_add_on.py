@@ -18,7 +18,7 @@ COREDNS = {
     "spec": {
         "selector": {"k8s-app": "kube-dns"},
         "ports": [
-            {"name": "dns", "port": 53, "protocol": "UDP", "targetPort": 53},
+            {"name": "udp-53", "port": 53, "protocol": "UDP", "targetPort": 53},
             {"name": "metrics", "port": 9153, "protocol": "TCP"},
         ],
     },
@@ -38,7 +38,8 @@ def slice_of(pod):
     }
 
 
-async def test_coredns_is_installed_and_removed():
+async def test_coredns_is_installed_and_removed(monkeypatch):
+    monkeypatch.setattr("k8slite.dns.objects.UNINSTALL_SECONDS", 0.1)
     host, told = OsHost("node-1"), []
 
     async def service():
@@ -49,10 +50,15 @@ async def test_coredns_is_installed_and_removed():
         return any(each["metadata"]["name"] == "kube-dns-node-1" for each in slices)
 
     async def is_released():
-        return await we_serve() and "f:ports" not in json.dumps(await service())
+        found = await service()
+        return found and await we_serve() and "f:ports" not in json.dumps(found)
 
     async def is_noticed():
         return told
+
+    async def has_new_port_name():
+        own = await api.get(ENDPOINT_SLICES, "kube-dns-node-1", "kube-system")
+        return "udp-53" in [port["name"] for port in own["ports"]]
 
     async def is_handed_over():
         return not await we_serve()
@@ -73,6 +79,7 @@ async def test_coredns_is_installed_and_removed():
             assert (await api.raw("PATCH", path, body, content_type=apply)).status == 200
             await until(is_noticed)
             assert await we_serve(), "no pod of CoreDNS is ready"
+            await until(has_new_port_name)
 
             await api.create(ENDPOINT_SLICES, slice_of("coredns-x7k2p"))
             await until(is_handed_over)
