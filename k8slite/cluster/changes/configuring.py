@@ -68,7 +68,12 @@ def with_ports_of(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
     for number, node in enumerate(old.node_settings, 1):
         other = wanted.settings_of(number) if number in kept else None
         nodes.append(attrs.evolve(node, publish=other.publish if other else ""))
-    return attrs.evolve(old, publish=wanted.publish, node_settings=tuple(nodes))
+    return attrs.evolve(
+        old,
+        publish=wanted.publish,
+        host_loopback_ports=wanted.host_loopback_ports,
+        node_settings=tuple(nodes),
+    )
 
 
 def capacity_of(spec: ClusterSpec, number: int) -> dict[str, str]:

@@ -182,6 +182,10 @@ class Requests:
             is_outdated = numbers if new.has_fleet else child.component.number in numbers
             if is_outdated and child.alive and not child.paused:
                 await self._restart(child)
+        if old.host_loopback_ports != new.host_loopback_ports:
+            for child in self._of("proxy"):
+                if child.alive and not child.paused:
+                    await self._restart(child)
 
     # --- scale ----------------------------------------------------------------------------------
 

@@ -129,7 +129,7 @@ def _cluster_mirrors(domain: str, environ: Mapping[str, str]) -> list[str]:
     mirrors: dict[str, list[str]] = json.loads(environ.get(CLUSTER_MIRRORS) or "{}")
     if domain in mirrors:
         return mirrors[domain]
-    return [] if os.path.exists(directory_of(domain, environ) / FILE) else mirrors.get("*", [])
+    return [] if os.path.isdir(directory_of(domain, environ)) else mirrors.get("*", [])
 
 
 def with_certificates(host: Host, netloc: str) -> Host:
