@@ -14,7 +14,7 @@ from math import inf
 
 import trio
 
-BATCH_BYTES = 512 * 1024
+BATCH_BYTES = 1020 * 1024  # with its frame headers, a batch still fits into 1 MiB
 BULK_BYTES = 1024 * 1024
 PAUSE_SECONDS = 0.003
 GAP_SECONDS = 0.1

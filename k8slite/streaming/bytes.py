@@ -84,11 +84,16 @@ class ByteStream:
 
     async def send(self, data: bytes) -> None:
         """Send data, one task at a time. Raises HangUp if the connection is broken."""
-        async with self._turn:
-            try:
-                await self._send(data)
-            except BROKEN as error:
-                raise HangUp(str(error)) from None
+        try:
+            self._turn.acquire_nowait()  # saves a pass through the scheduler
+        except trio.WouldBlock:
+            await self._turn.acquire()
+        try:
+            await self._send(data)
+        except BROKEN as error:
+            raise HangUp(str(error)) from None
+        finally:
+            self._turn.release()
 
     async def send_eof(self) -> None:
         """Tell the peer that no more data will come, if the connection can do that."""
@@ -124,7 +129,8 @@ class Endpoint:
 
 async def _receive_batch(stream: trio.abc.Stream, *, merge: bool) -> bytes:
     if isinstance(stream, TlsStream):
-        return await stream.receive_records(BATCH_BYTES, merge=merge)
+        # Framing and encryption enlarge a batch, and it should still take only one read.
+        return await stream.receive_records(2 * BATCH_BYTES, merge=merge)
     return bytes(await streams.receive(stream, BATCH_BYTES))
 
 
@@ -160,7 +166,7 @@ async def relay(client: ByteStream, server: ByteStream) -> None:
     """Copy data in both directions until the client disconnects, or shortly after the server has
     closed its side.
 
-    Each direction buffers at most one batch, so a slow reader blocks the sender.
+    Each direction buffers at most two batches, so a slow reader blocks the sender.
     """
 
     async def to_server() -> None:

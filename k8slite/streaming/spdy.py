@@ -257,5 +257,15 @@ class Writer:
         return struct.pack(">II", stream_id, (_FIN if fin else 0) << 24 | len(data)) + data
 
 
+def data_frames(stream_id: int, data: bytes, frame_bytes: int) -> bytes:
+    """Encode data as frames of at most `frame_bytes` each, copying it only once."""
+    view = memoryview(data)
+    parts: list[bytes | memoryview] = []
+    for start in range(0, len(view), frame_bytes):
+        part = view[start : start + frame_bytes]
+        parts += struct.pack(">II", stream_id, len(part)), part
+    return b"".join(parts)
+
+
 def _control_frame(kind: int, body: bytes, flags: int = 0) -> bytes:
     return struct.pack(">HHI", 0x8000 | _VERSION, kind, flags << 24 | len(body)) + body

@@ -40,12 +40,8 @@ class SpdyStream:
             return
         if self.is_sent:
             raise HangUp("the stream is closed")
-        frames = [
-            self._session.writer.data(self.stream_id, data[start : start + SEND_BYTES])
-            for start in range(0, len(data), SEND_BYTES)
-        ]
         self._session.touch()
-        await self._session.write(b"".join(frames))
+        await self._session.write(spdy.data_frames(self.stream_id, data, SEND_BYTES))
 
     async def send_eof(self) -> None:
         """Close the sending side of the stream. Raises HangUp."""

@@ -31,7 +31,7 @@ class Pipe:
         Only bulk transfers do this, because a non-root user has a quota for all pipe buffers.
         """
         try:
-            fcntl.fcntl(self._stream.fileno(), fcntl.F_SETPIPE_SZ, 2 * BATCH_BYTES)
+            fcntl.fcntl(self._stream.fileno(), fcntl.F_SETPIPE_SZ, BATCH_BYTES)
         except OSError:  # a terminal, or the quota is used up
             return False
         return True
