@@ -34,15 +34,22 @@ def deleted_if_killed(name: str, layout: Layout) -> Iterator[None]:
         stderr=subprocess.DEVNULL,
         start_new_session=True,
     )
-    word = b"done\n"
     try:
         yield
-    except stop.CannotEnd as error:
-        if isinstance(error.__cause__, CodeChanged):
-            word = b""  # only a new process can load the code that deletes the cluster
-        raise
     finally:
-        janitor.communicate(word)
+        janitor.communicate(b"done\n")
+
+
+def delete_now(name: str, layout: Layout) -> None:
+    """Delete a cluster, in a new process if an upgrade has replaced our code. Raises CannotEnd."""
+    try:
+        stop.delete(name, layout)
+    except stop.CannotEnd as error:
+        if not isinstance(error.__cause__, CodeChanged):
+            raise
+        command = module_command("k8slite.cluster.janitor", name, str(layout.root))
+        if subprocess.run(command, capture_output=True, check=False).returncode:
+            raise
 
 
 def main(name: str, root: str) -> None:

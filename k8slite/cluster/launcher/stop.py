@@ -67,9 +67,11 @@ def end(name: str, layout: Layout) -> tuple[lock.Lock, bool]:
     try:
         was_running = _stop_supervisor(layout)
         layout.lock.parent.mkdir(mode=0o700, exist_ok=True)
-        held = lock.take(layout.lock)
-        lost = bool(cleanup.strays(layout))
-        cleanup.clean(name, layout)
+        with contextlib.ExitStack() as on_failure:
+            held = on_failure.enter_context(lock.take(layout.lock))
+            lost = bool(cleanup.strays(layout))
+            cleanup.clean(name, layout)
+            on_failure.pop_all()
     except lock.Held as error:
         raise CannotEnd(f"cluster {name!r} is being started: {error}; try again") from error
     except PermissionError as error:

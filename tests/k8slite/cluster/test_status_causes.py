@@ -8,8 +8,10 @@ import signal
 
 import pytest
 
-from k8slite.cluster import control
-from k8slite.pinned_code import PACKAGES
+from k8slite.cluster import control, janitor
+from k8slite.cluster.launcher import cleanup
+from k8slite.cluster.layout import Layout
+from k8slite.pinned_code import PACKAGES, CodeChanged
 from tests.k8slite.cluster.real import cluster
 from tests.ordinary import PROJECT, as_user, make_home
 from tests.waiting import eventually
@@ -75,6 +77,18 @@ def test_changed_code_is_named_and_never_loaded(made):
     made.must("start")
     made.must("wait")
     assert made.has("before")
+
+
+def test_a_command_with_outdated_code_still_deletes_its_temporary_cluster(tmp_path, monkeypatch):
+    def refuse(*_):
+        raise CodeChanged(CHANGED)
+
+    monkeypatch.setenv("K8SLITE_HOME", str(tmp_path / "home"))
+    monkeypatch.setattr(cleanup, "clean", refuse)
+    layout = Layout(tmp_path / "home" / "temporary")
+    layout.claim("temporary")
+    janitor.delete_now("temporary", layout)
+    assert not layout.root.exists()
 
 
 def test_errors_that_no_log_has_and_dead_dns_are_named(made):

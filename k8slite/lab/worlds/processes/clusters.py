@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from k8slite.cloud import disks
 from k8slite.cluster import control
 from k8slite.cluster.host.capabilities import UnsupportedOption, why_no_user
-from k8slite.cluster.janitor import deleted_if_killed
+from k8slite.cluster.janitor import delete_now, deleted_if_killed
 from k8slite.cluster.launcher import start, stop
 from k8slite.cluster.layout import Layout, NoSuchCluster, find, known
 from k8slite.cluster.lock import holder
@@ -174,4 +174,4 @@ def _delete(started: start.Started) -> None:
             os.kill(supervisor, signal.SIGKILL)
     started.stop()
     if started.layout.is_ours():
-        stop.delete(started.name, started.layout)
+        delete_now(started.name, started.layout)
