@@ -38,7 +38,6 @@ MODULES: Final[Mapping[str, tuple[str, ...]]] = {
         "k8slite.cluster.health.probe",
     ),
     "etcd": ("k8slite.cluster.etcd", "k8slite.apiserver.store.etcd.store"),
-    "metrics": ("raftkv.etcd.monitoring_port",),
     "scheduler": ("k8slite.scheduler.scheduler",),
     "controller-manager": (
         "k8slite.controllers.manager",

@@ -98,8 +98,6 @@ def _roles(spec: ClusterSpec) -> list[str]:
     roles = list(dict.fromkeys(component.role for component in components(spec)))
     if spec.store == "etcd":
         roles.insert(0, "etcd")
-    if spec.metrics and spec.raft_members:
-        roles.insert(0, "metrics")
     if spec.bridged:
         roles.insert(roles.index("apiserver"), "network")
     return roles
