@@ -268,8 +268,7 @@ class Usage:
     page_faults: int = 0
     major_page_faults: int = 0
     processes: int = 0
-    cpu_periods: int = 0
-    """The CFS periods in which it ran under a CPU limit."""
+    cpu_periods: int = 0  # the CFS periods in which it ran under a CPU limit
     throttled_periods: int = 0
     throttled_ns: int = 0
 
