@@ -62,7 +62,7 @@ def _native(data: Json) -> Iterator[Comparison]:
 
 
 def _outages(data: Json) -> Iterator[Comparison]:
-    for fault, state in (("kill", "killed"), ("freeze", "frozen")):
+    for fault, state in (("kill", "killed"), ("freeze", "frozen"), ("partition", "partitioned")):
         for store, protocol in (("raftkv-grpc", "etcd's API"), ("raftkv", "native protocol")):
             yield Comparison(
                 f"outage in ms, leader {state}, {protocol}",
@@ -123,10 +123,10 @@ TABLES: Final = {
         compare=_native,
     ),
     "outages": Table(
-        command="raftkv bench failover --faults kill,freeze --compare etcd --kills 10 "
+        command="raftkv bench failover --faults kill,freeze,partition --compare etcd --kills 10 "
         "--election-timeout 500ms",
         trial="--kills 1",
-        seconds=95,
+        seconds=150,
         subject="Failover",
         programs=("etcd",),
         compare=_outages,
