@@ -147,9 +147,10 @@ class Components:
 
 
 def is_broken(status: Mapping[str, Any]) -> bool:
-    """Whether a component is dead or has lost its data, which no lack of a CPU explains."""
-    states = {row["state"] for row in status.get("components", {}).values()}
-    return bool(status.get("members_to_repair") or states & {"crashed", "killed"})
+    """Whether a component is dead, crash-loops or has lost its data. A busy CPU is no excuse."""
+    rows = status.get("components", {}).values()
+    is_down = any(row["state"] in ("crashed", "killed") or row.get("crash_loop") for row in rows)
+    return is_down or bool(status.get("members_to_repair"))
 
 
 def members_behind(status: Mapping[str, Any], index: int) -> list[str]:

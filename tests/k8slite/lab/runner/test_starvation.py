@@ -11,6 +11,7 @@ import trio
 
 from k8slite.lab.journal import JournalWriter, Note, ProcessorTime
 from k8slite.lab.runner.observers import starvation
+from k8slite.lab.runner.observers.components import is_broken
 from k8slite.lab.runner.observers.starvation import observe_starvation, sample
 from raftkv.base.starvation import Times
 
@@ -63,3 +64,9 @@ def test_eight_processes_on_one_processor_are_starved(monkeypatch):
     assert [each.text[:26] for each in records if type(each) is Note] == [
         "note: this machine is busy"
     ]
+
+
+def test_a_component_is_broken_between_the_crashes_of_a_loop():
+    row = {"state": "running", "crash_loop": ""}
+    assert not is_broken({"components": {"scheduler-1": row}})
+    assert is_broken({"components": {"scheduler-1": row | {"crash_loop": "it ended with code 1"}}})
