@@ -154,6 +154,8 @@ class InheritingNet(TcpNet):
         self, inherited: dict[Address, int], subnet: str = "", abroad: NetnsThread | None = None
     ) -> None:
         super().__init__()
+        self.listen_inside: dict[Address, str] = {}
+        """The path of the network namespace for each listening address that has its own."""
         self._inherited = inherited
         self._abroad = abroad
         self._subnet = None if abroad is None else ipaddress.IPv4Network(subnet)
@@ -183,6 +185,9 @@ class InheritingNet(TcpNet):
         return trio.SocketStream(sock)
 
     async def listen(self, address: Address) -> Listener:
+        if netns := self.listen_inside.get(address):
+            plain = NetnsThread(netns).call(lambda: socket.create_server(address, backlog=BACKLOG))
+            return TcpListener(trio.socket.from_stdlib_socket(plain))
         fd = self._inherited.get(address)
         if fd is not None:
             return TcpListener(trio.socket.from_stdlib_socket(socket.socket(fileno=fd)))

@@ -166,8 +166,9 @@ async def open_apiserver(context: Context) -> AsyncIterator[Running]:
     from k8slite.apiserver.watchdog import watchdog
     from k8slite.cluster.health.probe import probe
 
-    config, host = apiserver_config(context), monitoring.apiserver_host(context)
-    async with serve_api(config, host, intercept=context.hooks.api_interceptor()) as server:
+    config = apiserver_config(context)
+    monitoring.prepare_listening(context)
+    async with serve_api(config, context.host, intercept=context.hooks.api_interceptor()) as server:
 
         async def leave() -> None:
             await server.leave(NOTICE_SECONDS, config.request_seconds)

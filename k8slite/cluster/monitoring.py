@@ -5,21 +5,15 @@ Each process serves its own port, so its target is down whenever the process is 
 
 from __future__ import annotations
 
-import copy
-import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
-import trio
-
-from k8slite.cluster.context import BACKLOG, Context
+from k8slite.cluster.context import Context, InheritingNet
 from k8slite.cluster.layout import NoSuchCluster
 from k8slite.network.addresses import CONTROL_PLANES, namespace_name
 from k8slite.network.namespaces import path_of
-from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.host import Address, Listener
-from raftkv.base.linux.host import OsHost, TcpListener, TcpNet
 from raftkv.base.nursery import open_background
 
 if TYPE_CHECKING:
@@ -37,39 +31,20 @@ def scrape_address(context: Context) -> Address:
     return Address(place.control_plane_address(component.number), port)
 
 
+def prepare_listening(context: Context) -> None:
+    """Tell the component's network which namespace has its scrape address."""
+    if context.spec.metrics and context.spec.bridged:
+        net, cluster = context.host.net, context.layout.network(context.spec.name)
+        assert isinstance(net, InheritingNet), "every component has one"
+        net.listen_inside[scrape_address(context)] = path_of(
+            namespace_name(cluster, CONTROL_PLANES)
+        )
+
+
 async def _listen(context: Context) -> Listener:
     """Listen at the component's scrape address. Raises OSError."""
-    address = scrape_address(context)
-    if not context.spec.bridged:
-        return await context.host.net.listen(address)
-    netns = path_of(namespace_name(context.layout.network(context.spec.name), CONTROL_PLANES))
-    sock = NetnsThread(netns).call(lambda: socket.create_server(address, backlog=BACKLOG))
-    return TcpListener(trio.socket.from_stdlib_socket(sock))
-
-
-class _ApiserverNet(TcpNet):
-    """An API server's network, in which it can also listen at its scrape address."""
-
-    def __init__(self, context: Context) -> None:
-        super().__init__()
-        self._context = context
-
-    async def open_stream(self, address: Address) -> trio.abc.Stream:
-        return await self._context.host.net.open_stream(address)
-
-    async def listen(self, address: Address) -> Listener:
-        if address == scrape_address(self._context):
-            return await _listen(self._context)
-        return await self._context.host.net.listen(address)
-
-
-def apiserver_host(context: Context) -> OsHost:
-    """Return the host for an API server, which opens its listeners itself."""
-    if not context.spec.metrics:
-        return context.host
-    host = copy.copy(context.host)
-    host.net = _ApiserverNet(context)
-    return host
+    prepare_listening(context)
+    return await context.host.net.listen(scrape_address(context))
 
 
 def expected_apiservers(context: Context) -> Callable[[], list[str]]:
