@@ -116,8 +116,9 @@ def ask(name: str, request: dict[str, Any]) -> dict[str, Any]:
     """Send a request to the supervisor; return its response. Raises CommandFailed."""
     from k8slite.cluster import control
 
+    is_undo = request.get("op") in ("heal", "resume")  # a backup after an upgrade may need it
     try:
-        return control.ask(running(name).socket, request)
+        return control.ask(running(name, any_version=is_undo).socket, request)
     except control.NotRunning as error:
         raise CommandFailed(f"cluster {name!r} does not answer: {error}") from error
     except control.Refused as error:

@@ -65,8 +65,9 @@ def _dns_add_on(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
         return (entry.peek() for entry in cache(kind).select(f"{dns.NAMESPACE}/"))
 
     service = cache(SERVICES).entries.get(f"{dns.NAMESPACE}/{dns.SERVICE}")
-    if service is None:
-        return {}
+    if service is None:  # an add-on may also have replaced it under another name
+        ports = (port for each in objects(SERVICES) for port in each["spec"].get("ports") or ())
+        return {} if any(port["port"] == 53 for port in ports) else {"no_service": True}
     return dns.add_on_state(service.peek(), objects(ENDPOINT_SLICES), objects(PODS))
 
 

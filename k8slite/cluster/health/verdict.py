@@ -126,14 +126,15 @@ def _crash_loops(rows: Mapping[str, Row], helpers: Mapping[str, str]) -> list[st
 
 
 def _dns(rows: Mapping[str, Row], add_on: Mapping[str, str] | None) -> list[str]:
-    """List the problems of the DNS add-on if one has taken over, and else of our own servers."""
-    if add_on:
-        return [add_on["reason"]] if add_on["reason"] else []
-    return [
+    """List the problems of cluster DNS. Our own servers do not matter while an add-on works."""
+    if add_on and not add_on["reason"]:
+        return []
+    own = [
         f"cluster DNS is down on {row['node']}: {shortened(error)}"
         for row in of_role(rows, "proxy").values()
         if (error := row["status"].get("dns_error"))
     ]
+    return [add_on["reason"], *own] if add_on else own
 
 
 def own_reasons(status: Mapping[str, Any]) -> list[str]:

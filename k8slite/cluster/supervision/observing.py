@@ -27,6 +27,8 @@ has succeeded, the others have only as long as for a status.
 HOPELESS_SECONDS: Final = 0.5
 """The limit when too many members are down or cut off for an election."""
 DNS_SECONDS: Final = 2.0
+DNS_SETUP_SECONDS: Final = 5.0
+"""How long a new proxy may take to create the Service kube-dns."""
 DISK_FULL_BYTES: Final = 1024 * 1024
 
 
@@ -109,6 +111,11 @@ async def _dns_add_on(
     if not state:
         return None
     problem = state.get("problem", "")
+    if state.get("no_service"):
+        proxies = (each for each in supervisor.children.values() if each.component.role == "proxy")
+        if not any((each.uptime or 0) > stretched(DNS_SETUP_SECONDS) for each in proxies):
+            return None
+        problem = "the Service kube-system/kube-dns does not exist"
     # During a fault the cluster is degraded anyway, and a query would count as affected traffic.
     if not problem and supervisor.spec.bridged and not supervisor.has_faults:
         problem = await _query_dns(supervisor, state["endpoints"])

@@ -36,6 +36,7 @@ from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.workloads import NotReady, open_loads
 from k8slite.lab.workloads.loads import Loads
 from k8slite.lab.world import WorldError
+from k8slite.pinned_code import require_unchanged
 from raftkv.base.version import VERSION
 
 __all__ = ["run"]
@@ -66,7 +67,12 @@ async def run(
     journal.write(header._replace(seed=seed, command=command, about=about))
     try:
         phases = _experiment if scenario.checks_cluster else _steps_only
-        await phases(scenario, world, journal, seed, keep)
+        try:
+            await phases(scenario, world, journal, seed, keep)
+        finally:
+            # After an upgrade nodes may refuse to start pods, which is not the application's fault.
+            if world.kind != "simulation":
+                require_unchanged()
     except BaseException as error:
         cause = first_error(error)
         if isinstance(cause, NotReady):

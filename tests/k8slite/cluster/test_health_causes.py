@@ -81,7 +81,7 @@ def test_only_the_dns_server_that_pods_use_counts():
         "cluster DNS is down on node-2: the port is taken"
     ]
     assert judge(status | {"dns_add_on": {"reason": ""}}).health == "healthy"
-    status["dns_add_on"] = {"reason": "cluster DNS is down"}
+    status = observed() | {"dns_add_on": {"reason": "cluster DNS is down"}}
     assert judge(status).health == "degraded"
     assert not own_reasons(judge(status).to_json() | status)
 
