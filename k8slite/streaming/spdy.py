@@ -143,7 +143,7 @@ class Parser:
             if self._data_left >= 0:
                 if not self._buffer and self._data_left:
                     return frames
-                piece = bytes(self._buffer[: self._data_left])
+                piece = bytes(memoryview(self._buffer)[: self._data_left])
                 del self._buffer[: len(piece)]
                 self._data_left -= len(piece)
                 done = self._data_left == 0

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from base64 import b64encode
 from collections import deque
+from operator import xor
 from typing import NamedTuple
 
 from wsproto.connection import Connection, ConnectionState, ConnectionType
 from wsproto.events import BytesMessage, CloseConnection, Ping, TextMessage
+from wsproto.frame_protocol import XorMaskerSimple
 from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 
 from k8slite.streaming.bytes import ByteStream, HangUp
@@ -19,6 +21,8 @@ from k8slite.streaming.bytes import ByteStream, HangUp
 __all__ = ["Piece", "Tunnel", "WebSocket"]
 
 NORMAL, TOO_BIG = 1000, 1009
+FINAL_BINARY, MASKED = 0x82, 0x80  # in the first and the second byte of a frame
+MASK_BYTES, HEADER_BYTES_MAX = 4, 14
 CHANNEL_BYTES = 32 * 1024 - 5
 """The most data in a channel's message. With its header and channel number, it fills two TLS
 records exactly. Messages must not share a record: Kubernetes' Python client polls its socket before
@@ -33,6 +37,31 @@ class Piece(NamedTuple):
     last: bool
 
 
+def _frame_layout(data: bytes) -> tuple[int, int] | None:
+    """Return where a frame's payload starts and ends, or None if its header is incomplete."""
+    if len(data) < 2:
+        return None
+    length, start = data[1] & ~MASKED, 2
+    if length >= 126:
+        start += 2 if length == 126 else 8
+        length = int.from_bytes(data[2:start])
+    if data[1] & MASKED:
+        start += MASK_BYTES
+    return (start, start + length) if len(data) >= start else None
+
+
+def _is_binary_message(header: bytes, length: int) -> bool:
+    """Return whether this is a valid header of a client's unfragmented binary message."""
+    shortest = length if length < 126 else 126 if length < 1 << 16 else 127
+    return header[0] == FINAL_BINARY and header[1] == MASKED | shortest
+
+
+def _unmask(mask: memoryview, payload: memoryview) -> bytes:
+    if len(payload) <= MASK_BYTES:
+        return bytes(map(xor, mask, payload))
+    return bytes(XorMaskerSimple(bytes(mask)).process(bytearray(payload)))
+
+
 class WebSocket:
     """One end of a connection: the server's, unless `client` is set."""
 
@@ -41,6 +70,8 @@ class WebSocket:
         role = ConnectionType.CLIENT if client else ConnectionType.SERVER
         self._connection = Connection(role)
         self._pieces: deque[Piece] = deque()
+        self._partial_header = b""
+        self._frame_left = 0  # bytes of the frame that wsproto is parsing
         self._first = True
         self._ended = False
 
@@ -71,6 +102,33 @@ class WebSocket:
         return b""
 
     async def _feed(self, data: bytes) -> None:
+        """Decode a client's complete binary messages, and pass all other frames to wsproto.
+
+        kubectl port-forward sends each SPDY header as two messages of four bytes, so wsproto's cost
+        per message would be a large part of the cost of an upload.
+        """
+        rest = memoryview(data)
+        while rest and not self._ended:
+            if not self._frame_left:
+                seen = len(self._partial_header)
+                header = self._partial_header + rest[:HEADER_BYTES_MAX]
+                if (layout := _frame_layout(header)) is None:
+                    self._partial_header = header
+                    await self._parse(bytes(rest))
+                    return
+                start, end = layout
+                can_bypass = self._first and not seen and not self._connection.client
+                if can_bypass and end <= len(rest) and _is_binary_message(header, end - start):
+                    payload = _unmask(rest[start - MASK_BYTES : start], rest[start:end])
+                    self._pieces.append(Piece(payload, True, True))
+                    rest = rest[end:]
+                    continue
+                self._partial_header, self._frame_left = b"", end - seen
+            part, rest = rest[: self._frame_left], rest[self._frame_left :]
+            self._frame_left -= len(part)
+            await self._parse(bytes(part))
+
+    async def _parse(self, data: bytes) -> None:
         connection = self._connection
         connection.receive_data(data)
         answers = []

@@ -70,6 +70,14 @@ def test_in_any_pieces(messages: list[bytes], draw: st.DataObject) -> None:
     assert b"".join(sent).count(b"are you there") == len(messages)
 
 
+def test_whole_and_fragmented_messages_of_every_length_encoding() -> None:
+    client = FrameProtocol(client=True, extensions=[])
+    messages = [(b"abcdefg" * size)[:size] for size in (0, 3, 4, 5, 125, 126, 65_535, 65_536)]
+    data = b"".join(client.send_data(m, fin) for m in messages for fin in (True, False, True))
+    flags = [(True, True), (True, False), (False, True)]
+    assert read_all([data])[0] == [(m, *each) for m in messages for each in flags]
+
+
 FRAMES = st.builds(
     frame,
     st.integers(0, 15),
