@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import os
+import socket
 import ssl
 import termios
 from collections.abc import Awaitable, Callable
@@ -117,14 +118,31 @@ class Endpoint:
         self._stream = stream
         self._early = early
         self._batcher = Batcher()
+        self._is_enlarged = False
 
     async def receive(self) -> bytes:
+        if self._batcher.is_bulk and not self._is_enlarged:
+            self._is_enlarged = True
+            _enlarge_receive_buffer(self._stream)
         early, self._early = self._early, b""
         return early or await self._batcher.read(lambda: _receive_batch(self._stream, merge=True))
 
     async def send(self, data: bytes) -> None:
         self._batcher.reset()
         await self._stream.send_all(data)
+
+
+def _enlarge_receive_buffer(stream: trio.abc.Stream) -> None:
+    """Make room for a whole batch. With a small buffer, pauses would limit the throughput.
+
+    Linux grows the buffer to fit the low-water mark, and does not shrink it afterwards. SO_RCVBUF
+    would turn off autotuning, and its usual limit is smaller than a batch.
+    """
+    transport = getattr(stream, "transport_stream", stream)
+    if isinstance(transport, trio.SocketStream):
+        with contextlib.suppress(OSError):
+            transport.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 2 * BATCH_BYTES)
+            transport.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
 
 
 async def _receive_batch(stream: trio.abc.Stream, *, merge: bool) -> bytes:
