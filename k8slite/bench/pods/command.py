@@ -30,6 +30,7 @@ from k8slite.bench.pods import report
 from k8slite.bench.pods.options import PARTS, PODS_MAX, PROTOCOLS, Options
 from k8slite.bench.pods.requirements import check_requirements, versions
 from k8slite.bench.rounds import K8SLITE, KUBERNETES
+from raftkv.base.cli.parser import whole_units
 from raftkv.base.python import module_command
 from raftkv.bench.command import conclude, names_among
 from raftkv.bench.processes import BenchFailed, environment
@@ -49,10 +50,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         ("--pods", 30, PODS_MAX, "replicas of the Deployment in `scale`"),
         ("--repeats", 5, 100, "pod starts, log reads and exec calls to average"),
         ("--megabytes", 100, 4000, "size of each transfer"),
-        ("--idle-seconds", 10, 3600, "duration of each idle measurement"),
     ):
         text = f"{purpose} (default: {default})"
         add(flag, type=_up_to(most), default=default, metavar="N", help=text)
+    text = "duration of each idle measurement (default: 10s)"
+    add("--idle-seconds", type=whole_units("s"), default=10, metavar="TIME", help=text)
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 
 
