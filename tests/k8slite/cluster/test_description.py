@@ -161,6 +161,7 @@ def test_scenarios_and_fixtures_take_the_same_fields(spec_of, tmp_path):
     with pytest.raises(Invalid, match=r"spec\.cluster\.nodes: a simulation has no settings"):
         limits.check(scenario)
     assert not is_light({"config": tmp_path / "c.yaml"})
+    assert not is_light({"metrics": True})
     assert is_light({"nodes": [{"labels": {"a": "b"}}]})
 
 
