@@ -18,11 +18,13 @@ pytestmark = [
 ]
 
 INSIDE = "tests/machines/inside"
-DISKS_AND_TRACER = (
+KERNEL_FEATURES = (
     "tests/k8slite/cloud/test_disks.py",
     "tests/k8slite/cloud/test_power_loss.py",
     "tests/k8slite/lab/injection/test_calls.py",
     "tests/k8slite/lab/injection/test_clocks.py",
+    "tests/k8slite/lab/injection/test_socket_filter.py",
+    "tests/k8slite/proxy/test_kernel.py::test_a_packet_that_races_an_update_is_translated",
 )
 
 
@@ -61,7 +63,7 @@ def test_a_stock_kernel(passes):
     ],
 )
 def test_as_root(passes, machine):
-    assert passes(machine, f"{INSIDE}/root.py", *DISKS_AND_TRACER)
+    assert passes(machine, f"{INSIDE}/root.py", *KERNEL_FEATURES)
 
 
 @pytest.mark.campaign
