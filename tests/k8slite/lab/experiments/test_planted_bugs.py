@@ -100,7 +100,7 @@ def test_a_write_that_is_acknowledged_after_a_timeout_is_lost(chaos_run, monkeyp
     async def hope_for_the_best(self, writes, given=()):
         if b"/key-" not in writes[0].key:
             return await commit(self, writes, given)
-        with trio.move_on_after(0.5):
+        with trio.move_on_after(0.2):
             return await commit(self, writes, given)
         return writes[0].expected + 1
 
