@@ -55,7 +55,9 @@ def test_one_fault_is_invisible(timings, target, part):
 def test_a_killed_leader_is_replaced_sooner_than_a_paused_one():
     kill, pause = run_row([Case("fast", "raft-leader", fault) for fault in ("kill", "pause")])
     assert kill.violations == pause.violations == ()
-    assert 0 < kill.gap_seconds < FAST.raft_election < pause.gap_seconds
+    # The election timeout runs from the leader's last message, which precedes the pause.
+    earliest = FAST.raft_election - FAST.raft_heartbeat_ticks * FAST.raft_tick
+    assert 0 < kill.gap_seconds < earliest < pause.gap_seconds
 
 
 def test_the_matrix_has_every_kind_of_fault_that_can_be_simulated():
