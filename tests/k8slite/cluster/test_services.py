@@ -35,6 +35,7 @@ pytestmark = [
     pytest.mark.root,
     pytest.mark.tool("runc"),
 ]
+SLICES = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices"
 DNS = "10.96.0.10"
 DOMAIN = "default.svc.cluster.local."
 DEAF = "trap '' TERM; while :; do sleep 1; done"
@@ -70,6 +71,25 @@ def lookup(netns: str, name: str, kind: str = "A") -> list[str]:
     return sorted(each.to_text() for rrset in answer.answer for each in rrset)
 
 
+def is_terminating(made: Cluster, name: str) -> bool:
+    """Whether an EndpointSlice of a Service has a terminating endpoint."""
+    slices = made.get(f"{SLICES}?labelSelector=kubernetes.io/service-name={name}")["items"]
+    endpoints = [each for found in slices for each in found.get("endpoints") or ()]
+    return any(each["conditions"].get("terminating") for each in endpoints)
+
+
+def wait_for_proxies(made: Cluster) -> None:
+    """Wait until both nodes' proxies have applied all changes so far.
+
+    A proxy receives changes in order, so it has caught up when a new Service works.
+    """
+    address = made.get(SERVICES, service("barrier", "client-1"))["spec"]["clusterIP"]
+    clients = [netns_of(made, f"client-{node}") for node in (1, 2)]
+    with serving(clients[0], 8080, "barrier"):
+        eventually(lambda: all(ask(each, address, 80) == "barrier" for each in clients))
+    made.get(f"{SERVICES}/barrier", method="DELETE")
+
+
 def test_a_named_port_is_another_one_in_each_pod(made: Cluster) -> None:
     """This holds in both families; headless services publish each pod's own port."""
     ports = ({"name": "http", "port": 80, "targetPort": "web"},)
@@ -97,9 +117,8 @@ def test_a_named_port_is_another_one_in_each_pod(made: Cluster) -> None:
         ["9090", f"pet-2.pets.{DOMAIN}"],
     ]
     ips = made.get(f"{PODS}/pet-1")["status"]["podIPs"]
-    assert [lookup(client, "pet-1.pets.", kind) for kind in ("A", "AAAA")] == [
-        [each["ip"]] for each in ips
-    ]
+    wanted = [[each["ip"]] for each in ips]
+    assert eventually(lambda: [lookup(client, "pet-1.pets.", to) for to in ("A", "AAAA")] == wanted)
 
 
 def test_a_pod_that_ends_serves_as_long_as_there_is_no_other(made: Cluster) -> None:
@@ -118,8 +137,10 @@ def test_a_pod_that_ends_serves_as_long_as_there_is_no_other(made: Cluster) -> N
     with serving(netns_of(made, "last"), 8080, "last"):
         assert eventually(lambda: lookup(near, "ready.") == [ip])
         made.get(f"{PODS}/last", method="DELETE")
+        assert eventually(lambda: all(is_terminating(made, to) for to in ("inner", "outer", "all")))
+        wait_for_proxies(made)
         assert eventually(lambda: lookup(near, "ready.") == ["NXDOMAIN"])
-        assert lookup(near, "all.") == [ip]
+        assert eventually(lambda: lookup(near, "all.") == [ip])
         assert ask(near, inner, 80) == "last"
         assert ask(far, both, 80) == "last"
         assert ask("/proc/self/ns/net", node, port) == "last"
@@ -232,5 +253,9 @@ def test_a_load_balancer_keeps_its_address_over_a_restart(made: Cluster) -> None
     made.must("start")
     assert eventually(lambda: answer(here, address, 80)) == "kept"
     assert balancer() == address
-    pod = made.get(f"{PODS}/kept")["status"]["podIP"]
-    assert answer(netns_of(made, "client-1"), pod, 8080) == "kept"
+
+    def from_other_node() -> str:
+        pod = made.get(f"{PODS}/kept")["status"].get("podIP")
+        return answer(netns_of(made, "client-1"), pod, 8080) if pod else ""
+
+    assert eventually(from_other_node) == "kept"
