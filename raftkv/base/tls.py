@@ -180,26 +180,14 @@ class TlsStream(trio.abc.Stream):
         Without `merge`, the result ends at the first record that is not full, so a proxy that
         forwards it keeps the record boundaries. The handshake must be complete.
         """
-        pieces: list[bytes] = []
         if self._incoming.pending or self._tls.pending() or self.ended:
             await trio.lowlevel.checkpoint()
         elif not await self._fill(read_bytes):
             return b""
         while True:
-            try:
-                while piece := self._tls.read(RECORD_BYTES):
-                    pieces.append(piece)
-                    if not self._incoming.pending or (len(piece) < RECORD_BYTES and not merge):
-                        return b"".join(pieces)
-                self.ended = True
-            except ssl.SSLWantReadError:
-                pass
-            except (ssl.SSLZeroReturnError, ssl.SSLEOFError):
-                self.ended = True
-            except ssl.SSLError as error:
-                raise trio.BrokenResourceError(explain(error)) from error
-            if pieces or self.ended or not await self._fill(read_bytes):
-                return b"".join(pieces)
+            data = self._decrypt_buffered(merge=merge)
+            if data or self.ended or not await self._fill(read_bytes):
+                return data
 
     def decrypt(self, received: bytes | bytearray) -> bytes:
         """Decrypt the records that these bytes complete, for callers that read the socket.
@@ -207,12 +195,15 @@ class TlsStream(trio.abc.Stream):
         Raises trio.BrokenResourceError.
         """
         self._incoming.write(received)
-        data = b""
+        return self._decrypt_buffered(merge=True)
+
+    def _decrypt_buffered(self, *, merge: bool) -> bytes:
+        pieces: list[bytes] = []
         try:
             while piece := self._tls.read(RECORD_BYTES):
-                data += piece
-                if not self._incoming.pending:
-                    return data
+                pieces.append(piece)
+                if not self._incoming.pending or (len(piece) < RECORD_BYTES and not merge):
+                    return b"".join(pieces)
             self.ended = True
         except ssl.SSLWantReadError:
             pass
@@ -220,7 +211,7 @@ class TlsStream(trio.abc.Stream):
             self.ended = True
         except ssl.SSLError as error:
             raise trio.BrokenResourceError(explain(error)) from error
-        return data
+        return b"".join(pieces)
 
     async def _fill(self, size: int = READ_BYTES) -> bool:
         """Receive encrypted data. False at the end of the connection."""
