@@ -41,6 +41,7 @@ def _settings(host: Host) -> list[str]:
         "skip_verify": host.skip_verify,
         "ca": host.authorities,
         "client": host.certificates,
+        "dial_timeout": host.dial_timeout,
     }
     for name, _ in host.headers:
         values[f"header.{_toml(name)}"] = [value for key, value in host.headers if key == name]

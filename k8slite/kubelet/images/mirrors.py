@@ -63,6 +63,8 @@ class Host:
     headers: tuple[tuple[str, str], ...] = ()
     resolves: bool = True
     """Whether it is trusted to say which digest a tag has: the capability `resolve`."""
+    dial_timeout: str = ""
+    """A Go duration, which is only passed on to containerd."""
 
     @property
     def netloc(self) -> str:
@@ -238,6 +240,7 @@ def _host(url: str, entry: dict[str, Any], stands_for: str, directory: Path) -> 
         ),
         headers=tuple((name, value) for name, values in headers for value in _list(values)),
         resolves=not stands_for or "resolve" in entry.get("capabilities", ["resolve"]),
+        dial_timeout=str(entry.get("dial_timeout", "")),
     )
 
 

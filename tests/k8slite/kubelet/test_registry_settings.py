@@ -6,6 +6,7 @@ import re
 import shutil
 import socket
 import ssl
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -201,3 +202,9 @@ def test_a_name_under_localhost_needs_neither_dns_nor_a_proxy(monkeypatch):
 def test_containerd_gets_all_settings():
     hosts = mirrors.parse_hosts(HOSTS, "docker.io", Path("/hosts"))
     assert mirrors.parse_hosts(format_hosts(hosts), "docker.io", Path("/elsewhere")) == hosts
+
+
+def test_containerd_gets_each_dial_timeout():
+    text = 'dial_timeout = "5s"\n[host."https://mirror.example.com"]\ndial_timeout = "1s"'
+    written = tomllib.loads(format_hosts(mirrors.parse_hosts(text, "docker.io", Path("/hosts"))))
+    assert [each["dial_timeout"] for each in (written, *written["host"].values())] == ["5s", "1s"]
