@@ -82,8 +82,8 @@ def bench(*flags, prefix=()):
     require_privileges()
     for tool in ("runc", "busybox", "kubectl"):
         require_tool(tool)
-    if "--compare=kubernetes" in flags and not shutil.which("kubelet"):
-        pytest.skip("needs kubelet on PATH")
+    if "--compare=kubernetes" in flags:
+        require_tool("kubelet")
     temporary, before = make_home(), host_state()
     command = [*prefix, "env", f"TMPDIR={temporary}", *COMMAND, "bench", "pods", *SMALL, *flags]
     try:
