@@ -106,18 +106,18 @@ def _pods(data: Json) -> Iterator[Comparison]:
 
 TABLES: Final = {
     "etcd-api": Table(
-        command="raftkv bench etcd-api --seconds 1 --rounds 5",
+        command="raftkv bench etcd-api --seconds 3 --rounds 5",
         trial="--seconds 0.3 --rounds 1",
-        seconds=210,
+        seconds=450,
         subject="etcd's API",
         programs=("etcd",),
         compare=_etcd_api,
         exit_codes=(0, 1),  # A missed performance target is still a result.
     ),
     "native": Table(
-        command="raftkv bench --sizes 3 --clients 64 --compare etcd --seconds 1 --rounds 5",
+        command="raftkv bench --sizes 3 --clients 64 --compare etcd --seconds 3 --rounds 5",
         trial="--seconds 0.3 --rounds 2",
-        seconds=40,
+        seconds=60,
         subject="Native protocol",
         programs=("etcd",),
         compare=_native,
@@ -138,26 +138,26 @@ TABLES: Final = {
         show=startup.show,
     ),
     "api": Table(
-        command="k8slite bench api --compare kubernetes --only create,read --seconds 1 --rounds 3",
-        trial="--rounds 1",
-        seconds=170,
+        command="k8slite bench api --compare kubernetes --only create,read --seconds 2 --rounds 5",
+        trial="--seconds 1 --rounds 1",
+        seconds=330,
         subject="API server",
         programs=("kube-apiserver", "etcd"),
         compare=_api,
     ),
     "scheduler": Table(
-        command="k8slite bench scheduler --compare kubernetes --nodes 100 --pods 1000 --rounds 3",
+        command="k8slite bench scheduler --compare kubernetes --nodes 100 --pods 1000 --rounds 5",
         trial="--pods 100 --rounds 1",
-        seconds=80,
+        seconds=110,
         subject="Scheduling",
         programs=CONTROL_PLANE,
         compare=_scheduler,
     ),
     "pods": Table(
         command="k8slite bench pods --compare kubernetes --only scale,exec,port-forward "
-        "--protocols websocket --pods 10 --repeats 2 --megabytes 40 --idle-seconds 1 --rounds 3",
-        trial="--rounds 1",
-        seconds=170,
+        "--protocols websocket --pods 10 --repeats 5 --megabytes 200 --idle-seconds 1 --rounds 5",
+        trial="--megabytes 40 --rounds 1",
+        seconds=300,
         subject="Pods",
         programs=(*CONTROL_PLANE, "kubelet", "containerd"),
         compare=_pods,

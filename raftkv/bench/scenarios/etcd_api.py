@@ -1,8 +1,8 @@
 """Compare raftkv's etcd API with etcd, under the same gRPC load spread over all members.
 
-Each round starts fresh members of both stores in turn, puts 10,000 keys, and measures puts with
-many clients, linearizable gets, and the puts of a single client at each member. Rows show the
-median of the rounds and their range. Memory hardly varies, so only the first round measures it.
+Each round starts fresh members of both stores in turn, and measures their memory after 156,000 puts
+to 10,000 keys. It then measures puts with many clients, linearizable gets, and the puts of a single
+client at each member. Rows show the median of the rounds and their range.
 The exit code is 1 if a target is missed.
 """
 
@@ -93,13 +93,11 @@ async def measure(seconds: float, rounds: int, directory: str | None = None) -> 
     find_etcd()
     values: dict[tuple[str, str], list[float]] = defaultdict(list)
     each_round = (len(LOADS) + MEMBERS) * (seconds + WARM_UP_SECONDS)
-    async with open_progress(2 * (FILL_SECONDS + rounds * each_round)) as progress:
-        for number in range(rounds):
+    async with open_progress(2 * rounds * (FILL_SECONDS + each_round)) as progress:
+        for _ in range(rounds):
             for store in (THEIRS, OURS):
                 async with open_store(store, MEMBERS, parent=directory) as running:
-                    await fill(running, KEYS, LoadOptions().value_bytes)
-                    if number == 0:
-                        values[MEMORY, store].append(await _memory_mb(running, progress))
+                    values[MEMORY, store].append(await _memory_mb(running, progress))
                     for what, value in (await _one_round(running, seconds, progress)).items():
                         values[what, store].append(value)
     return {"results": [_row(what, values[what, THEIRS], values[what, OURS]) for what in TARGETS]}
@@ -107,7 +105,7 @@ async def measure(seconds: float, rounds: int, directory: str | None = None) -> 
 
 async def _memory_mb(running: Running, progress: Progress) -> float:
     with progress.step(f"{running.store}: filling", FILL_SECONDS):
-        for done in range(KEYS, MEMORY_PUTS, KEYS):
+        for done in range(0, MEMORY_PUTS, KEYS):
             await fill(running, min(KEYS, MEMORY_PUTS - done), LoadOptions().value_bytes)
     return max(running.memory_bytes()) / 1e6
 
