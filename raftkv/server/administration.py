@@ -75,17 +75,24 @@ class Administration:
         replica, node = self.replica, self.replica.node
         if not replica.is_leader or len(node.configuration.voters) == 1:
             return
-        active = [(peer.match, id_) for id_, peer in node.status().progress.items() if peer.active]
-        if not active:
-            return
-        successor = max(active)[1]
+        successor = 0
 
         def transfer() -> None:
             with contextlib.suppress(RaftError):
                 node.transfer_leadership(successor)
 
-        log.info("transferring leadership to=%d", successor)
-        replica.inbox.call(transfer)
         with trio.move_on_after(HANDOVER_ELECTIONS * self.config.election_seconds):
             while replica.is_leader:
+                if not successor and (successor := self._choose_successor()):
+                    log.info("transferring leadership to=%d", successor)
+                    replica.inbox.call(transfer)
                 await trio.sleep(self.config.tick_seconds / 4)
+
+    def _choose_successor(self) -> int:
+        """Return the active voter that is furthest ahead, or 0.
+
+        After each quorum check, no member counts as active until it has answered a heartbeat.
+        """
+        peers = self.replica.node.status().progress.items()
+        voters = [(peer.match, id_) for id_, peer in peers if peer.active and not peer.learner]
+        return max(voters)[1] if voters else 0
