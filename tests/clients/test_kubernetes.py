@@ -42,6 +42,7 @@ def namespace(api: Any) -> str:
     core = kubernetes.client.CoreV1Api(api)
     core.create_namespace({"metadata": {"name": name}})
     assert eventually(lambda: core.list_namespaced_service_account(name).items)
+    assert eventually(lambda: core.list_namespaced_config_map(name).items)
     return name
 
 
@@ -74,16 +75,21 @@ def test_objects_come_change_and_go(api: Any, namespace: str) -> None:
 
 def test_a_watch_tells_what_a_pod_goes_through(api: Any, namespace: str) -> None:
     core = kubernetes.client.CoreV1Api(api)
+    since = core.list_namespaced_pod(namespace).metadata.resource_version
     core.create_namespaced_pod(namespace, POD)
     watch, seen = kubernetes.watch.Watch(), []
     for event in watch.stream(
-        core.list_namespaced_pod, namespace, timeout_seconds=60, allow_watch_bookmarks=True
+        core.list_namespaced_pod,
+        namespace,
+        resource_version=since,
+        timeout_seconds=60,
+        allow_watch_bookmarks=True,
     ):
         if event["type"] == "BOOKMARK":  # comes each minute; the library leaves its object a dict
             continue
         phase = event["object"].status.phase
         seen.append((event["type"], phase))
-        if phase == "Running" and event["type"] != "DELETED":
+        if seen[-1] == ("MODIFIED", "Running") and seen.count(seen[-1]) == 1:
             core.delete_namespaced_pod("one", namespace)
         if event["type"] == "DELETED":
             watch.stop()

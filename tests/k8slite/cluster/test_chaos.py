@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import time
 import urllib.error
+import uuid
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -42,7 +43,7 @@ def is_ready(made: Cluster, node: str) -> bool:
 
 def writes(made: Cluster, name: str) -> bool:
     try:
-        made.write(name)
+        made.write(f"{name}-{uuid.uuid4()}")  # A write that timed out may have taken the name.
     except OSError:
         return False
     return True
@@ -189,6 +190,7 @@ def test_a_node_with_a_full_disk_gives_its_pods_away(healed: Cluster) -> None:
         conditions = healed.get("/api/v1/nodes/node-2")["status"]["conditions"]
         return any(c["type"] == "DiskPressure" and c["status"] == "True" for c in conditions)
 
+    healed.must("wait")  # A node that an earlier test left tainted would get no pod.
     healed.get("/apis/apps/v1/namespaces/default/deployments", workload("Deployment", "full", 2))
     assert eventually(lambda: {*running_on(healed, "full").values()} == {"node-1", "node-2"})
     assert "only the kubelet sees a full disk" in healed.must("chaos", "fill", "node-2")

@@ -147,6 +147,8 @@ def test_pods_reach_only_the_loopback_ports_that_were_opened(made, opened):
         (file := made.home.parent / "cluster.yaml").write_text(json.dumps(config))
         file.chmod(0o644)
         made.must("up", "--detach", "--config", str(file))
+        url = f"http://{HOST}:{private.port}/v2/app/manifests/1"
+        answer(made, "reopened", f"until wget -qO- {url}; do sleep 0.2; done")
         assert reached(made, "after", opened.port, private.port) == [private.port]
 
 

@@ -117,7 +117,9 @@ def test_what_dies_by_itself_is_started_again_and_told(whole: Cluster) -> None:
 
 def test_all_comes_back_when_the_zygote_dies(whole: Cluster) -> None:
     whole.write("before-the-zygote")
-    os.kill(whole.status()["own"]["zygote"]["pid"], signal.SIGKILL)
+    zygote = whole.status()["own"]["zygote"]["pid"]
+    os.kill(zygote, signal.SIGKILL)
+    assert eventually(lambda: whole.status()["own"]["zygote"]["pid"] != zygote)
     assert eventually(lambda: whole.all_run() and whole.answers())
     assert whole.has("before-the-zygote")
 

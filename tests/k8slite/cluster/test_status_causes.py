@@ -93,6 +93,7 @@ def test_a_command_with_outdated_code_still_deletes_its_temporary_cluster(tmp_pa
 
 def test_errors_that_no_log_has_and_dead_dns_are_named(made):
     made.must(*UP)
+    eventually(lambda: made.get("/api/v1/namespaces/kube-system/services/kube-dns"))
     log = made.layout.log("raftkv-1")
     log.unlink()
     log.symlink_to("/dev/full")

@@ -151,7 +151,9 @@ def test_whoever_dies_nothing_is_left_and_all_comes_back(whole: Cluster) -> None
     sleeper = pod("sleeper", "sleep", LONG, nodeName="node-1", tolerations=[{"operator": "Exists"}])
     whole.get("/api/v1/namespaces/default/pods", sleeper)
     assert eventually(sleepers)
-    os.kill(whole.status()["own"]["zygote"]["pid"], signal.SIGKILL)
+    zygote = whole.status()["own"]["zygote"]["pid"]
+    os.kill(zygote, signal.SIGKILL)
+    assert eventually(lambda: whole.status()["own"]["zygote"]["pid"] != zygote)
     assert eventually(lambda: not sleepers())
     assert eventually(lambda: whole.all_run() and whole.answers())
     assert eventually(sleepers)
@@ -174,7 +176,9 @@ def is_ready(made: Cluster, node: str) -> bool:
 def test_chaos_cuts_a_node_off_also_from_a_network_that_was_made_anew(whole: Cluster) -> None:
     whole.must("chaos", "partition", "node-2", "--for", "inf")
     assert eventually(lambda: not is_ready(whole, "node-2"))
-    os.kill(whole.status()["own"]["zygote"]["pid"], signal.SIGKILL)
+    zygote = whole.status()["own"]["zygote"]["pid"]
+    os.kill(zygote, signal.SIGKILL)
+    assert eventually(lambda: whole.status()["own"]["zygote"]["pid"] != zygote)
     assert eventually(lambda: whole.row("apiserver-1")["state"] == "running" and whole.answers())
     assert eventually(lambda: is_ready(whole, "node-1"))
     assert not is_ready(whole, "node-2")

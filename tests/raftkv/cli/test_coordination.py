@@ -134,15 +134,11 @@ def test_lock_is_held_by_one_and_fences(member: Member) -> None:
 
 
 def test_lost_lock_ends_the_command(member: Member) -> None:
-    holder = start(member, "lock", "--ttl", "2", "m", "--", "sleep", "100")
+    holder = start(member, "lock", "--ttl", "2", "m", "--", "sh", "-c", "echo held; exec sleep 100")
     try:
         misplaced = raftkv("lock", "m", "--ttl", "2", endpoints=member.client)
         assert (misplaced.returncode, "must come before" in misplaced.stderr) == (2, True)
-        eventually(
-            lambda: (
-                raftkv("get", "m/", "--prefix", "--count", endpoints=member.client).stdout == "1\n"
-            )
-        )
+        assert first_line(holder) == "held\n"
         for lease in raftkv("lease", "list", endpoints=member.client).stdout.split():
             raftkv("lease", "revoke", lease, endpoints=member.client)
         assert holder.wait(PATIENCE) == 5

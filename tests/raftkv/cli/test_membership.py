@@ -25,10 +25,10 @@ from tests.raftkv.server.support import free_addresses, open_cluster
 
 def test_grow_move_shrink(tmp_path: Path) -> None:
     ports = free_addresses(2)
-    first = Member(tmp_path / "m1", "--name", "m1", "--peers", f"m1={ports[0]}", "--tick", "0.02")
+    first = Member(tmp_path / "m1", "--name", "m1", "--peers", f"m1={ports[0]}")
     with running(first):
         raftkv("put", "k", "v", endpoints=first.client)
-        second = Member(tmp_path / "m2", "--name", "m2", "--join", first.client, "--tick", "0.02")
+        second = Member(tmp_path / "m2", "--name", "m2", "--join", first.client)
         uninvited = raftkv_process(*second.command[3:])
         assert uninvited.returncode == 2
         assert "raftkv member add m2 HOST:PORT" in uninvited.stderr

@@ -17,6 +17,7 @@ import pytest
 from tests.certificates import Authority
 from tests.ports import free_port
 from tests.raftkv.etcd.processes import Members, etcd, etcdctl, raftkv
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.tool("etcdctl"), pytest.mark.slow]
 
@@ -188,8 +189,11 @@ def test_move_leader(members: Members) -> None:
     )
     told = etcdctl(members, "move-leader", f"{successor:x}")
     assert told == f"Leadership transferred from {leader:x} to {successor:x}\n"
-    after = as_json(members, "endpoint", "status")
-    assert {each["Status"]["leader"] for each in after} == {successor}
+
+    def leaders():
+        return {each["Status"].get("leader") for each in as_json(members, "endpoint", "status")}
+
+    assert eventually(lambda: leaders() == {successor}, explain=leaders)
 
 
 def test_members_come_and_go(members: Members, tmp_path: Path) -> None:
