@@ -96,9 +96,17 @@ class Command:
         self.stdin.refuse()
 
     async def write(self, name: str, data: bytes) -> None:
-        """Write to "stdout" or "stderr"; discarded if not requested. Raises HangUp."""
+        """Write to "stdout" or "stderr"; discarded if not requested.
+
+        After a disconnect this raises HangUp, unless the command may have input left to process.
+        """
         if data and (self.wants.stdout if name == "stdout" else self.wants.stderr):
-            await self._carrier.send(STDOUT if name == "stdout" else STDERR, data)
+            try:
+                await self._carrier.send(STDOUT if name == "stdout" else STDERR, data)
+            except HangUp:
+                if not self.wants.stdin:
+                    raise
+                await trio.lowlevel.checkpoint()
 
     async def next_size(self) -> tuple[int, int]:
         """Wait for a new size of the client's terminal: columns and rows."""
@@ -245,7 +253,7 @@ class SpdyCarrier:
                 nursery.start_soon(self._read_sizes, command, self._streams["resize"])
             while (stream := await self._session.accept()) is not None:
                 await stream.reset()
-            nursery.cancel_scope.cancel()
+            nursery.cancel_scope.relative_deadline = LINGER_SECONDS  # to pass on the last input
 
     async def _read_stdin(self, command: Command, stream: SpdyStream) -> None:
         while data := await stream.receive():
@@ -294,15 +302,20 @@ async def serve_command(
 ) -> None:
     """Serve a client after the handshake: `body` runs the command and calls `finish`.
 
-    It is cancelled when the client disconnects, or after `idle_seconds` without traffic.
+    It is cancelled when the client disconnects, or after `idle_seconds` without traffic. Clients
+    often disconnect right after an upload, so a command with stdin first gets its remaining input,
+    and LINGER_SECONDS to process it.
     """
     ended = trio.Event()
 
     async def read(carrier: _Carrier, command: Command) -> None:
-        with contextlib.suppress(HangUp):
+        try:
             await carrier.run(command)
+        except* HangUp:
+            pass
         ended.set()
-        nursery.cancel_scope.cancel()
+        command.stdin.close()
+        nursery.cancel_scope.relative_deadline = LINGER_SECONDS if wants.stdin else 0
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(watch_idle, stream, idle_seconds, nursery.cancel_scope)
@@ -310,8 +323,9 @@ async def serve_command(
         if carrier is not None:
             command = Command(carrier, wants)
             nursery.start_soon(read, carrier, command)
-            try:
+            with contextlib.suppress(HangUp):  # `read` decides when the command ends
                 await carrier.begin(wants)
+            try:
                 await body(command)
             except* HangUp:
                 pass

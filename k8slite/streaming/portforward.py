@@ -118,7 +118,7 @@ async def _serve_spdy(stream: ByteStream, connect: Connect, scope: trio.CancelSc
             if pair.data is not None and pair.error is not None:
                 del pairs[key]
                 nursery.start_soon(_forward, int(port), pair.data, pair.error, connect)
-        scope.cancel()
+        scope.relative_deadline = LINGER_SECONDS  # to deliver the client's last data
 
 
 def _is_port(text: str) -> bool:
@@ -226,7 +226,7 @@ class _Channels:
 
     async def _cancel_at_end(self, scope: trio.CancelScope) -> None:
         await self._ended.wait()
-        scope.cancel()
+        scope.relative_deadline = LINGER_SECONDS  # to deliver the client's last data
 
     async def _read(self) -> None:
         channel = -1

@@ -129,6 +129,29 @@ def test_inside_a_pod(api: Any, namespace: str) -> None:
     assert shell.returncode == 3
 
 
+@pytest.mark.parametrize("size", [5, 3_000_000])
+def test_an_upload_that_does_not_wait_for_the_command(api, namespace, tmp_path, size):
+    core = kubernetes.client.CoreV1Api(api)
+    core.create_namespaced_pod(namespace, POD)
+    assert eventually(lambda: core.read_namespaced_pod("one", namespace).status.phase == "Running")
+
+    def run(script, **options):
+        connect, command = core.connect_get_namespaced_pod_exec, ["sh", "-c", script]
+        return kubernetes.stream.stream(
+            connect, "one", namespace, command=command, stdout=True, **options
+        )
+
+    upload = run(
+        f"mkdir -p {tmp_path}; echo ready; wc -c >{tmp_path}/size",
+        stdin=True,
+        _preload_content=False,
+    )
+    assert upload.readline_stdout(timeout=60) == "ready"
+    upload.write_stdin("x" * size)
+    upload.close()
+    assert eventually(lambda: run(f"cat {tmp_path}/size").strip(), seconds=20) == str(size)
+
+
 def test_without_types(api: Any, namespace: str) -> None:
     dynamic = kubernetes.dynamic.DynamicClient(api)
     deployments = dynamic.resources.get(api_version="apps/v1", kind="Deployment")

@@ -375,3 +375,29 @@ def test_the_clients_preference_decides() -> None:
         assert dict(agreed.headers)[b"Sec-WebSocket-Accept"] == b"s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
     asked = ("v5.channel.k8s.io", "v4.channel.k8s.io", "v3.channel.k8s.io")
     assert negotiate(spdy_headers(*asked)).protocol == "v4.channel.k8s.io"
+
+
+@pytest.mark.parametrize("protocol", ["websocket", "spdy"])
+async def test_input_sent_just_before_a_disconnect_is_processed(protocol, autojump_clock):
+    received = []
+
+    async def verbose_copy(command):
+        await trio.sleep(1)
+        await command.write("stdout", b"nobody reads this")
+        while data := await command.read_stdin():
+            received.append(data)
+        received.append(b"EOF")
+
+    headers = spdy_headers if protocol == "spdy" else websocket_headers
+    async with served(headers("v4.channel.k8s.io"), ALL, Ended(verbose_copy)) as stream:
+        if protocol == "spdy":
+            client = SpdyClient(ByteStream.over(stream))
+            for name in ("error", "stdout", "stderr", "stdin"):
+                stdin = await client.open(streamtype=name)
+            await trio.testing.wait_all_tasks_blocked()
+            await client.send(stdin, b"last")
+        else:
+            client = Channels(stream)
+            await client.send(STDIN, b"last")
+            await client.websocket.close()
+    assert received == [b"last", b"EOF"]

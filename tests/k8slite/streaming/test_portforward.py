@@ -179,3 +179,25 @@ async def test_idle_connections_are_cut(autojump_clock: object) -> None:
         while await client.receive():
             pass
         assert 59 <= trio.current_time() <= 65
+
+
+@pytest.mark.parametrize("protocol", [TUNNEL, "v4.channel.k8s.io"])
+async def test_data_sent_just_before_a_disconnect_arrives(protocol, monkeypatch, autojump_clock):
+    pod, kubelet = trio.testing.memory_stream_pair()
+
+    async def connect_slowly(echo, port):
+        await trio.sleep(1)
+        return kubelet
+
+    monkeypatch.setattr(Echo, "connect", connect_slowly)
+    async with served(websocket_headers(protocol), (80,)) as (stream, _):
+        if protocol == TUNNEL:
+            client = spdy_over(stream, True)
+            await client.open(streamtype="error", port="80")
+            channel = await client.open(streamtype="data", port="80")
+        else:
+            client, channel = Channels(stream), 0
+        await trio.testing.wait_all_tasks_blocked()
+        await client.send(channel, b"last")
+    with trio.fail_after(1):
+        assert await pod.receive_some() == b"last"
