@@ -93,6 +93,7 @@ class Request:
     headers: dict[bytes, bytes] = attrs.field(factory=dict)
     values: tuple[tuple[str, str], ...] = ()
     body: bytes = b""
+    version: str = "1.1"
 
     def all(self, name: str) -> tuple[str, ...]:
         """Return all values of a parameter."""
@@ -144,7 +145,8 @@ class _Parser(Parser[tuple[Request, bool]]):
         parts = urlsplit(self._url.decode("latin-1"))
         values = tuple(parse_qsl(parts.query, keep_blank_values=True))
         path, query = unquote(parts.path), dict(values)
-        request = Request(method, path, query, self._identity, self._headers, values, body)
+        version = self._parser.get_http_version()
+        request = Request(method, path, query, self._identity, self._headers, values, body, version)
         return request, self.keep_alive
 
 
@@ -176,7 +178,10 @@ class _Connection:
                 await self._hand_over(answer)
                 return
             keep = keep and self._limits.keep_alive and self._parser.upgraded is None
-            await self._write(answer, keep=keep, head_only=request.method == "HEAD")
+            # HTTP/1.0 has no chunks, so only the end of the connection can end a streamed body.
+            chunked, head_only = request.version != "1.0", request.method == "HEAD"
+            keep = keep and (chunked or isinstance(answer.body, bytes))
+            await self._write(answer, keep=keep, head_only=head_only, chunked=chunked)
             if not keep or self._over:
                 return
 
@@ -223,7 +228,9 @@ class _Connection:
             raise
         await answer.run(self._stream, self._parser.upgraded or b"")
 
-    async def _write(self, answer: Answer, *, keep: bool, head_only: bool = False) -> None:
+    async def _write(
+        self, answer: Answer, *, keep: bool, head_only: bool = False, chunked: bool = True
+    ) -> None:
         head = [
             f"HTTP/1.1 {answer.status} {HTTPStatus(answer.status).phrase}",
             f"Content-Type: {answer.content_type}",
@@ -235,7 +242,8 @@ class _Connection:
             body = b"" if head_only else answer.body
             await self._stream.send_all("\r\n".join([*head, "", ""]).encode() + body)
             return
-        head.append("Transfer-Encoding: chunked")
+        if chunked:
+            head.append("Transfer-Encoding: chunked")
         async with aclosing(answer.body) as pieces:
             await self._stream.send_all("\r\n".join([*head, "", ""]).encode())
             if head_only:
@@ -244,8 +252,10 @@ class _Connection:
                 nursery.start_soon(self._watch_hangup, nursery.cancel_scope)
                 async for piece in pieces:
                     if piece:
-                        await self._stream.send_all(b"%x\r\n%b\r\n" % (len(piece), piece))
-                await self._stream.send_all(b"0\r\n\r\n")
+                        data = b"%x\r\n%b\r\n" % (len(piece), piece) if chunked else piece
+                        await self._stream.send_all(data)
+                if chunked:
+                    await self._stream.send_all(b"0\r\n\r\n")
                 nursery.cancel_scope.cancel()
 
     async def _watch_hangup(self, scope: trio.CancelScope) -> None:

@@ -11,7 +11,15 @@ import trio
 import trio.testing
 
 from raftkv.base.host import Address
-from raftkv.base.http.server import ONE_REQUEST, PIPELINED_MAX, Answer, Limits, Request, serve
+from raftkv.base.http.server import (
+    ONE_REQUEST,
+    PIPELINED_MAX,
+    Answer,
+    Limits,
+    Request,
+    serve,
+    serve_stream,
+)
 from tests.k8slite.client.world import MemoryNet
 
 GET = b"GET /%b HTTP/1.1\r\nHost: x\r\n\r\n"
@@ -182,3 +190,11 @@ async def test_the_body_is_asked_for_if_the_client_waits(autojump_clock) -> None
         assert await stream.receive_some() == b"HTTP/1.1 100 Continue\r\n\r\n"
         await stream.send_all(b"bc")
         assert (await receive_all(stream)).endswith(b"\r\n\r\n/abc")
+
+
+async def test_an_http_1_0_client_gets_a_stream_without_chunks(autojump_clock):
+    ours, theirs = trio.testing.memory_stream_pair()
+    await ours.send_all(b"GET /follow HTTP/1.0\r\nConnection: keep-alive\r\n\r\n")
+    await serve_stream(theirs, Served().handle, Limits())
+    response = await ours.receive_some()
+    assert response.endswith(b"Connection: close\r\n\r\n" + b"x" * 20)
