@@ -58,7 +58,13 @@ examples:
   k8slite up --detach --config cluster.yaml        from a k8slite or kind config file
 """
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-CHANGEABLE: Final = ("publish", "node_cidr", "metrics", "etcd_compaction_interval")
+CHANGEABLE: Final = (
+    "publish",
+    "host_loopback_ports",
+    "node_cidr",
+    "metrics",
+    "etcd_compaction_interval",
+)
 """The flags that may differ from those of a cluster that exists."""
 LEFT_OPEN: Final = (("runtime", "auto"), ("proxy", "auto"), ("port", 0))
 """The values that leave a choice to k8slite, and so fit any cluster."""
@@ -88,7 +94,8 @@ def _up(arguments: argparse.Namespace) -> int:
         arguments, config = _with_file(arguments)
     name = arguments.name = DEFAULT_NAME if arguments.name is None else arguments.name
     layout = locate(name, arguments.dir)
-    is_change = layout.exists() and (config is not None or arguments.publish is not None)
+    changes = (config, arguments.publish, arguments.host_loopback_ports)
+    is_change = layout.exists() and any(each is not None for each in changes)
     if outdated := running_code.why_outdated(layout):
         raise CommandFailed(outdated)
     if layout.is_running() and not is_change:
@@ -141,7 +148,7 @@ def _up_again(
         wanted = reconfigure.wanted_spec(arguments, layout, now, place)
     else:
         _check_same(arguments, now, place)
-        wanted = _with_ports(now, arguments.publish or "")
+        wanted = _with_ports(now, arguments.publish or "", arguments.host_loopback_ports)
         wanted = attrs.evolve(wanted, metrics=arguments.metrics or now.metrics)
     if is_running:
         return _change(layout, now, wanted)
@@ -158,9 +165,11 @@ def _up_again(
     return _run(name, layout, None, attached=attached, started=started, then=then)
 
 
-def _with_ports(spec: ClusterSpec, added: str) -> ClusterSpec:
-    """The spec with the ports of --publish added. Raises InvalidSpec."""
-    if not added:
+def _with_ports(spec: ClusterSpec, added: str, loopback: str | None) -> ClusterSpec:
+    """Add the ports of --publish, and set those of --host-loopback-ports. Raises InvalidSpec."""
+    if loopback is not None:
+        spec = attrs.evolve(spec, host_loopback_ports=loopback)
+    elif not added:
         return spec
     from k8slite.cluster.options.settling import settled
 

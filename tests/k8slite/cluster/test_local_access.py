@@ -152,6 +152,17 @@ def test_pods_reach_only_the_loopback_ports_that_were_opened(made, opened):
         assert reached(made, "after", opened.port, private.port) == [private.port]
 
 
+def test_the_flag_changes_the_loopback_ports_of_a_running_cluster(made):
+    with open_registry() as server:
+        server.push("app", "1", [LOWER])
+        made.must("up", "--detach", "--host-loopback-ports", str(server.port))
+        url = f"http://{HOST}:{server.port}/v2/app/manifests/1"
+        assert "layers" in answer(made, "flag", f"until wget -qO- {url}; do sleep 0.2; done")
+    assert made.run("up", "--detach", "--host-loopback-ports", "http")[0] == 2
+    made.must("up", "--detach", "--host-loopback-ports", "")
+    assert not made.layout.read()[0].host_loopback_ports
+
+
 @pytest.mark.tool("slirp4netns")
 def test_pods_reach_a_server_that_listens_on_all_addresses(made):
     with Rtnl() as host:
