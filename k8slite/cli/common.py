@@ -116,7 +116,8 @@ def ask(name: str, request: dict[str, Any]) -> dict[str, Any]:
     """Send a request to the supervisor; return its response. Raises CommandFailed."""
     from k8slite.cluster import control
 
-    is_undo = request.get("op") in ("heal", "resume")  # a backup after an upgrade may need it
+    # A backup after an upgrade may need faults to be healed. `heal --id` inspects its fault first.
+    is_undo = request.get("op") in ("heal", "resume", "inspect")
     try:
         return control.ask(running(name, any_version=is_undo).socket, request)
     except control.NotRunning as error:

@@ -78,6 +78,10 @@ def test_changed_code_is_named_and_never_loaded(made):
     made.must("wait")
     assert made.has("before")
 
+    made.must("chaos", "pause", "scheduler-1", "--for", "inf")
+    late_import.write_text(source)
+    assert "healed: scheduler-1" in made.must("chaos", "heal", "--id", "1")
+
 
 def test_a_command_with_outdated_code_still_deletes_its_temporary_cluster(tmp_path, monkeypatch):
     def refuse(*_):
