@@ -253,7 +253,9 @@ def pinned_to(cpus: Collection[int]) -> Iterator[None]:
 
 
 def start(command: list[str], output: Path) -> subprocess.Popen[bytes]:
-    leash = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
+    # The signal is not sent if this process dies before setpriv has requested it.
+    if_parent_lives = ["/bin/sh", "-c", f'[ "$PPID" = {os.getpid()} ] && exec "$@"', "sh"]
+    leash = ["setpriv", "--pdeathsig", "KILL", *if_parent_lives] if shutil.which("setpriv") else []
     with output.open("ab") as file:
         return subprocess.Popen([*leash, *command], stdout=file, stderr=file, env=environment())
 

@@ -21,6 +21,7 @@ from raftkv.bench.scenarios.quorum import Grid, add_arguments, measure, run, sho
 from raftkv.bench.stores.links import Wires, parse_latency
 from raftkv.bench.stores.table import open_store
 from raftkv.client import open_client
+from tests.needs import require_tool
 from tests.waiting import eventually
 
 COMMAND = [sys.executable, "-m", "raftkv.cli", "bench"]
@@ -55,6 +56,22 @@ def test_nothing_is_left_when_it_is_ended(how: signal.Signals, tmp_path: Path) -
     eventually(lambda: not members_below(tmp_path))  # after SIGKILL they end later than it
     if how != signal.SIGKILL:
         assert (code, complaint, list(tmp_path.iterdir())) == (130, "", [])
+
+
+def test_a_member_does_not_start_after_the_benchmark_has_died(tmp_path, monkeypatch):
+    late = tmp_path / "setpriv"
+    late.write_text(f'#!/bin/sh\nread line\nexec {require_tool("setpriv")} "$@"\n')
+    late.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    script = (
+        "from pathlib import Path; from raftkv.bench.processes import start;"
+        "start(['echo', 'started'], Path('/dev/stdout'))"
+    )
+    command, pipe = [sys.executable, "-c", script], subprocess.PIPE
+    with subprocess.Popen(command, env=environment(), stdin=pipe, stdout=pipe) as benchmark:
+        assert benchmark.wait(60) == 0
+        output, _ = benchmark.communicate(b"\n", timeout=60)
+    assert output == b""
 
 
 def test_a_member_that_ends_is_an_error_and_nothing_is_left(tmp_path: Path) -> None:
