@@ -53,6 +53,8 @@ HEAD_START_SECONDS = 0.2
 """The further delay if no endpoint has answered yet, since the first answer decides the store."""
 RECONNECT_SECONDS = 0.5
 """The shortest time between two attempts to subscribe to the announcements of one endpoint."""
+RECONNECT_SECONDS_MAX = 8.0
+"""The longest such time, for an endpoint that has never accepted a connection."""
 CONFIRM_SECONDS = 0.05
 """The time in which a deposed leader must announce its successor to keep the client's watches."""
 
@@ -238,6 +240,7 @@ class MemberSelector:
         await trio.sleep(stretched(SUBSCRIBE_SECONDS))
         if not self.recognition.is_bound:
             await trio.sleep(stretched(HEAD_START_SECONDS))
+        delay = RECONNECT_SECONDS
         while True:
             uses = self._uses
             # Requests share this attempt, and must not inherit TCP's backoff from a partition.
@@ -245,7 +248,10 @@ class MemberSelector:
                 with contextlib.suppress(*UNREACHABLE):
                     connection = await self._connect_checked(address, is_binding=True)
                     await connection.closed.wait()
-                await trio.sleep(stretched(RECONNECT_SECONDS))
+                # Endpoints may be reserved for future members, and dialing them wastes CPU time.
+                was_connected = address in self._connections
+                await trio.sleep(stretched(RECONNECT_SECONDS if was_connected else delay))
+                delay = min(2 * delay, RECONNECT_SECONDS_MAX)
                 if uses == self._uses:
                     await self._unused.park()
 

@@ -216,3 +216,31 @@ def test_an_idle_client_neither_sends_nor_connects_even_while_a_member_is_down(m
             await trio.sleep(30)
 
     netsim.run(0, scenario)
+
+
+def test_a_busy_client_rarely_dials_an_absent_endpoint_but_finds_it_later(monkeypatch):
+    connect, dialed = Connection.connect, []
+
+    def record(net, address, *others):
+        dialed.append((net, address))
+        return connect(net, address, *others)
+
+    monkeypatch.setattr(Connection, "connect", record)
+
+    async def keep_busy(kv, seconds):
+        for _ in range(4 * seconds):
+            await kv.get(b"begin")
+            await trio.sleep(0.25)
+
+    async def scenario(world):
+        async with cluster(world) as (members, _):
+            host, (leader, _, absent) = world.host("busy"), members.endpoints
+            world.crash("m3", power=False)
+            async with open_client([leader, absent], host.net, rng=host.rng) as kv:
+                await keep_busy(kv, 40)
+                assert 2 <= dialed.count((host.net, absent)) <= 10
+                await world.restart("m3")
+                await keep_busy(kv, 9)
+                await check_failover(members, kv, "freeze", HEARTBEAT)
+
+    netsim.run(0, scenario)
