@@ -3,7 +3,7 @@
 The two take turns in each part, so that other work on the machine affects both. A difference is
 `within noise` unless Welch's test finds it at 95% and it is 3% or more. Among so many figures, one
 may be named by chance: measure its part again with more rounds. The exit code is 0 whatever the
-figures are. With the defaults it takes about twelve minutes, in which nothing else should run.
+figures are. With the defaults it takes about ten minutes, in which nothing else should run.
 """
 
 from __future__ import annotations
