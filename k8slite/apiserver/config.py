@@ -127,6 +127,8 @@ class ApiserverConfig:
     audit_rotation: Rotation = NO_LIMITS
 
     # network
+    http2: bool = field(default=False, kw_only=True)
+    """Also serve HTTP/2: by ALPN, or without TLS to clients that begin with its preface."""
     shared: tuple[Address, ...] = ()
     """The addresses of `listen` on which other servers accept connections too."""
     advertise_address: str = ""
