@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable, Sequence
+from math import inf
 from typing import NamedTuple
 
 from attrs import field, frozen
@@ -62,6 +63,8 @@ class StoreConfig:
     connect_seconds: float = 5.0
     idle_seconds: float = 0.0
     """For these four, see `raftkv.client.open_client`."""
+    local_member: Address | None = None
+    """If set, the server depends on this member alone (`store/local_member.py`)."""
 
 
 @frozen
@@ -156,6 +159,14 @@ class ApiserverConfig:
     store_outage_seconds: float = 10.0
     """After this long without an answer, requests that need the store fail without waiting."""
     request_seconds: float = REQUEST_SECONDS
+    write_seconds: float = field(default=inf, kw_only=True)
+    """A shorter request timeout for writes to a single object."""
+    holds_requests: bool = field(default=True, kw_only=True)
+    """Whether requests are held back or refused while the store is silent (`availability.py`)."""
+    start_seconds: float = field(default=0.0, kw_only=True)
+    """The least time for which connections wait at the start, as kube-apiserver starts slowly."""
+    prompt_endpoints: bool = field(default=True, kw_only=True)
+    """Whether `kubernetes` loses an expired endpoint at once, or only when a Lease is renewed."""
     watch_seconds_min: float = 1800.0
     bookmark_seconds: float = 60.0
     shutdown_delay_seconds: float = 0.0

@@ -64,6 +64,9 @@ _AT_WORK = {"get": "readOnly", "list": "readOnly", **dict.fromkeys(_LONG, "")}
 _ENDLESS = frozenset(("attach", "exec", "log", "portforward", "proxy"))
 _UNBOUNDED = frozenset(("get", "list", "watch", "connect"))
 """Verbs without a request timeout: reads limit their waits for the store themselves."""
+_WRITES = frozenset(("create", "update", "patch", "delete"))
+_TIMEOUT = "the allotted timeout"
+_WRITE_TIMEOUT = "requested timeout - context deadline exceeded"
 DEPRECATED = {
     "componentstatuses": "v1 ComponentStatus is deprecated in v1.19+",
     "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice",
@@ -92,7 +95,8 @@ class Pipeline:
             if at_work:
                 metrics.at_work[at_work] += 1
             writes = request.method not in ("GET", "HEAD")
-            if core.availability.concerns(writes=writes) and not info.path.startswith(_DIAGNOSTIC):
+            is_guarded = core.config.holds_requests and core.availability.concerns(writes=writes)
+            if is_guarded and not info.path.startswith(_DIAGNOSTIC):
                 serve = partial(self._answer, request, info)
                 answer = await core.availability.guard(serve, writes=writes)
             else:
@@ -209,10 +213,16 @@ class Pipeline:
         raise _too_late()
 
     def _within_its_time(self, handler: Handler, call: Call) -> Awaitable[Answer]:
-        given, most = call.request.seconds, self._core.config.request_seconds
+        config, info = self._core.config, call.info
+        given, most = call.request.seconds, config.request_seconds
+        is_brief = info.verb not in _LONG and info.subresource not in _ENDLESS
+        if is_brief and info.verb in _WRITES and config.write_seconds < min(given or most, most):
+            return _within(config.write_seconds, handler, call, _WRITE_TIMEOUT)
         if 0 < given < most:
             return _within(given, handler, call)
-        return handler(call) if call.info.verb in _UNBOUNDED else _within(most, handler, call)
+        if info.verb not in _UNBOUNDED or (is_brief and config.store_seconds > most):
+            return _within(most, handler, call)
+        return handler(call)
 
     async def _has_caught_up(self) -> bool:
         """Bring the watch cache up to date. Returns whether that has changed it.
@@ -251,10 +261,10 @@ def _date(second: int) -> tuple[tuple[bytes, bytes]]:
     return ((b"Date", formatdate(second, usegmt=True).encode()),)
 
 
-async def _within(seconds: float, handler: Handler, call: Call) -> Answer:
+async def _within(seconds: float, handler: Handler, call: Call, limit: str = _TIMEOUT) -> Answer:
     with trio.CancelScope(deadline=trio.current_time() + seconds):
         return await handler(call)
-    raise _too_late()
+    raise _too_late(limit)
 
 
 def _group_version(info: RequestInfo) -> tuple[str, str] | None:
@@ -280,8 +290,8 @@ def _seconds_given(request: Request) -> float:
         raise bad_request(f"invalid timeout specified in the request URL - {error}") from None
 
 
-def _too_late() -> ApiError:
-    text = "Timeout: request did not complete within the allotted timeout"
+def _too_late(limit: str = _TIMEOUT) -> ApiError:
+    text = f"Timeout: request did not complete within {limit}"
     return ApiError(504, "Timeout", text, {})
 
 

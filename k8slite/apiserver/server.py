@@ -150,6 +150,8 @@ async def serve_api(
         interceptor = None if intercept is None else intercept(core, pipeline)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(core.watch_cache.run)
+            if config.start_seconds:
+                await trio.sleep(config.start_seconds)
             await core.watch_cache.synced.wait()
             nursery.start_soon(core.connections.run)
             nursery.start_soon(core.availability.run)

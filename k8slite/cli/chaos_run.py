@@ -22,11 +22,13 @@ examples:
   k8slite chaos run leader-kill --report out      then open out/report.html
   k8slite chaos scenarios leader-kill > my.yaml   a scenario to start from
   k8slite chaos run my.yaml --name local          on a cluster that is running
+  k8slite chaos run my.yaml --realistic           will the result carry over to production?
   k8slite chaos run my.yaml --simulate --seeds 0:100
   k8slite chaos run leader-kill --vary controlPlanes=1,3,5 --repeat 3 --report out
 
 exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error
 """
+REALISTIC: Final = "use a cluster that fails as a kubeadm HA cluster does, whatever the file says"
 SEED_MAX: Final = 2**63 - 1
 
 
@@ -59,6 +61,13 @@ def setting(text: str) -> tuple[str, str]:
     if not name or not equals:
         raise argparse.ArgumentTypeError(f"{text!r} is not NAME=VALUE")
     return name, value
+
+
+def add_cluster_switch(parser: argparse.ArgumentParser, name: str, words: str) -> None:
+    """Add --NAME as the short form of --set NAME=true."""
+    parser.add_argument(
+        f"--{name}", dest="set", action="append_const", const=(name, "true"), help=words
+    )
 
 
 def _varied(text: str) -> tuple[str, list[str]]:
@@ -96,6 +105,7 @@ def add_commands(actions: Any) -> None:
     )
     add("--name", metavar="CLUSTER", help="use this running cluster instead of creating one")
     add("--simulate", action="store_true", help="run a deterministic simulation in virtual time")
+    add_cluster_switch(parser, "realistic", REALISTIC)
     seeds = parser.add_mutually_exclusive_group()
     seeds.add_argument(
         "--seed",

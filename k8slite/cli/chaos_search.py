@@ -7,7 +7,14 @@ import math
 from pathlib import Path
 from typing import Any, Final
 
-from k8slite.cli.chaos_run import seed_number, setting, shard_of, whole_number
+from k8slite.cli.chaos_run import (
+    REALISTIC,
+    add_cluster_switch,
+    seed_number,
+    setting,
+    shard_of,
+    whole_number,
+)
 from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError, error_message, print_json
 from k8slite.lab.search.fault_kinds import FAIR, IO_ERROR, KINDS
@@ -157,6 +164,7 @@ def add_commands(actions: Any) -> None:
     where = parser.add_mutually_exclusive_group()
     where.add_argument("--simulate", action="store_true", help="use a simulated cluster")
     where.add_argument("--name", metavar="CLUSTER", help="use this running cluster")
+    add_cluster_switch(parser, "realistic", REALISTIC)
     add(
         "--set",
         metavar="NAME=VALUE",

@@ -36,6 +36,7 @@ def wanted_spec(
         "runtime": spec.runtime_flag,
         "node_cidr": spec.node_cidr,
         "metrics": spec.metrics,
+        "realistic": spec.realistic,
     }
     given = {option: value for option, value in vars(arguments).items() if value != "auto"}
     if given.get("runtime") in (None, spec.runtime_flag):

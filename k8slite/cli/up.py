@@ -54,6 +54,7 @@ examples:
   k8slite up --detach                              3 control planes, 2 nodes
   k8slite up --detach --control-planes 1 --nodes 0 an API server without nodes
   k8slite up --detach --name lab --fast            another cluster, which notices failures fast
+  k8slite up --detach --realistic                  one that fails as a kubeadm cluster does
   k8slite up --detach --publish 8080:30080         a node port at localhost:8080
   k8slite up --detach --config cluster.yaml        from a k8slite or kind config file
 """
@@ -92,6 +93,11 @@ def _up(arguments: argparse.Namespace) -> int:
     flags = dict(vars(arguments))
     if arguments.config is not None:
         arguments, config = _with_file(arguments)
+    if flags["fast"] and arguments.realistic:
+        raise InvalidSpec(
+            "--fast shortens the timeouts, but a realistic cluster needs those of Kubernetes: "
+            "leave out --fast"
+        )
     name = arguments.name = DEFAULT_NAME if arguments.name is None else arguments.name
     layout = locate(name, arguments.dir)
     changes = (config, arguments.publish, arguments.host_loopback_ports)
@@ -328,6 +334,7 @@ def _print_ready(
     _print_ports(spec)
     what = f"{pluralize(spec.control_planes, 'control plane')}, {pluralize(spec.nodes, 'node')}"
     what += f", {spec.runtime} pods, {spec.proxy} proxy"
+    what += ", realistic" if spec.realistic else ""
     if spec.api_only:
         what = f"{pluralize(spec.control_planes, 'API server')} without controllers"
     done = colour(f"Cluster {name!r} is ready", "green")

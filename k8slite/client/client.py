@@ -24,7 +24,7 @@ from k8slite.api.meta import Obj, name, namespace
 from k8slite.api.status import ApiError, not_found
 from k8slite.client.api import ObjList
 from k8slite.client.dialler import Dialler
-from k8slite.client.endpoints import CONNECT_SECONDS_MAX, Endpoints
+from k8slite.client.endpoints import CONNECT_SECONDS_MAX, PING_PATH, Endpoints
 from k8slite.client.errors import UnknownOutcome, Unreachable
 from k8slite.client.pool import Pool
 from k8slite.client.responses import (
@@ -81,6 +81,7 @@ class ClientConfig:
     spare_endpoints: tuple[Address, ...] = ()
     ordered: bool = False
     connect_seconds: float = CONNECT_SECONDS_MAX
+    ping_path: str = PING_PATH
 
 
 class Client:
@@ -95,7 +96,11 @@ class Client:
         first = 0 if config.ordered else host.rng.randrange(len(config.endpoints))
         addresses = config.endpoints[first:] + config.endpoints[:first]
         self._endpoints = Endpoints(
-            Dialler(host.net, config.tls), addresses, config.spare_endpoints, config.connect_seconds
+            Dialler(host.net, config.tls),
+            addresses,
+            config.spare_endpoints,
+            config.connect_seconds,
+            config.ping_path,
         )
         self._pool = Pool(self._endpoints, connections_max=config.connections_max)
         self._leases = Pool(self._endpoints, connections_max=config.connections_max)

@@ -66,9 +66,11 @@ class Endpoints:
         addresses: Sequence[Address],
         spare: Sequence[Address] = (),
         connect_seconds: float = CONNECT_SECONDS_MAX,
+        ping_path: str = PING_PATH,
     ) -> None:
         assert addresses, "a client needs at least one endpoint"
         self._dialler = dialler
+        self._ping_path = ping_path
         self._connect_seconds = connect_seconds
         self._servers = {each: _Server(each, each in spare) for each in (*addresses, *spare)}
 
@@ -185,7 +187,7 @@ class Endpoints:
                 connection = None
             connection = connection or await self._open(server)
             await connection.request(
-                encode_request("GET", PING_PATH, str(server.address), headers, None)
+                encode_request("GET", self._ping_path, str(server.address), headers, None)
             )
             await connection.receive_all()
         except (ConnectionLost, *STREAM_ERRORS):

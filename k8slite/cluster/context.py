@@ -17,7 +17,7 @@ from k8slite.cluster.identity.key_exchange import use_p256
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Request
 from k8slite.cluster.spec import CONTROL_PLANES_MAX, ClusterSpec, Component, Place
-from k8slite.cluster.timings import Timings, timings_of
+from k8slite.cluster.timings import Timings
 from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.host import Address, Listener, Net, Tls
 from raftkv.base.linux.host import OsHost, TcpListener, TcpNet, load_client_tls, load_tls
@@ -102,7 +102,7 @@ class Context:
 
     @property
     def timings(self) -> Timings:
-        return timings_of(self.spec.fast, self.spec.control_planes)
+        return self.spec.timings
 
     def pem(self, file: str) -> tuple[str, str]:
         return str(self.layout.pki / f"{file}.crt"), str(self.layout.pki / f"{file}.key")
@@ -135,7 +135,12 @@ class Context:
             user_agent=f"{self.component.program}/{self.component.name}",
             connections_max=CONNECTIONS,
         )
-        return tuning.client(config, self.timings)
+        return (tuning.observer if file == "admin" else tuning.client)(config, self.timings)
+
+    def admin_client(self) -> ClientConfig:
+        """The client configuration that reaches a working API server soonest during a fault."""
+        config, is_shared = self.client("admin"), self.timings.protections.shared_endpoint
+        return attrs.evolve(config, endpoints=(self.place.api,)) if is_shared else config
 
 
 Jobs = Mapping[type[Request[Any]], Callable[[Context, Any], object]]

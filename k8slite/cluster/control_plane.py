@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
@@ -43,6 +43,7 @@ METRICS: Final = Address("127.0.0.1", 0)
 @asynccontextmanager
 async def open_raftkv(context: Context) -> AsyncIterator[Running]:
     from k8slite.cluster.store.joining import join
+    from k8slite.cluster.store.relay import open_relay
     from raftkv.base.linux.timeslice import set_low_priority
     from raftkv.server import ServerConfig, open_server
 
@@ -71,6 +72,9 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
     config = tuning.member(config, context.timings)
     async with (
         open_server(config, context.host) as server,
+        nullcontext()
+        if context.timings.protections.store_failover
+        else open_relay(server, context.host),
         monitoring.open_store_port(context, server),
         open_background() as nursery,
     ):
@@ -101,8 +105,9 @@ def apiserver_config(context: Context) -> ApiserverConfig:
     tls = context.tls("ca", "apiserver", require_client=False).server
     tls.load_verify_locations(context.layout.pki / "front-proxy-ca.crt")  # front proxies
     tls.num_tickets = 1  # clients keep one, and each costs a sixth of a handshake
+    shared = tuple(place.shared_addresses()) if context.timings.protections.shared_endpoint else ()
     config = ApiserverConfig(
-        listen=(*place.apiserver_addresses(number), *place.shared_addresses()),
+        listen=(*place.apiserver_addresses(number), *shared),
         store=store,
         identity=context.component.name,
         tls=tls,
@@ -127,21 +132,18 @@ def apiserver_config(context: Context) -> ApiserverConfig:
         proxy_client=context.pem("front-proxy-client"),
         proxy_client_ca=(context.layout.pki / "front-proxy-ca.crt").read_bytes(),
         client_ca=(context.layout.pki / "ca.crt").read_bytes(),
-        shared=tuple(place.shared_addresses()),
+        shared=shared,
         compact_seconds=compact_seconds,
     )
+    if spec.has_plane_addresses:
+        own = place.apiserver_for_pods(number)
+        config = attrs.evolve(config, listen=(*config.listen, own), advertise_address=own.host)
     if spec.metrics:
-        own = monitoring.scrape_address(context)
-        config = attrs.evolve(
-            config,
-            listen=(*config.listen, own),
-            advertise_address=own.host,
-            expected_addresses=monitoring.expected_apiservers(context),
-        )
+        config = attrs.evolve(config, expected_addresses=monitoring.expected_apiservers(context))
     if spec.service_node_port_range:
         first, last = map(int, spec.service_node_port_range.split("-"))
         config = attrs.evolve(config, node_port_first=first, node_port_last=last)
-    return tuning.apiserver(_with_policy_limits(config, spec), context.timings)
+    return tuning.apiserver(_with_policy_limits(config, spec), context.timings, number)
 
 
 def _with_policy_limits(config: ApiserverConfig, spec: ClusterSpec) -> ApiserverConfig:

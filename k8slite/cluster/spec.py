@@ -17,6 +17,7 @@ from k8slite.api.values.cidrs import first_range
 from k8slite.cluster import address_ranges
 from k8slite.cluster.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, in_families
 from k8slite.cluster.node_numbers import gaps_in, numbers_of, without_twins
+from k8slite.cluster.timings import Timings, timings_of
 from k8slite.cluster.up_options import (
     CONTROL_PLANES_MAX,
     FAKE_NODES_MAX,
@@ -163,6 +164,11 @@ class ClusterSpec(UpOptions):
                 f"--store memory allows only one API server: --control-planes "
                 f"{self.control_planes} needs --store raftkv"
             )
+        if self.realistic and self.store != "raftkv":
+            raise InvalidSpec(
+                f"--realistic gives each API server its own store member, which --store "
+                f"{self.store} cannot do: leave out one of the two"
+            )
         if (self.store == "etcd") != bool(self.etcd_servers):
             raise InvalidSpec("--store etcd needs URLs: --store etcd=https://HOST:2379[,...]")
         if not _PREFIX.fullmatch(self.etcd_prefix):
@@ -188,6 +194,15 @@ class ClusterSpec(UpOptions):
                     f"--{name}-cidr needs containers (--runtime oci): with --runtime "
                     f"{self.runtime}, {name}s have loopback addresses"
                 )
+
+    @property
+    def timings(self) -> Timings:
+        return timings_of(self.fast, self.control_planes, realistic=self.realistic)
+
+    @property
+    def has_plane_addresses(self) -> bool:
+        """Whether each control plane has its own IP address, which pods can reach."""
+        return self.metrics or not self.timings.protections.shared_endpoint
 
     @property
     def kept_in(self) -> str:
@@ -377,10 +392,14 @@ class Place:
         return list(dict.fromkeys((self.apiserver(number), self.apiserver_for_nodes(number))))
 
     def control_plane_address(self, number: int) -> str:
-        """Return the IP address at which a control plane serves metrics, with `up --metrics`."""
+        """Return a control plane's own IP address; see `ClusterSpec.has_plane_addresses`."""
         if self.bridge:
             return str(control_plane_range(self.subnet)[number])
         return f"127.{self._octet}.242.{number}"
+
+    def apiserver_for_pods(self, number: int) -> Address:
+        """Return an API server's endpoint in the Service `kubernetes`, if it has its own."""
+        return Address(self.control_plane_address(number), self.port)
 
     def control_plane_addresses(self, count: int = CONTROL_PLANES_MAX) -> list[str]:
         return [self.control_plane_address(number) for number in range(1, count + 1)]

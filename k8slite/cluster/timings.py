@@ -1,8 +1,8 @@
-"""The timings of Kubernetes, and the shorter ones of `up --fast`. Pure.
+"""The timings of a default cluster, of `up --fast` and of `up --realistic`. Pure.
 
-One row for each value, to compare both. All in seconds. One fault of the control plane must pass
-before any Lease expires, so the values depend on each other: a table that breaks one of the
-relations in `Timings.relations` cannot be created. `tuning.py` gives the values to the components.
+All are in seconds. Where failovers are hidden, one fault of the control plane must pass before any
+Lease expires, so the values depend on each other: a table that breaks one of the relations in
+`Timings.relations` cannot be created. `tuning.py` gives the values to the components.
 """
 
 from __future__ import annotations
@@ -10,6 +10,8 @@ from __future__ import annotations
 from typing import Final
 
 import attrs
+
+from k8slite.cluster.protections import NO_PROTECTIONS, Protections
 
 __all__ = ["ALONE", "DEFAULT", "FAST", "Timings", "timings_of"]
 
@@ -30,7 +32,7 @@ class Timings:
     node_stats: float = 10.0
     """How often kubelets measure the usage of containers."""
     node_monitor: float = 5.0
-    node_grace: float = 40.0
+    node_grace: float = 50.0
     node_startup_grace: float = 60.0
     node_pressure: float = 300.0
     """How long a node reports pressure after it has ended."""
@@ -65,6 +67,15 @@ class Timings:
     """After how long without the store an API server refuses requests without waiting."""
     standbys: bool = True
     """Whether there are other control planes that can take over."""
+    proxy_sync: float = 0.1
+    """The least time between two syncs of a proxy. They are cheap, and users watch rollouts."""
+    container_poll: float = 0.0
+    """How often a kubelet looks for containers that have exited; 0: it notices them at once."""
+    apiserver_start: float = 0.0
+    """The least time from the start of an API server until it serves requests."""
+    http2: bool = False
+    """Whether API servers offer HTTP/2, whose connections outlive a request's timeout."""
+    protections: Protections = attrs.field(factory=Protections)
 
     def __attrs_post_init__(self) -> None:
         broken = [relation for relation, holds in self.relations().items() if not holds]
@@ -126,14 +137,23 @@ class Timings:
     def relations(self) -> dict[str, bool]:
         """List the invariants that the timings must satisfy, and whether each holds."""
         lease, renew, retry = self.election
+        always = {
+            "a leader stops before a standby takes over": retry < renew < lease,
+            "a new node gets at least the usual time": self.node_grace <= self.node_startup_grace,
+            "an idle watch does not count as dead": self.bookmark < self.watch_silence,
+            "a standby takes over from a killed leader": (
+                self.takeover < self.chaos_dead or not self.standbys
+            ),
+        }
+        return always | (self._failover_relations() if self.protections.store_failover else {})
+
+    def _failover_relations(self) -> dict[str, bool]:
+        _, renew, retry = self.election
         node_silence = self.node_lease_renew + self.recovery + self.node_monitor
         return {
-            "a leader stops before a standby takes over": retry < renew < lease,
             "a leader outlasts a fault": retry + self.recovery + retry <= renew,
             "a node outlasts a fault": node_silence < self.node_lease <= self.node_grace,
-            "a new node gets at least the usual time": self.node_grace <= self.node_startup_grace,
             "a request outlasts a fault": self.recovery < self.request_patience,
-            "an idle watch does not count as dead": self.bookmark < self.watch_silence,
             "an election does not count as an outage": self.recovery < self.store_outage,
             "a silent member is left before its API server is": (
                 2 * self.store_quiet < self.withdrawal
@@ -149,9 +169,6 @@ class Timings:
             ),
             "an API server without the store is soon out of rotation": (
                 self.withdrawal + 2 * self.store_check < WITHDRAWAL_SECONDS_MAX
-            ),
-            "a standby takes over from a killed leader": (
-                self.takeover < self.chaos_dead or not self.standbys
             ),
         }
 
@@ -196,8 +213,23 @@ A short Lease has no advantage there, since there is no standby. On a busy machi
 expire and restart all controllers. Nor is there another member to try.
 """
 
+REALISTIC = Timings(
+    protections=NO_PROTECTIONS,
+    http2=True,
+    proxy_sync=1.0,
+    container_poll=1.0,
+    apiserver_start=4.0,
+    # client-go pings after 30 s of silence, and gives the connection up 15 s later.
+    request_patience=45.0,
+    ping=45.0 / 3.5,
+)
+"""The behavior of a default kubeadm HA cluster."""
 
-def timings_of(fast: bool, control_planes: int = 3) -> Timings:
+
+def timings_of(fast: bool, control_planes: int = 3, *, realistic: bool = False) -> Timings:
+    """Choose a cluster's timings. `realistic` wins, because `fast` is the default of tests."""
+    if realistic:
+        return REALISTIC
     if not fast:
         return DEFAULT
     return FAST if control_planes > 1 else ALONE

@@ -6,7 +6,7 @@ Real and simulated clusters both use these functions, so that what holds in the 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from attrs import evolve
 
@@ -25,6 +25,10 @@ __all__ = ["apiserver", "candidate", "client", "controller_manager", "kubelet", 
 
 Candidate = TypeVar("Candidate", "SchedulerConfig", "ControllerManagerConfig", "CloudConfig")
 
+UPSTREAM_WRITE_SECONDS: Final = 34.0
+OBSERVER_PING_SECONDS: Final = 1.0
+CONSISTENT_READ: Final = "/api/v1/namespaces/default"
+
 
 def member(config: ServerConfig, timings: Timings) -> ServerConfig:
     return evolve(
@@ -33,10 +37,12 @@ def member(config: ServerConfig, timings: Timings) -> ServerConfig:
         election_ticks=timings.raft_election_ticks,
         heartbeat_ticks=timings.raft_heartbeat_ticks,
         connect_seconds=timings.store_connect,
+        fast_elections=timings.protections.fast_elections,
     )
 
 
-def apiserver(config: ApiserverConfig, timings: Timings) -> ApiserverConfig:
+def apiserver(config: ApiserverConfig, timings: Timings, number: int = 1) -> ApiserverConfig:
+    """Tune the API server of control plane `number`. Its store lists the members in order."""
     from k8slite.apiserver.config import StoreConfig
 
     store = config.store
@@ -48,9 +54,20 @@ def apiserver(config: ApiserverConfig, timings: Timings) -> ApiserverConfig:
             silence_seconds=timings.store_silence,
             connect_seconds=timings.store_connect,
         )
+        if not timings.protections.store_failover:
+            store = evolve(store, local_member=store.endpoints[(number - 1) % len(store.endpoints)])
+            config = evolve(
+                config,
+                holds_requests=False,
+                write_seconds=UPSTREAM_WRITE_SECONDS,
+                store_seconds=2 * config.request_seconds,  # so the request times out first
+            )
     return evolve(
         config,
         store=store,
+        http2=timings.http2,
+        start_seconds=timings.apiserver_start,
+        prompt_endpoints=timings.protections.shared_endpoint,
         store_check_seconds=timings.store_check,
         store_outage_seconds=timings.store_outage,
         bookmark_seconds=timings.bookmark,
@@ -71,8 +88,22 @@ def client(config: ClientConfig, timings: Timings) -> ClientConfig:
     )
 
 
+def observer(config: ClientConfig, timings: Timings) -> ClientConfig:
+    """Tune a client of k8slite's own tools, which must see the cluster during a fault.
+
+    If nobody takes a server that has lost the store out of rotation, the client leaves it itself.
+    """
+    config = client(config, timings)
+    if timings.protections.shared_endpoint:
+        return config
+    return evolve(config, ping_seconds=OBSERVER_PING_SECONDS, ping_path=CONSISTENT_READ)
+
+
 def candidate(config: Candidate, timings: Timings) -> Candidate:
-    """The configuration of a component that elects a leader."""
+    """The configuration of a component that elects a leader. Its own API server comes first."""
+    if not timings.protections.any_apiserver:
+        local = evolve(config.client, endpoints=config.client.endpoints[:1], spare_endpoints=())
+        config = evolve(config, client=local)
     lease, renew, retry = timings.election
     return evolve(config, lease_seconds=lease, renew_seconds=renew, retry_seconds=retry)
 
@@ -86,7 +117,8 @@ def controller_manager(
         node_monitor_grace=timings.node_grace,
         node_startup_grace=timings.node_startup_grace,
     )
-    return candidate(evolve(config, timings=controllers), timings)
+    is_zonal = not timings.protections.portable_volumes
+    return candidate(evolve(config, timings=controllers, zonal_volumes=is_zonal), timings)
 
 
 def kubelet(own: KubeletTimings, timings: Timings) -> KubeletTimings:
@@ -99,4 +131,6 @@ def kubelet(own: KubeletTimings, timings: Timings) -> KubeletTimings:
         eviction=timings.node_stats,
         pressure_transition=timings.node_pressure,
         on_beat=True,
+        container_poll=timings.container_poll,
+        keeps_back_off=not timings.protections.instant_restarts,
     )

@@ -124,6 +124,12 @@ class UpOptions:
         "use short leases and timeouts, so that failures are detected in seconds, not minutes",
         False,
     )
+    realistic: bool = flag(
+        SIZE,
+        BOOLEAN,
+        "fail as a default kubeadm HA cluster does: use its timeouts, and do not hide failovers",
+        False,
+    )
     api_only: bool = flag(
         SIZE,
         BOOLEAN,

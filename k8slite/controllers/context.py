@@ -29,7 +29,7 @@ class ControllerTimings:
     """Timings in seconds, by default those of Kubernetes."""
 
     node_monitor_period: float = 5.0
-    node_monitor_grace: float = 40.0
+    node_monitor_grace: float = 50.0
     node_startup_grace: float = 60.0
     node_eviction_rate: float = 0.1
     """How many nodes per second can get a NoExecute taint in one zone; the first at once."""
@@ -83,6 +83,7 @@ class Context:
     signing: Signing | None = None
     volumes: VolumeProvider | None = None
     metrics: Metrics = field(factory=Metrics)
+    zonal_volumes: bool = field(default=False, kw_only=True)
     queues: dict[str, WorkQueue[Any]] = field(factory=dict)
     """All work queues by name, for metrics."""
 

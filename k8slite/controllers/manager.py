@@ -58,6 +58,8 @@ class ControllerManagerConfig:
     """The CA for CertificateSigningRequests. Without it, they are not signed."""
     volumes: VolumeProvider | None = None
     """The volumes of the cloud. Without it, none are provisioned."""
+    zonal_volumes: bool = False
+    """Whether the volumes of the default storage class stay in their zone."""
 
     def __attrs_post_init__(self) -> None:
         selected(self.controllers)
@@ -140,6 +142,7 @@ async def run_controllers(
             root_ca=config.root_ca,
             signing=config.signing,
             volumes=config.volumes,
+            zonal_volumes=config.zonal_volumes,
             metrics=metrics or Metrics(),
         )
         for name in selected(config.controllers):

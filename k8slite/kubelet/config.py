@@ -54,6 +54,10 @@ class KubeletTimings:
     on_beat: bool = False
     """Do periodic work at the same moments as other components, so that all wake less often. Not
     for thousands of nodes."""
+    container_poll: float = 0.0
+    """The interval at which container events are noticed, as by upstream's PLEG; 0: at once."""
+    keeps_back_off: bool = False
+    """Whether `Kubelet.forget_back_off` leaves the back-off as it is."""
 
     def pause(self, period: float, now: float) -> float:
         """Return the seconds until periodic work is next due. `now` is the time of day."""

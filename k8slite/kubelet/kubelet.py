@@ -134,7 +134,8 @@ class Kubelet:
 
     def forget_back_off(self, uid: str) -> None:
         """Reset the restart backoff of a pod's containers, so that they start immediately."""
-        if worker := self._workers.get(uid):
+        worker = self._workers.get(uid)
+        if worker and not self._context.config.timings.keeps_back_off:
             for container in all_containers(worker.pod):
                 self._context.backoff.forget(backoff_key(worker.pod, container))
             worker.wake()
@@ -223,9 +224,17 @@ class Kubelet:
 
     async def watch_runtime(self) -> None:
         """Wake the workers of pods for which the runtime sends events."""
+        period = self._context.config.timings.container_poll
+
+        async def wake_at_next_poll(worker: PodWorker) -> None:
+            await trio.sleep(-self._context.host.now() % period)
+            worker.wake()
+
         async for uid in self._context.runtime.events:
             worker = self._workers.get(uid)
-            if worker is not None:
+            if worker is not None and period:
+                self._nursery.start_soon(wake_at_next_poll, worker)
+            elif worker is not None:
                 worker.wake()
 
     async def relist(self) -> None:

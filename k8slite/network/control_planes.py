@@ -1,4 +1,4 @@
-"""Gives each control plane its own IP address on the nodes' switch, for `up --metrics`.
+"""Gives each control plane its own IP address on the nodes' switch.
 
 The addresses are in a network namespace of their own. So their ports cannot collide with programs
 on the host, and the host accepts no packets for them from other machines.

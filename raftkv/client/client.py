@@ -214,6 +214,8 @@ class KvClient(UserRequests):
 
     # --- watches --------------------------------------------------------------------------------
 
+    _watch_type = Watch
+
     @contextlib.asynccontextmanager
     async def watch(
         self,
@@ -243,7 +245,7 @@ class KvClient(UserRequests):
             | (NO_PUT if no_put else 0)
             | (NO_DELETE if no_delete else 0)
         )
-        watch = Watch(self, key, end, start_revision, options)
+        watch = self._watch_type(self, key, end, start_revision, options)
         try:
             await watch.open()
             yield watch

@@ -74,6 +74,8 @@ class ServerConfig:
     certificate_users: without a token, the name in a client's certificate is its user.
     finish_upgrade: raise the store's version as soon as all members know it, and not only when a
         request needs it. Such a request then also works while a member is down.
+    fast_elections: campaign as soon as the leader's connection closes, and in turn if it is silent.
+        False: wait for a random election timeout after its last regular heartbeat, as etcd does.
     """
 
     id: int = attrs.field(default=1, validator=_above_zero)
@@ -120,6 +122,7 @@ class ServerConfig:
     finish_upgrade: bool = False
     peers_listen_plain: bool = False
     allow_plain_peers: bool = False
+    fast_elections: bool = True
 
     @peers.validator
     def _check_peers(self, attribute: object, value: dict[int, Address]) -> None:
@@ -147,7 +150,7 @@ class ServerConfig:
             election_ticks=self.election_ticks,
             heartbeat_ticks=self.heartbeat_ticks,
             hold_commit_news=True,
-            campaign_in_turn=True,
+            campaign_in_turn=self.fast_elections,
             campaign_at_start=self.campaign_at_start or len(self.voters) == 1,
         )
 
@@ -167,7 +170,7 @@ class ServerConfig:
 
         Two heartbeats still fit into an election timeout. A starved leader needs all the margin.
         """
-        return 0 if is_starved() else self.election_ticks * 2 // 5
+        return 0 if is_starved() or not self.fast_elections else self.election_ticks * 2 // 5
 
     def next_tick_seconds(self, *, leads: bool) -> float:
         """The time until the next tick.

@@ -226,6 +226,10 @@ class Sessions:
     def count(self) -> int:
         return self._count
 
+    def add_operation(self, name: str, handler: Callable[[Session, int, list[Any]], None]) -> None:
+        """Serve a further operation. The handler gets the request's id and the whole request."""
+        self._handlers[name] = handler
+
     async def serve(self, listener: Listener) -> None:
         try:
             await self._accept(listener)

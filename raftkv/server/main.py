@@ -378,7 +378,8 @@ class Server:
         self.inbox.call(lambda: self.replica.node.report_unreachable(peer))
 
     def gone(self, peer: int) -> None:
-        self.inbox.call(lambda: self.replica.node.report_gone(peer))
+        if self.config.fast_elections:
+            self.inbox.call(lambda: self.replica.node.report_gone(peer))
 
     def snapshot_sent(self, peer: int, ok: bool) -> None:
         self.inbox.call(lambda: self.replica.node.report_snapshot(peer, ok))

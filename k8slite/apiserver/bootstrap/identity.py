@@ -102,7 +102,9 @@ class Membership:
                 alive = self._alive()
                 revisions = [core.watch_cache.cache(kind).revision for kind in PUBLISHED]
                 state = (alive, core.config.expected_addresses(), revisions)
-                if state != self._published:
+                is_due = core.config.prompt_endpoints or self._renewed_at == now
+                if state != self._published and (is_due or self._published is None):
+                    self._published = None  # if this attempt fails, the next round repeats it
                     await self._publish(alive)
                     self._published = state
         except KvError as error:

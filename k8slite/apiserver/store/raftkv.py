@@ -19,6 +19,7 @@ from k8slite.apiserver.store.base import (
     prefix_end,
     revision_of,
 )
+from k8slite.apiserver.store.local_member import open_local_client
 from raftkv.base.host import Host
 from raftkv.client.client import KvClient, open_client
 from raftkv.client.types import KeyValue, compare, delete_op, get_op, put_op
@@ -34,6 +35,10 @@ RETRY_SECONDS = 30.0
 @asynccontextmanager
 async def open_raftkv_store(config: StoreConfig, host: Host) -> AsyncIterator[RaftkvStore]:
     """Open a store on raftkv. It connects on first use, so raftkv need not be running yet."""
+    if config.local_member is not None:
+        async with open_local_client(config.local_member, config.tls, host) as client:
+            yield RaftkvStore(client)
+        return
     async with open_client(
         config.endpoints,
         host.net,

@@ -216,7 +216,7 @@ def _host_addresses(old: Site, new: Site) -> dict[str, str]:
     for number in () if old.spec.has_fleet else old.spec.node_numbers:
         found[old.place.outer_address(number)] = new.place.outer_address(number)
         found[old.place.node_address(number)] = new.place.node_address(number)
-    if old.spec.metrics:
+    if old.spec.has_plane_addresses:
         planes = (site.place.control_plane_addresses() for site in (old, new))
         found.update(zip(*planes, strict=True))
     if old.place.bridge:

@@ -259,6 +259,6 @@ async def open_cluster(layout: Layout, damage: Mapping[int, str]) -> AsyncIterat
     """
     spec, place = layout.read()
     context = Context(Component("apiserver", 1), spec, place, layout, OsHost("k8slite"))
-    config = attrs.evolve(context.client("admin"), endpoints=(place.api,), user_agent="k8slite")
+    config = attrs.evolve(context.admin_client(), user_agent="k8slite")
     async with open_client(config, context.host) as api:
         yield LiveCluster(context, api, damage)

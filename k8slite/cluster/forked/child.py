@@ -105,7 +105,8 @@ def _run(spawn: Spawn, fds: list[int], equip: Equip, more_jobs: Jobs) -> int:
     context = Context(component, spawn.spec, spawn.place, layout, host, abroad, passed)
     if spawn.job:
         return _do_job(context, spawn.job, {**JOBS, **more_jobs}, channel)
-    with stretching(Meter()):
+    may_stretch = context.timings.protections.stretched_timeouts
+    with stretching(Meter()) if may_stretch else contextlib.nullcontext():
         return trio.run(_live, context, spawn, equip, channel)
 
 

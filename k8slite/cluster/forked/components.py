@@ -28,7 +28,12 @@ EXPECTED: Final = (KvError, OSError, ssl.SSLError, ValueError)
 """Errors that are no bugs, such as a broken disk, a taken port or a damaged file."""
 
 MODULES: Final[Mapping[str, tuple[str, ...]]] = {
-    "raftkv": ("raftkv.server", "k8slite.cluster.store.joining", "raftkv.base.linux.timeslice"),
+    "raftkv": (
+        "raftkv.server",
+        "k8slite.cluster.store.joining",
+        "k8slite.cluster.store.relay",
+        "raftkv.base.linux.timeslice",
+    ),
     "apiserver": (
         "k8slite.apiserver.server",
         "k8slite.apiserver.store.raftkv",

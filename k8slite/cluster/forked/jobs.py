@@ -59,7 +59,7 @@ def _network(context: Context, job: MakeNetwork) -> Network:
         # As a router it reports at once that other machines are unreachable, if it has no way out.
         namespaces.set_sysctls(None, {"ipv4/ip_forward": "1"})
     switch = topology.create_switch(cluster, place.subnet)
-    if spec.metrics:
+    if spec.has_plane_addresses:
         connect_control_planes(switch, place.control_plane_addresses())
     pods, services = place.cluster_cidr, place.service_cidr.split(",")
     inner = [cidr for cidr in (*pods.split(","), *services) if ":" not in cidr]

@@ -22,6 +22,7 @@ HEALTHY: Final = "healthy"
 DEGRADED: Final = "degraded"
 UNAVAILABLE: Final = "unavailable"
 
+WITHHELD: Final = "marked as down by the load balancer"
 WITHOUT_LEADER: Final = {
     "scheduler": "no scheduler leads, so new pods get no node",
     "controller-manager": "no controller manager leads, so controllers do not run",
@@ -88,6 +89,8 @@ def _api_outage(servers: Mapping[str, Row], spec: Mapping[str, Any]) -> str:
         runs = any(row["state"] == "running" for row in servers.values())
         return "no API server answers" if runs else "no API server is running"
     if all(map(_server_problem, answering)):
+        if WITHHELD in map(_server_problem, answering):
+            return "no API server has passed the load balancer's health checks"
         store = f"etcd at {spec['etcd_servers']}" if spec["store"] == "etcd" else "the store"
         return f"no API server gets an answer from {store}"
     return ""
@@ -102,6 +105,8 @@ def _server_problem(row: Row) -> str:
     reads = row["probe"].get("reads") if "probe" in row else status["ready"]
     if row.get("probe", {}).get("leaving"):
         return "shutting down"
+    if reads and row.get("probe", {}).get("withheld"):
+        return WITHHELD
     return "" if reads and status.get("serving", True) else "not serving: no answer from the store"
 
 

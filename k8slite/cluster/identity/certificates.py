@@ -69,7 +69,8 @@ def identities_of(spec: ClusterSpec, place: Place) -> list[Identity]:
 
     nodes = [place.node_address(number) for number in range(1, spec.last_node + 1)]
     shared = sorted({"127.0.0.1", place.host, place.service_address(1)})
-    return identities(spec, shared, nodes, place.control_plane_addresses() if spec.metrics else ())
+    planes = place.control_plane_addresses() if spec.has_plane_addresses else ()
+    return identities(spec, shared, nodes, planes)
 
 
 def _make(layout: Layout, spec: ClusterSpec, place: Place, tell: Callable[[str], None]) -> int:

@@ -76,7 +76,7 @@ def identities(
 ) -> list[Identity]:
     """List a cluster's certificates, given the addresses of its API servers and nodes.
 
-    `planes` are the addresses at which the control planes serve metrics.
+    `planes` are the control planes' own addresses, if they have any.
     """
     served = (
         "localhost",

@@ -37,8 +37,6 @@ __all__ = ["open_proxy"]
 
 log = logging.getLogger(__name__)
 
-PROXY_SYNC_SECONDS: Final = 0.1
-"""The least time between two syncs of the proxy. They are cheap, and users watch rollouts."""
 DNS_PORT: Final = 53
 DNS_METRICS_PORT: Final = 9153
 HIGH_DNS_PORT: Final = 10053
@@ -58,8 +56,8 @@ async def open_proxy(context: Context) -> AsyncIterator[Running]:
     config = ProxyConfig(
         client=context.client("proxy"),
         node_name=context.component.node,
-        min_sync_seconds=PROXY_SYNC_SECONDS,
-        api_balancer=Endpoint(place.host, place.port) if context.spec.metrics else None,
+        min_sync_seconds=context.timings.proxy_sync,
+        api_balancer=Endpoint(place.host, place.port) if _bypasses_endpoints(context) else None,
     )
     async with AsyncExitStack() as stack:
         writer = await _open_writer(context, stack)
@@ -106,6 +104,11 @@ async def open_proxy(context: Context) -> AsyncIterator[Running]:
         yield Running(status)
 
 
+def _bypasses_endpoints(context: Context) -> bool:
+    """Whether the Service `kubernetes` lists each API server, but leads to their shared socket."""
+    return context.spec.has_plane_addresses and context.timings.protections.shared_endpoint
+
+
 def _enforcers(context: Context, informers: SharedInformers) -> list[Enforcer | Gate]:
     """Create the network policy enforcers, and the gate at which new pods wait for them."""
     if not context.spec.bridged:
@@ -117,7 +120,9 @@ def _enforcers(context: Context, informers: SharedInformers) -> list[Enforcer | 
     families = ("IPv4", "IPv6") if context.spec.dual_stack else ("IPv4",)
     node, place = context.component.node, context.place
     servers = place.control_plane_addresses()
-    balancer = ApiBalancer(place.host, place.port, servers) if context.spec.metrics else None
+    balancer = (
+        ApiBalancer(place.host, place.port, servers) if _bypasses_endpoints(context) else None
+    )
     enforcers = [Enforcer(informers, node, PolicyWriter(family), balancer) for family in families]
     return [*enforcers, Gate(enforcers)]
 

@@ -103,6 +103,7 @@ def new_spec(
         "runtime": choice.runtime,
         "proxy": choice.proxy,
         "store": store,
+        "fast": bool(arguments.fast) and not arguments.realistic,
         "cni_bin_dir": (arguments.cni_bin_dir or PLUGIN_DIRECTORIES) if arguments.cni_conf else "",
     }
     given = {option: value for option, value in given_options(arguments).items() if value != ""}

@@ -36,7 +36,6 @@ from k8slite.cluster.store import members
 from k8slite.cluster.supervision.making_network import place_in_network
 from k8slite.cluster.supervision.observing import rows_of
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
-from k8slite.cluster.timings import timings_of
 
 __all__ = ["Requests", "remove_surplus"]
 
@@ -248,8 +247,7 @@ class Requests:
     def _outdated(self, old: ClusterSpec, new: ClusterSpec) -> list[SupervisedProcess]:
         """The running components whose configuration depends on the size that has changed."""
         roles = ["fleet"] if old.node_numbers != new.node_numbers else []
-        before, after = (timings_of(spec.fast, spec.control_planes) for spec in (old, new))
-        if before.election != after.election:
+        if old.timings.election != new.timings.election:
             roles += ELECTED_ROLES
         return [child for child in self._of(*roles) if child.alive and not child.paused]
 

@@ -23,7 +23,6 @@ from k8slite.cluster.supervision.changes import remove_surplus
 from k8slite.cluster.supervision.making_network import make_network
 from k8slite.cluster.supervision.operations import Extension, handler_of
 from k8slite.cluster.supervision.reporter import Reporter
-from k8slite.cluster.supervision.rotation import balance_apiservers
 from k8slite.cluster.supervision.starting_store import prepare_members, watch_for_loss
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor, open_supervisor
 from k8slite.cluster.supervision.waiting import Waiting
@@ -61,12 +60,7 @@ def live(
         ):
             listener = control.listen(layout.socket)
             nursery.start_soon(control.serve, listener, handler_of(supervisor, stop, extension))
-            nursery.start_soon(
-                balance_apiservers,
-                lambda: supervisor.children.values(),
-                place.port,
-                supervisor.timings,
-            )
+            nursery.start_soon(supervisor.endpoint.check_health)
             nursery.start_soon(_stop_at_signal, stop)
             nursery.start_soon(_stop_when_gone, reporter, stop)
             started = Start(supervisor, certificates, reporter)

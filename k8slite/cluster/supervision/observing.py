@@ -43,6 +43,8 @@ async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, 
     for name, row in rows.items():
         if row["role"] == "apiserver":
             row["probe"] = probes.get(name, {})
+            if supervisor.endpoint.is_withheld(name):
+                row["probe"]["withheld"] = True
     own = {"supervisor": {"pid": os.getpid()}, "zygote": {"pid": supervisor.zygote_pid}}
     status = {
         "name": supervisor.spec.name,

@@ -43,6 +43,7 @@ from k8slite.cluster.processes.supervised import (
 from k8slite.cluster.spec import ClusterSpec, Place, components
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import cause_of
+from k8slite.cluster.supervision.endpoint import BalancedEndpoint, Endpoint
 from k8slite.cluster.supervision.making_network import make_network
 from k8slite.cluster.supervision.publisher import Publisher
 from k8slite.cluster.timings import timings_of
@@ -98,7 +99,7 @@ class Supervisor:
         self.layout = layout
         self.spec = spec
         self.place = place
-        self.timings = timings_of(spec.fast)
+        self.timings = timings_of(spec.fast, realistic=spec.realistic)
         self.children = {c.name: SupervisedProcess(c) for c in components(spec)}
         self.deleted = machines.deleted(layout)
         for child in self.children.values():
@@ -121,7 +122,11 @@ class Supervisor:
         self._link: Link | None = None
         self._linked = trio.Event()
         self._zygote_error = ""
-        self._listeners = list(listeners)
+        parts = lambda: self.children.values(), place, self.timings
+        is_shared = self.timings.protections.shared_endpoint
+        self.endpoint = Endpoint(*parts) if is_shared else BalancedEndpoint(*parts, layout, nursery)
+        for sock in listeners:
+            self.endpoint.add(sock)
         self._inner: socket.socket | None = None
         self.machine = ""
         self._network = trio.Event()
@@ -142,7 +147,7 @@ class Supervisor:
                 f"the apiservers' port {port} on {host} is not available ({error.strerror}): "
                 "stop the program that uses it"
             ) from error
-        self._listeners.append(sock)
+        self.endpoint.add(sock)
 
     def share(self, sock: socket.socket, machine: str) -> None:
         """Replace the shared listening socket in a user namespace's network.
@@ -150,10 +155,9 @@ class Supervisor:
         `machine` is the namespace that stands in for the host network there.
         """
         if self._inner is not None:
-            self._listeners.remove(self._inner)
-            self._inner.close()
+            self.endpoint.remove(self._inner)
         self._inner, self.machine = sock, machine
-        self._listeners.append(sock)
+        self.endpoint.add(sock)
 
     async def keep_link(self, process: subprocess.Popen[bytes], sock: socket.socket) -> None:
         """Run a zygote, and start a new one whenever it dies."""
@@ -207,8 +211,7 @@ class Supervisor:
         """Kill the zygote, and with it all processes forked from it."""
         if self._link is not None:
             self._link.close()
-        for sock in self._listeners:
-            sock.close()
+        self.endpoint.close()
         self.publisher.close()
 
     async def _spawn(self, request: Spawn, listeners: Sequence[int]) -> Spawned:
@@ -348,8 +351,7 @@ class Supervisor:
         child.begins()
         path = self.layout.log(child.name)
         log_from = end_of(path)
-        shared = child.component.role == "apiserver"
-        listeners = [sock.fileno() for sock in self._listeners] if shared else []
+        listeners = self.endpoint.inherited() if child.component.role == "apiserver" else []
         request = request_of(child, self.spec, self.place, self.layout)
         process = child.process = await self._spawn(request, listeners)
         log.info("started component=%s pid=%d", child.name, process.pid)

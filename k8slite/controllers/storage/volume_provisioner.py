@@ -2,7 +2,7 @@
 
 Plans are pure. A volume's name contains the uid of its claim, so it is created only once. It is
 empty, or a copy of the claim's data source. A volume created for a node has affinity to it, unless
-its class has `anyNode`, as the class `standard` does.
+its class has `anyNode` or `zonal`. The class `standard` has one of them.
 """
 
 from __future__ import annotations
@@ -41,6 +41,9 @@ ANY_NODE = "anyNode"
 """A class parameter. "true": volumes are usable on all nodes, since these share the machine's file
 system.
 """
+ZONAL = "zonal"
+"""A class parameter. "true": volumes are usable on all nodes of one zone, like cloud disks."""
+ZONE = "topology.kubernetes.io/zone"
 STANDARD: Obj = {
     "apiVersion": "storage.k8s.io/v1",
     "kind": "StorageClass",
@@ -111,12 +114,24 @@ def volume_for(claim: Obj, storage_class: Obj, node: Obj | None, source: Obj) ->
     }
     if storage_class.get("mountOptions"):
         spec["mountOptions"] = storage_class["mountOptions"]
-    if node is not None and (storage_class.get("parameters") or {}).get(ANY_NODE) != "true":
-        values = [labels(node).get(HOSTNAME) or name(node)]
-        term = {"matchExpressions": [{"key": HOSTNAME, "operator": "In", "values": values}]}
+    if node is not None and (label := _topology(storage_class, node, spec["accessModes"])):
+        key, value = label
+        term = {"matchExpressions": [{"key": key, "operator": "In", "values": [value]}]}
         spec["nodeAffinity"] = {"required": {"nodeSelectorTerms": [term]}}
     metadata = {"name": own, "annotations": {PROVISIONED_BY: NAME}}
     return {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}
+
+
+def _topology(storage_class: Obj, node: Obj, access_modes: list[str]) -> tuple[str, str] | None:
+    """Return the label of the nodes that can use a new volume, or None if all nodes can."""
+    parameters = storage_class.get("parameters") or {}
+    is_zonal = parameters.get(ZONAL) == "true"
+    # In production, ReadWriteMany means a network file system, which every zone can mount.
+    if parameters.get(ANY_NODE) == "true" or (is_zonal and "ReadWriteMany" in access_modes):
+        return None
+    if is_zonal and ZONE in labels(node):
+        return ZONE, labels(node)[ZONE]
+    return HOSTNAME, labels(node).get(HOSTNAME) or name(node)
 
 
 def plan_reclaim(volume: Obj, source: Obj) -> tuple[bool, list[Action]]:
@@ -161,6 +176,7 @@ async def run_local_provisioner(context: Context) -> None:
         return
     queue: WorkQueue[tuple[str, str]] = WorkQueue()
     recorder = context.recorder(NAME)
+    standard = {**STANDARD, "parameters": {ZONAL: "true"}} if context.zonal_volumes else STANDARD
     claims = context.informer(PERSISTENT_VOLUME_CLAIMS)
     volumes = context.informer(PERSISTENT_VOLUMES)
     classes = context.informer(STORAGE_CLASSES)
@@ -208,7 +224,7 @@ async def run_local_provisioner(context: Context) -> None:
         which, where = item
         if which == "class":
             if not any(each["provisioner"] == NAME for each in classes.list()):
-                await _create_once(context, Create(STORAGE_CLASSES, STANDARD))
+                await _create_once(context, Create(STORAGE_CLASSES, standard))
             return None
         informer, step, failure = steps[which]
         if obj := informer.get(where):

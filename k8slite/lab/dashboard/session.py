@@ -112,6 +112,7 @@ def _template(spec: ClusterSpec, loads: Sequence[Workload], given: Scenario | No
         nodes=spec.nodes,
         zones=spec.zones,
         fast=spec.fast,
+        realistic=spec.realistic,
         runtime="fake" if spec.runtime == "fake" else "auto",
     )
     description = f"Recorded in the dashboard of the cluster {spec.name}"

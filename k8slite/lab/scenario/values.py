@@ -42,7 +42,9 @@ class WantedCluster(Description):
     nodes: int | tuple[NodeSettings, ...] = option(
         NODES, "the number of nodes, or a list with the settings of each (default: 2)", 2
     )
-    fast: bool = option(BOOLEAN, "short Leases and timeouts (default: true)", True)
+    fast: bool = option(
+        BOOLEAN, "short Leases and timeouts (default: true, unless `realistic`)", True
+    )
 
     @property
     def node_count(self) -> int:

@@ -143,7 +143,8 @@ def is_light(options: Mapping[str, Any]) -> bool:
     options = with_config(options)
     is_fixed = all(options.get(option) in (None, value) for option, value in FIXED.items())
     has_ports = any(each.publish for each in options.get("node_settings") or ())
-    return is_fixed and not (has_ports or options.get("publish") or options.get("metrics"))
+    needs_processes = any(map(options.get, ("publish", "metrics", "realistic")))
+    return is_fixed and not (has_ports or needs_processes)
 
 
 @contextlib.contextmanager

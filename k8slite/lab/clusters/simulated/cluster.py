@@ -78,7 +78,7 @@ class SimCluster(FaultMethods):
     def start_components(self) -> None:
         """Start every component on its host. `open_cluster` calls this for you."""
         self.components.start()
-        if self.config.timings is not None:
+        if self.config.timings is not None and self.config.timings.protections.shared_endpoint:
             balancer = self.world.host(BALANCER_HOST)
             balancer.start(balance_apiservers, self.components, self.config.timings)
 

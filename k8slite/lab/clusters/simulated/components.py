@@ -6,7 +6,7 @@ They are the real ones. There is no TLS: static tokens say who a component is.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 from functools import partial
 from typing import Any, Final
 
@@ -16,8 +16,9 @@ from k8slite.apiserver.config import ApiserverConfig, StaticToken, StoreConfig
 from k8slite.apiserver.server import Apiserver
 from k8slite.cluster import tuning
 from k8slite.cluster.control_plane import NOTICE_SECONDS
-from k8slite.cluster.nodes.network import PROXY_SYNC_SECONDS
 from k8slite.cluster.store.joining import ATTEMPT_SECONDS, RETRY_SECONDS, join
+from k8slite.cluster.store.relay import open_relay
+from k8slite.cluster.timings import DEFAULT
 from k8slite.controllers.manager import ControllerManagerConfig, open_controller_manager
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.kubelet import Kubelet, open_kubelet
@@ -60,6 +61,7 @@ class Components:
         self.unfinished = 0
         self._others: dict[str, SimProcess] = {}
         self._running = running
+        self._timings = config.timings or DEFAULT
         self._founders = tuple(range(1, config.raft_members + 1))
         self._ids = {number: number for number in self._founders}
         """The id of each member by its number. One that replaces another has a new id."""
@@ -156,6 +158,7 @@ class Components:
         )
         async with (
             open_server(self.config.tuned(tuning.member, config), host) as server,
+            nullcontext() if self._timings.protections.store_failover else open_relay(server, host),
             open_background() as nursery,
         ):
             if config.join:
@@ -207,7 +210,9 @@ class Components:
             advertise_address=f"10.0.1.{number}",
             service_account_private_key=simulation_key(),
         )
-        return open_apiserver(self.config.tuned(tuning.apiserver, config), host)
+        return open_apiserver(
+            self.config.tuned(partial(tuning.apiserver, number=number), config), host
+        )
 
     def _scheduler(self, number: int, host: SimHost) -> Opened:
         config = SchedulerConfig(client=self.config.client(host.name, number), identity=host.name)
@@ -244,7 +249,7 @@ class Components:
     def _proxy(self, number: int, host: SimHost) -> Opened:
         node = self.nodes[f"node-{number}"]
         client = self.config.client("kube-proxy", number)
-        return open_proxy(ProxyConfig(client, node.name, PROXY_SYNC_SECONDS), host, node)
+        return open_proxy(ProxyConfig(client, node.name, self._timings.proxy_sync), host, node)
 
 
 async def _leave(server: Apiserver) -> None:

@@ -61,7 +61,13 @@ class ClusterConfig:
 
     @classmethod
     def like_up(
-        cls, *, control_planes: int = 3, nodes: int = 2, zones: int = 1, fast: bool = False
+        cls,
+        *,
+        control_planes: int = 3,
+        nodes: int = 2,
+        zones: int = 1,
+        fast: bool = False,
+        realistic: bool = False,
     ) -> ClusterConfig:
         """The cluster that `k8slite up` makes with these flags."""
         return cls(
@@ -71,7 +77,7 @@ class ClusterConfig:
             controller_managers=control_planes,
             nodes=nodes,
             zones=zones,
-            timings=timings_of(fast, control_planes),
+            timings=timings_of(fast, control_planes, realistic=realistic),
             complete=True,
         )
 

@@ -9,6 +9,7 @@ from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Request
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.supervision.endpoint import Endpoint
 from k8slite.cluster.timings import Timings
 from k8slite.lab.injection import injector, served
 
@@ -24,6 +25,7 @@ class SupervisorView(Protocol):
     spec: ClusterSpec
     place: Place
     timings: Timings
+    endpoint: Endpoint
     deleted: set[str]
 
     @property

@@ -61,9 +61,12 @@ def listeners_of(host: str, place: Place, spec: ClusterSpec | None = None) -> li
     if component is None:
         return [place.kubelet(_number(host, spec))]
     number = component.number
+    # Without a switch, pods reach an API server's own address through their node's proxy.
+    is_relayed = spec and not spec.bridged and not spec.timings.protections.shared_endpoint
+    for_pods = [place.apiserver_for_pods(number)] if is_relayed else []
     return {
         "raftkv": [place.raft_client(number), place.raft_peer(number)],
-        "apiserver": place.apiserver_addresses(number),
+        "apiserver": [*place.apiserver_addresses(number), *for_pods],
     }.get(component.role, [])
 
 
@@ -73,5 +76,13 @@ def patterns_of(host: str, spec: ClusterSpec, place: Place) -> list[Pattern]:
         return [Pattern(place.node_address(_number(host, spec)))]
     return [
         Pattern(source_of(host, spec, place)),
-        *(Pattern(*a) for a in listeners_of(host, place)),
+        *(Pattern(*a) for a in listeners_of(host, place, spec)),
     ]
+
+
+def switch_addresses(spec: ClusterSpec, place: Place) -> dict[str, list[str]]:
+    """Return the IP addresses by which the nodes' switch recognises control plane components."""
+    if not spec.bridged or spec.timings.protections.shared_endpoint:
+        return {}
+    servers = (each for each in components(spec) if each.role == "apiserver")
+    return {each.name: [place.control_plane_address(each.number)] for each in servers}

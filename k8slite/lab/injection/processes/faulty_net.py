@@ -101,6 +101,7 @@ class FaultyNet(InheritingNet):
         self._place = place
         self._nursery = nursery
         self._source = addresses.source_of(host, spec, place)
+        self._on_switch = addresses.switch_addresses(spec, place).get(host, [])
         # Control planes may be added while this process runs.
         possible = [f"{r}-{n + 1}" for r in CONTROL_ROLES for n in range(CONTROL_PLANES_MAX)]
         peers = [peer for peer in (*addresses.hosts_of(spec), *possible) if peer != host]
@@ -175,6 +176,8 @@ class FaultyNet(InheritingNet):
                 self._counters[f"dropped {peer}"] += self._drops[inode] - before.get(inode, 0)
 
     def _update_filter(self, sock: socket.socket | trio.socket.SocketType) -> None:
+        if self._on_switch and sock.getsockname()[0] in self._on_switch:
+            return  # the switch drops these packets
         if self._filter and self._losses:
             self._filter.attach(sock)
         elif self._filter:

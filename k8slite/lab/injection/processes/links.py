@@ -8,19 +8,23 @@ affects their pods.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import permutations, product
 from typing import Final
 
-from k8slite.cluster.spec import ClusterSpec, components
+from k8slite.cluster.spec import ClusterSpec, Place, components
 from k8slite.lab.faults.effects import LinkState
 from k8slite.lab.faults.states import link_state
 from k8slite.lab.faults.values import Resolved
-from k8slite.lab.injection.processes.addresses import hosts_of, is_node
+from k8slite.lab.injection.processes.addresses import hosts_of, is_node, switch_addresses
 
 __all__ = ["dropped_by_switch", "links_of", "switch_rules"]
 
 SWITCH_PORT_OF_CONTROL: Final = "host"
 """The port of the switch (`network.topology`) that leads to the control plane."""
+FROM_PORT, TO_PORT = "-m physdev --physdev-in", "-m physdev --physdev-out"
+LOAD_BALANCER: Final = "load balancer"
+"""No target has this name, so only a fault against all other hosts affects its links."""
 
 
 def links_of(
@@ -42,6 +46,18 @@ def links_of(
     return {peer: link for peer, link in links.items() if link != (LinkState(), LinkState())}
 
 
+def cut_off_from_users(faults: Sequence[Resolved], spec: ClusterSpec) -> list[str]:
+    """List the API servers that a load balancer cannot reach."""
+    return [
+        each.name
+        for each in components(spec)
+        if each.role == "apiserver"
+        and any(
+            link_state(faults, *ends).loss >= 1 for ends in permutations((each.name, LOAD_BALANCER))
+        )
+    ]
+
+
 def _loss_of(fault: Resolved) -> float:
     effect = fault.fault.effect
     return effect.loss if isinstance(effect, LinkState) else 0.0
@@ -51,7 +67,7 @@ def _is_on_switch(fault: Resolved, source: str, destination: str, control: Seque
     """Whether the switch drops the packets of a fault between two hosts.
 
     The control plane shares one port of the switch. So faults between a node and only a part of it
-    are left to the processes.
+    are left to the processes, except for traffic at the `switch_addresses`.
     """
     if not _loss_of(fault) or not (is_node(source) or is_node(destination)):
         return False
@@ -60,7 +76,9 @@ def _is_on_switch(fault: Resolved, source: str, destination: str, control: Seque
     return all(fault.carries(one, other) for one in sources for other in destinations)
 
 
-def switch_rules(faults: Mapping[int, Resolved], spec: ClusterSpec) -> str:
+def switch_rules(
+    faults: Mapping[int, Resolved], spec: ClusterSpec, place: Place | None = None
+) -> str:
     """Rules for iptables-restore in the switch's namespace; empty if it has nothing to drop.
 
     Each fault has a chain that is named after its id, and so has its own count of packets.
@@ -70,20 +88,32 @@ def switch_rules(faults: Mapping[int, Resolved], spec: ClusterSpec) -> str:
     # A node's port has its number, also if the node has a name of its own.
     ports = {each.node: f"node-{each.number}" for each in components(spec) if each.node}
     # The wildcard adds the port of `network.control_planes`.
-    ports[control[0]] = SWITCH_PORT_OF_CONTROL + ("+" if spec.metrics else "")
+    ports[control[0]] = SWITCH_PORT_OF_CONTROL + ("+" if spec.has_plane_addresses else "")
+    addresses = switch_addresses(spec, place) if place else {}
+
+    def matches(fault: Resolved) -> Iterator[str]:
+        for source, destination in permutations({**ports, **addresses}, 2):
+            if not fault.carries(source, destination):
+                continue
+            if _is_on_switch(fault, source, destination, control):
+                if source in ports and destination in ports:
+                    yield f"{FROM_PORT} {ports[source]} --physdev-out {ports[destination]}"
+                continue
+            sources = [f"-s {ip}" for ip in addresses.get(source, ())]
+            destinations = [f"-d {ip}" for ip in addresses.get(destination, ())]
+            if is_node(source):
+                sources = [f"{FROM_PORT} {ports[source]}"]
+            if is_node(destination):
+                destinations = [f"{TO_PORT} {ports[destination]}"]
+            # ip6tables-restore gets the same rules, and skips those with -4.
+            yield from (f"-4 {one} {other}" for one, other in product(sources, destinations))
+
     chains, lines = [], []
     for number, fault in faults.items():
         loss = _loss_of(fault)
         chance = "" if loss >= 1 else f" -m statistic --mode random --probability {loss:g}"
-        jumps = [
-            f"-A FORWARD -m physdev --physdev-in {ports[source]} --physdev-out {ports[destination]}"
-            f"{chance} -j fault-{number}"
-            for source in (ports if loss else ())
-            for destination in ports
-            if source != destination
-            and fault.carries(source, destination)
-            and _is_on_switch(fault, source, destination, control)
-        ]
+        found = matches(fault) if loss else ()
+        jumps = [f"-A FORWARD {match}{chance} -j fault-{number}" for match in found]
         if jumps:
             chains.append(f":fault-{number} - [0:0]")
             lines += [*jumps, f"-A fault-{number} -j DROP"]

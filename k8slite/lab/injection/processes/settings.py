@@ -27,7 +27,12 @@ from k8slite.lab.injection.processes.addresses import hosts_of
 from k8slite.lab.injection.processes.faulty_net import UNKNOWN_PEER, can_filter
 from k8slite.lab.injection.processes.hooks import ReadCounters, ResetConnections, SetFaults
 from k8slite.lab.injection.processes.jobs import SetSwitchRules
-from k8slite.lab.injection.processes.links import dropped_by_switch, links_of, switch_rules
+from k8slite.lab.injection.processes.links import (
+    cut_off_from_users,
+    dropped_by_switch,
+    links_of,
+    switch_rules,
+)
 from k8slite.lab.targets.resolution import OTHERS, Flow
 
 __all__ = ["Settings"]
@@ -107,9 +112,12 @@ class Settings(Mechanism):
             resolved = {each.id: attrs.evolve(each.resolved, hit=each.hit) for each in wanted}
             active = list(resolved.values())
             if cluster.spec.bridged:
-                rules = switch_rules(resolved | self._silence_as_fault(), cluster.spec)
+                rules = switch_rules(
+                    resolved | self._silence_as_fault(), cluster.spec, cluster.place
+                )
                 if rules != self._rules:
                     await self._run_switch(rules)
+            cluster.endpoint.cut_off(cut_off_from_users(active, cluster.spec))
             # What is counted while the settings change may be the work of old or new faults.
             self._applied = list(dict.fromkeys([*self._applied, *wanted]))
             async with trio.open_nursery() as nursery:

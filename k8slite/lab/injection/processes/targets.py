@@ -190,7 +190,7 @@ async def _with_leases(
     from k8slite.client.errors import REQUEST_ERRORS
 
     context = admin_context(cluster)
-    config = attrs.evolve(context.client("admin"), endpoints=(cluster.place.api,))
+    config = context.admin_client()
     namespaces = {each.namespace for each in targets if isinstance(each, LeaseHolder)}
     try:
         with trio.fail_after(PATIENCE_SECONDS):

@@ -79,6 +79,10 @@ def find_running(name: str) -> Layout:
 
 def check(scenario: Scenario, spec: ClusterSpec) -> None:
     """Raise Invalid for anything in the scenario that this cluster cannot do."""
+    if scenario.cluster.realistic and not spec.realistic:
+        remedy = "leave out --name, or use a cluster that was created with `up --realistic`"
+        words = f"cluster {spec.name!r} is not realistic: {remedy}"
+        raise Invalid(words, "spec", "cluster", "realistic")
     for path, step in walk(scenario.steps, "spec", "steps"):
         if isinstance(step, Inject) and (reason := why_not(step.fault, spec)):
             raise Invalid(reason, *path)

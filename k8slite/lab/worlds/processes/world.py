@@ -19,7 +19,6 @@ from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.cluster import control, tuning
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.requests import Status
-from k8slite.cluster.timings import timings_of
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import run_command
 from k8slite.lab.faults.injection import Injection
@@ -56,7 +55,7 @@ class ProcessWorld:
         self._stack = stack
         self._faults = RemoteFaults(layout.socket, owned=True)
         stack.callback(self._faults.close)
-        self._timings = timings_of(self.spec.fast, self.spec.control_planes)
+        self._timings = self.spec.timings
         self._clients = itertools.count()
         self._active: dict[int, Injection] = {}
         self._node_sockets: tuple[list[str], NodeSockets] | None = None
@@ -75,7 +74,7 @@ class ProcessWorld:
             user_agent="k8slite-chaos",
             connections_max=connections,
         )
-        return open_client(tuning.client(config, self._timings), self.host)
+        return open_client(tuning.observer(config, self._timings), self.host)
 
     def open_store(self) -> AbstractAsyncContextManager[store.KvClient]:
         return store.open_client(

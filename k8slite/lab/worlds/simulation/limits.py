@@ -36,7 +36,7 @@ from k8slite.lab.world import NO_SERVICES
 __all__ = ["check", "config_of"]
 
 NODES_MAX: Final = 250
-SIMULATED: Final = ("control_planes", "nodes", "zones", "fast", "runtime", "proxy")
+SIMULATED: Final = ("control_planes", "nodes", "zones", "fast", "realistic", "runtime", "proxy")
 """The options of a cluster that a simulation has, or that do not matter to it."""
 REMEDY: Final = "leave it out, or run without --simulate"
 NO_POD_TRAFFIC: Final = (
@@ -53,6 +53,7 @@ def config_of(cluster: WantedCluster) -> ClusterConfig:
         nodes=cluster.node_count,
         zones=cluster.zones,
         fast=cluster.fast,
+        realistic=cluster.realistic,
     )
 
 

@@ -18,6 +18,7 @@ import trio
 
 import netsim
 from k8slite.client.client import Client, open_client
+from k8slite.cluster import tuning
 from k8slite.cluster.timings import DEFAULT
 from k8slite.lab.base.command_field import NOT_SIMULATED, Command
 from k8slite.lab.clusters.simulated.cluster import (
@@ -64,7 +65,8 @@ class SimWorld:
 
     def open_api(self, connections: int = 32) -> AbstractAsyncContextManager[Client]:
         """An administrator's client of all API servers. Each new client prefers another one."""
-        config = self.cluster.config.client(ADMIN, next(self._clients))
+        cluster = self.cluster.config
+        config = cluster.tuned(tuning.observer, cluster.client(ADMIN, next(self._clients)))
         return open_client(attrs.evolve(config, connections_max=connections), self.host)
 
     def open_store(self) -> AbstractAsyncContextManager[store.KvClient]:

@@ -6,7 +6,6 @@ import ipaddress
 import logging
 from typing import Final, TypeVar
 
-import attrs
 import trio
 
 from k8slite.cluster import control
@@ -119,7 +118,7 @@ class PodFaults:
         """
         place = self._cluster.place
         api = [f"{place.service_address(1)}:{HTTPS_PORT}", f"{place.host}:{place.port}"]
-        if self._cluster.spec.metrics:
+        if self._cluster.spec.has_plane_addresses:
             api += [f"{host}:{place.port}" for host in place.control_plane_addresses()]
         found = {"apiserver": api}
         names = {str(target).removeprefix("host:") for target in targets_of(fault)}
@@ -141,7 +140,7 @@ class PodFaults:
         from k8slite.lab.injection.processes.pods.external_targets import ClusterNames
 
         context = admin_context(self._cluster)
-        config = attrs.evolve(context.client("admin"), endpoints=(self._cluster.place.api,))
+        config = context.admin_client()
         try:
             with trio.fail_after(LIST_SECONDS):
                 async with open_client(config, context.host) as client:

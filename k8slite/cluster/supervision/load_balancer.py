@@ -1,0 +1,145 @@
+"""The TCP load balancer through which users reach API servers that do not share a socket.
+
+It behaves like HAProxy with default settings in front of a kubeadm cluster. It hands out
+connections in turn, and learns about a failed server only from its health checks. It never closes
+an established connection, so a client stays with a frozen server until it gives up itself.
+"""
+
+from __future__ import annotations
+
+import logging
+import socket
+import ssl
+from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
+from typing import Final
+
+import attrs
+import trio
+
+from k8slite.cluster.relaying import copy_both_ways
+from raftkv.base.host import Address, Net
+from raftkv.base.streams import GONE, secured
+
+log = logging.getLogger(__name__)
+
+CHECK_SECONDS: Final = 2.0
+"""Both the pause between two health checks and their timeout."""
+FALL, RISE = 3, 2
+"""How many checks in a row must fail to take a server out, and pass to put it back."""
+CONNECT_SECONDS: Final = 5.0
+RETRIES, RETRY_SECONDS = 3, 1.0
+CONNECTIONS_MAX: Final = 4_096
+READY_REQUEST: Final = b"GET /readyz HTTP/1.1\r\nHost: kubernetes\r\nConnection: close\r\n\r\n"
+
+
+@attrs.define
+class Health:
+    """Decides from consecutive health checks whether a server gets new connections (pure)."""
+
+    is_up: bool = True
+    _contrary: int = 0
+
+    def record(self, passed: bool) -> bool:
+        """Record the result of a check, and return whether the decision has changed."""
+        self._contrary = 0 if passed == self.is_up else self._contrary + 1
+        if self._contrary < (FALL if self.is_up else RISE):
+            return False
+        self.is_up, self._contrary = passed, 0
+        return True
+
+
+class LoadBalancer:
+    """Balances connections over the servers that `servers` returns, by name."""
+
+    def __init__(self, servers: Callable[[], Mapping[str, Address]], net: Net) -> None:
+        self._servers, self._net = servers, net
+        self._health: dict[str, Health] = defaultdict(Health)
+        self._turn = 0
+        self._slots = trio.Semaphore(CONNECTIONS_MAX)
+        self._cut_off: Collection[str] = ()
+        self._rewired = trio.Event()
+
+    def is_up(self, server: str) -> bool:
+        return self._health[server].is_up
+
+    def cut_off(self, servers: Collection[str]) -> None:
+        """Hold back all traffic from and to exactly these servers, as a partition does."""
+        self._cut_off = servers
+        rewired, self._rewired = self._rewired, trio.Event()
+        rewired.set()
+
+    async def _wait_reachable(self, server: str) -> None:
+        while server in self._cut_off:
+            await self._rewired.wait()
+
+    async def check_health(self, tls: Callable[[], ssl.SSLContext | None]) -> None:
+        """Check the servers until cancelled. `tls` is called when there is a first server."""
+
+        async def keep_checking(server: str, context: ssl.SSLContext | None) -> None:
+            while address := self._servers().get(server):
+                if self._health[server].record(await self._is_ready(server, address, context)):
+                    log.warning("%s is %s", server, "up" if self.is_up(server) else "down")
+                await trio.sleep(CHECK_SECONDS)
+            checked.remove(server)
+            del self._health[server]
+
+        checked: set[str] = set()
+        async with trio.open_nursery() as nursery:
+            while True:
+                for server in sorted(self._servers().keys() - checked):
+                    checked.add(server)
+                    nursery.start_soon(keep_checking, server, tls())
+                await trio.sleep(CHECK_SECONDS)
+
+    async def _is_ready(self, server: str, address: Address, tls: ssl.SSLContext | None) -> bool:
+        response = b""
+        with trio.move_on_after(CHECK_SECONDS), suppress(OSError, *GONE):
+            await self._wait_reachable(server)
+            async with secured(await self._net.open_stream(address), tls, address.host) as stream:
+                await stream.send_all(READY_REQUEST)
+                while b"\r\n" not in response and (data := await stream.receive_some(1024)):
+                    response += data
+        return response.startswith(b"HTTP/1.1 200")
+
+    async def serve(self, sock: socket.socket) -> None:
+        """Accept connections until `trio.lowlevel.notify_closing` is called for the socket."""
+
+        async def relay(accepted: socket.socket) -> None:
+            with accepted, suppress(OSError):
+                await self.relay(trio.SocketStream(trio.socket.from_stdlib_socket(accepted)))
+            self._slots.release()
+
+        sock.setblocking(False)
+        async with trio.open_nursery() as nursery:
+            with suppress(trio.ClosedResourceError):
+                while sock.fileno() >= 0:
+                    await trio.lowlevel.wait_readable(sock)
+                    await self._slots.acquire()
+                    try:
+                        nursery.start_soon(relay, sock.accept()[0])
+                    except OSError as error:  # out of file descriptors, or the client has left
+                        self._slots.release()
+                        log.warning("accept failed: %s", error)
+                        await trio.sleep(RETRY_SECONDS)
+
+    async def relay(self, client: trio.abc.Stream) -> None:
+        """Connect a client to the next server that is up. Without one, close its connection."""
+        async with client:
+            up = [each for each in self._servers().items() if self.is_up(each[0])]
+            if not up:
+                return
+            self._turn += 1
+            server, address = up[self._turn % len(up)]
+            if backend := await self._connect(server, address):
+                async with backend:
+                    await copy_both_ways(client, backend, lambda: self._wait_reachable(server))
+
+    async def _connect(self, server: str, address: Address) -> trio.abc.Stream | None:
+        for attempt in range(1 + RETRIES):
+            await trio.sleep(RETRY_SECONDS if attempt else 0)
+            with trio.move_on_after(CONNECT_SECONDS), suppress(OSError):
+                await self._wait_reachable(server)
+                return await self._net.open_stream(address)
+        return None
