@@ -108,6 +108,10 @@ class TlsStream(trio.abc.Stream):
         """The verified certificate of the peer (DER)."""
         return self._tls.getpeercert(binary_form=True)
 
+    def selected_alpn_protocol(self) -> str | None:
+        """The application protocol that the handshake has negotiated, if any."""
+        return self._tls.selected_alpn_protocol()
+
     def getpeercert(self) -> Any:
         """Return that certificate's fields, like `ssl.SSLSocket.getpeercert`."""
         return self._tls.getpeercert()

@@ -1,4 +1,4 @@
-"""The server's side of HTTP/2 (RFC 9113), as far as gRPC needs it. Pure.
+"""The server's side of HTTP/2 (RFC 9113), for gRPC and for ordinary requests. Pure.
 
 Owns the frames, flow control windows and header table of one connection. There is no push and no
 priority. The library `h2` takes several times as long for a call as the store takes for a write,
@@ -13,7 +13,7 @@ from typing import Final, Protocol
 
 from hpack import HPACKError
 
-from raftkv.base.grpc.header_decoder import HeaderDecoder
+from raftkv.base.grpc.header_decoder import Collect, HeaderDecoder
 
 __all__ = ["PREFACE", "Http2Server", "Receiver", "Violation", "encode_headers"]
 
@@ -22,7 +22,8 @@ DATA, HEADERS, RST_STREAM, SETTINGS, PUSH_PROMISE = 0, 1, 3, 4, 5
 PING, GOAWAY, WINDOW_UPDATE, CONTINUATION = 6, 7, 8, 9
 END_STREAM, ACK, END_HEADERS, PADDED, PRIORITY = 0x1, 0x1, 0x4, 0x8, 0x20
 MAX_CONCURRENT_STREAMS, INITIAL_WINDOW_SIZE, MAX_HEADER_LIST_SIZE = 3, 4, 6
-NO_ERROR, PROTOCOL_ERROR, REFUSED_STREAM = 0, 1, 7
+NO_ERROR, PROTOCOL_ERROR, INTERNAL_ERROR, STREAM_CLOSED = 0, 1, 2, 5
+REFUSED_STREAM, ENHANCE_YOUR_CALM = 7, 11
 
 HEAD: Final = Struct(">IBI")
 """A frame's length and type in one word, its flags, and its stream."""
@@ -60,7 +61,13 @@ class Receiver(Protocol):
 
 def encode_headers(headers: list[tuple[bytes, bytes]]) -> bytes:
     """A header block that uses neither tables nor Huffman codes, so it never changes."""
-    return b"".join(b"\0" + _string(name) + _string(value) for name, value in headers)
+    return b"".join(encode_header(name, value) for name, value in headers)
+
+
+def encode_header(name: bytes, value: bytes) -> bytes:
+    if len(name) < 127 and len(value) < 127:
+        return b"\0%c%b%c%b" % (len(name), name, len(value), value)
+    return b"\0" + _string(name) + _string(value)
 
 
 def _string(text: bytes) -> bytes:
@@ -81,16 +88,22 @@ class Http2Server:
     waiting to be sent.
     """
 
-    def __init__(self, receiver: Receiver) -> None:
+    def __init__(
+        self, receiver: Receiver, *, streams_max: int = STREAMS_MAX, collect: Collect = dict
+    ) -> None:
         self.unsent = 0
+        self.resets = 0
+        """Counts the streams that the client has reset, or that were refused."""
         self.greeted = False
         """Whether the client has sent its preface and settings."""
         self._receiver = receiver
+        self._streams_max = streams_max
+        self._last_accepted = LOW_31  # lowered by GOAWAY
         self._output: list[bytes] = []
         self._owed = b""  # a frame that is not worth a write of its own
         self._buffer = b""
         self._has_preface = False
-        self._decoder = HeaderDecoder(HEADER_BYTES_MAX)
+        self._decoder = HeaderDecoder(HEADER_BYTES_MAX, collect)
         self._partial: tuple[int, int, bytes] | None = None  # headers that await a CONTINUATION
         self._last_stream = 0
         self._windows: dict[int, int] = {}  # what may be sent, for each stream that we may send on
@@ -98,7 +111,7 @@ class Http2Server:
         self._credit = CONNECTION_WINDOW  # what the client may send
         self._acknowledged = 0  # what it has not been told of yet
         self._table_update = b"\x20"  # Our table has the size 0, which suits every later setting.
-        settings = SETTING.pack(MAX_CONCURRENT_STREAMS, STREAMS_MAX)
+        settings = SETTING.pack(MAX_CONCURRENT_STREAMS, streams_max)
         settings += SETTING.pack(INITIAL_WINDOW_SIZE, STREAM_WINDOW)
         self._frame(SETTINGS, 0, 0, settings + SETTING.pack(MAX_HEADER_LIST_SIZE, HEADER_BYTES_MAX))
         self._frame(WINDOW_UPDATE, 0, 0, (CONNECTION_WINDOW - DEFAULT_WINDOW).to_bytes(4))
@@ -110,8 +123,7 @@ class Http2Server:
         try:
             self._buffer = self._read_frames(self._buffer + data)
         except Violation as error:
-            head = self._last_stream.to_bytes(4) + PROTOCOL_ERROR.to_bytes(4)
-            self._frame(GOAWAY, 0, 0, head + str(error).encode()[:200])
+            self.go_away(PROTOCOL_ERROR, str(error))
             raise
 
     def _read_frames(self, buffer: bytes) -> bytes:
@@ -185,8 +197,9 @@ class Http2Server:
             raise Violation("a client's streams have odd numbers")
         if stream > self._last_stream:
             self._last_stream = stream
-            if len(self._windows) >= STREAMS_MAX:
-                self._frame(RST_STREAM, 0, stream, REFUSED_STREAM.to_bytes(4))
+            if len(self._windows) >= self._streams_max or stream > self._last_accepted:
+                self.resets += 1
+                self.reset(stream, REFUSED_STREAM)
                 return
             self._windows[stream] = self._initial_window
             self._receiver.opened(stream, headers)
@@ -198,6 +211,7 @@ class Http2Server:
             self._widen(stream, int.from_bytes(body) & LOW_31)
         elif kind == RST_STREAM and len(body) == 4 and stream:
             if self._windows.pop(stream, None) is not None:
+                self.resets += 1
                 self._receiver.cancelled(stream)
         elif kind == PING and len(body) == 8 and not stream:
             if not flags & ACK:
@@ -250,21 +264,39 @@ class Http2Server:
         return min(self._window, self._windows[stream], FRAME_BYTES_MAX)
 
     def send_headers(self, stream: int, block: bytes) -> None:
-        self._frame(HEADERS, END_HEADERS, stream, self._table_update + block)
-        self._table_update = b""
+        self._header_frames(0, stream, block)
 
-    def send_data(self, stream: int, data: bytes) -> None:
+    def _header_frames(self, flags: int, stream: int, block: bytes) -> None:
+        kind, block, self._table_update = HEADERS, self._table_update + block, b""
+        while len(block) > FRAME_BYTES_MAX:
+            self._frame(kind, flags, stream, block[:FRAME_BYTES_MAX])
+            kind, flags, block = CONTINUATION, 0, block[FRAME_BYTES_MAX:]
+        self._frame(kind, flags | END_HEADERS, stream, block)
+
+    def send_data(self, stream: int, data: bytes, *, end: bool = False) -> None:
         self._window -= len(data)
         self._windows[stream] -= len(data)
-        self._frame(DATA, 0, stream, data)
+        self._frame(DATA, END_STREAM if end else 0, stream, data)
+        if end:
+            del self._windows[stream]
 
     def end(self, stream: int, trailers: bytes, *, client_ended: bool) -> None:
         """End a stream with trailers, and ask the client to stop if it is still sending."""
         del self._windows[stream]
-        self._frame(HEADERS, END_HEADERS | END_STREAM, stream, self._table_update + trailers)
-        self._table_update = b""
+        self._header_frames(END_STREAM, stream, trailers)
         if not client_ended:
-            self._frame(RST_STREAM, 0, stream, NO_ERROR.to_bytes(4))
+            self.reset(stream, NO_ERROR)
+
+    def reset(self, stream: int, code: int) -> None:
+        """End a stream in both directions. The receiver hears no more of it."""
+        self._windows.pop(stream, None)
+        self._frame(RST_STREAM, 0, stream, code.to_bytes(4))
+
+    def go_away(self, code: int = NO_ERROR, reason: str = "") -> None:
+        """Refuse all later streams, and tell the client that it can retry those elsewhere."""
+        self._last_accepted = min(self._last_accepted, self._last_stream)
+        head = self._last_accepted.to_bytes(4) + code.to_bytes(4)
+        self._frame(GOAWAY, 0, 0, head + reason.encode()[:200])
 
     def respond(self, stream: int, headers: bytes, data: bytes, trailers: bytes) -> bool:
         """Send a whole response to a whole request. Returns False if that must be done in steps."""
