@@ -24,10 +24,11 @@ __all__ = ["add_flags", "read_flags"]
 
 
 def add_flags(parser: argparse.ArgumentParser) -> None:
-    """Add the flags. All but --listen and --store have the names of kube-apiserver's."""
+    """Add the flags. All but --listen, --store and --http2 have kube-apiserver's names."""
     add = parser.add_argument
     add("--listen", default="127.0.0.1:0", metavar="HOST:PORT", help="default: %(default)s")
     add("--store", default="", metavar="HOST:PORT,...", help="raftkv members (default: in memory)")
+    add("--http2", action="store_true", help="serve HTTP/2 as well as HTTP/1.1")
     add("--etcd-servers", default="", metavar="URL,...", help="use etcd instead of raftkv")
     add("--etcd-cafile", default="", metavar="FILE", help="CA of etcd's certificates")
     add("--etcd-certfile", default="", metavar="FILE", help="client certificate for etcd")
@@ -79,6 +80,7 @@ def read_flags(arguments: argparse.Namespace) -> ApiserverConfig:
         listen=(parse_address(arguments.listen),),
         store=_store(arguments),
         tls=_tls(arguments),
+        http2=arguments.http2,
         tokens=read_token_file(arguments.token_auth_file) if arguments.token_auth_file else (),
         service_account_private_key=Path(key).read_bytes() if key else b"",
         authentication_config=arguments.authentication_config,

@@ -8,13 +8,24 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 import trio
 
+from k8slite.api.status import ApiError
+from k8slite.apiserver.audit.log import AuditLog
 from k8slite.apiserver.core import Core
 from k8slite.apiserver.http.connection import serve_connection
-from k8slite.apiserver.http.message import Handler
+from k8slite.apiserver.http.message import (
+    Handler,
+    Request,
+    Response,
+    StreamResponse,
+    UpgradeResponse,
+    json_response,
+)
+from k8slite.apiserver.http.request_info import request_info
 from k8slite.recovery import recover
 from raftkv.base.host import Address, Listener
 
@@ -35,6 +46,10 @@ class Listeners:
         self._handler = handler
         self._listeners = listeners
         self._connections: dict[trio.CancelScope, None] = {}
+        if core.config.http2 and core.config.tls is not None:
+            core.config.tls.set_alpn_protocols(["h2", "http/1.1"])
+        if core.config.http2 and core.audit is not None:
+            self._handler = partial(_audit_if_cancelled, core.audit, handler)
 
     async def run(self) -> None:
         """Serve each connection in its own task, until cancelled."""
@@ -51,6 +66,7 @@ class Listeners:
             await core.availability.wait_rotation(False)
             log.warning("out of rotation, closing connections=%d", core.connections.open)
             connections = list(self._connections)
+            core.connections.go_away()
             for cache in core.watch_cache.caches():
                 cache.groups.close()
             await trio.sleep(LAST_RESPONSES_SECONDS)
@@ -101,10 +117,23 @@ class Listeners:
                     body_bytes_max=core.config.body_bytes_max,
                     address=_address_of(stream),
                     crowd=core.connections,
+                    h2c=core.config.http2,
                 )
         finally:
             del self._connections[scope]
             core.connections.leave()
+
+
+async def _audit_if_cancelled(
+    audit: AuditLog, handler: Handler, request: Request
+) -> Response | StreamResponse | UpgradeResponse:
+    """Call the handler. A client must not hide a write from the audit log by cancelling it."""
+    try:
+        return await handler(request)
+    except* trio.Cancelled:
+        status = ApiError(504, "Timeout", "Timeout: the request was cancelled", {}).to_status()
+        audit.end(request, request_info(request), json_response(504, status))
+        raise
 
 
 def _address_of(stream: trio.abc.Stream) -> Address | None:

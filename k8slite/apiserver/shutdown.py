@@ -6,6 +6,9 @@ response closes its connection, so that no busy client is left with one that is 
 Then it accepts no more connections, closes watches between two events, and finishes the requests of
 the connections that it has accepted. It does not wait for requests without an end, such as exec or
 a followed log.
+
+HTTP/2 connections stay in use until the listeners close. Then they get a GOAWAY, which tells the
+client exactly which requests to repeat elsewhere.
 """
 
 from __future__ import annotations

@@ -7,18 +7,19 @@ finds its code in the CPU caches, which is much faster than taking each request 
 
 All waits for a client are limited: the handshake, receiving a request, sending a response, and idle
 time. The handler must return a response for every request.
+
+A connection that turns out to speak HTTP/2 is passed to `http2_connection`.
 """
 
 from __future__ import annotations
 
 import ssl
-import zlib
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from math import inf
 
 import trio
 
-from k8slite.api.status import ApiError
 from k8slite.apiserver.http.buffers import SMALL_BYTES_MAX
 from k8slite.apiserver.http.connection_tracker import ConnectionTracker
 from k8slite.apiserver.http.message import (
@@ -29,10 +30,23 @@ from k8slite.apiserver.http.message import (
     StreamResponse,
     UpgradeResponse,
     head,
-    json_response,
     peer_of,
 )
 from k8slite.apiserver.http.parser import BadRequest, RequestParser
+from k8slite.apiserver.http.transfer import (
+    BROKEN,
+    GZIP_BYTES_MIN,
+    IDLE_SECONDS,
+    PIECE_BYTES,
+    RECEIVE_SECONDS,
+    SEND_BYTES_PER_SECOND,
+    SEND_SECONDS,
+    STALLED_SECONDS,
+    TOO_MANY_UPLOADS,
+    abandon,
+    compressed,
+    refusal,
+)
 from k8slite.streaming.bytes import Endpoint, wait_delivered
 from raftkv.base.host import Address
 from raftkv.base.http.parser import CONTINUE
@@ -42,18 +56,9 @@ from raftkv.base.tls import TlsStream
 __all__ = ["serve_connection"]
 
 HANDSHAKE_SECONDS = 10.0
-IDLE_SECONDS = 90.0  # between requests; kube-apiserver's limit
-RECEIVE_SECONDS = 60.0  # from a request's first byte to its last
-SEND_SECONDS = 60.0  # for one chunk of a response, plus for long ones:
-SEND_BYTES_PER_SECOND = 64 * 1024
-GZIP_BYTES_MIN = 128 * 1024  # the size from which kube-apiserver compresses
-GZIP_STEP_BYTES = 256 * 1024  # compress this much, then let other tasks run
-PIECE_BYTES = 256 * 1024  # of a large response
-STALLED_SECONDS = 2.0  # if a piece takes longer while memory is short, the connection is closed
+HTTP2_METHOD = b"PRI"  # begins the preface of HTTP/2, and no request of HTTP/1.1
 LINGER_SECONDS = 2.0  # how long the rest of a body that is too large is read and dropped
 PENDING_BYTES_MAX = 64 * 1024  # of pipelined data; then the socket is not read until it is handled
-
-BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError, ssl.SSLError, OSError)
 
 
 class ChunkWriter:
@@ -91,10 +96,12 @@ async def serve_connection(
     body_bytes_max: int,
     address: Address | None = None,
     crowd: ConnectionTracker | None = None,
+    h2c: bool = False,
 ) -> None:
     """Serve until the client disconnects or sends invalid HTTP. Raises nothing because of a client.
 
-    If `crowd` is given, the caller must run it.
+    If `crowd` is given, the caller must run it. With TLS, ALPN selects the protocol. Without TLS,
+    `h2c` lets clients begin with HTTP/2 ("prior knowledge").
     """
     if crowd is None:
         async with trio.open_nursery() as nursery:
@@ -107,48 +114,62 @@ async def serve_connection(
                 body_bytes_max=body_bytes_max,
                 address=address,
                 crowd=crowd,
+                h2c=h2c,
             )
             nursery.cancel_scope.cancel()
         return
     stream: trio.abc.Stream = transport
     try:
+        first, is_http2 = b"", False
         if tls is not None:
             stream = secure = TlsStream(transport, tls)
-            with trio.CancelScope() as scope:
-                number = crowd.quiet(scope, HANDSHAKE_SECONDS)
-                try:
-                    await secure.do_handshake()
-                finally:
-                    crowd.busy(number)
-            if scope.cancelled_caught:
-                return
+            with _waiting(crowd, HANDSHAKE_SECONDS):
+                await secure.do_handshake()
+            is_http2 = secure.selected_alpn_protocol() == "h2"
+        elif h2c:
+            with _waiting(crowd, IDLE_SECONDS):
+                first = await _first_bytes(stream)
+            is_http2 = first == HTTP2_METHOD
         peer = peer_of(stream, address)
-        await _Connection(stream, handler, peer, body_bytes_max, crowd).serve()
+        if is_http2:
+            from k8slite.apiserver.http.http2_connection import Http2Connection
+
+            await Http2Connection(stream, handler, peer, body_bytes_max, crowd).serve(first)
+        else:
+            await _Connection(stream, handler, peer, body_bytes_max, crowd).serve(first)
     except BROKEN:
         return
     finally:
         await trio.aclose_forcefully(stream)
 
 
+@contextmanager
+def _waiting(connections: ConnectionTracker, seconds: float) -> Iterator[None]:
+    """Limit a wait for the client. Raises BrokenResourceError if the tracker ends it."""
+    with trio.CancelScope() as scope:
+        number = connections.quiet(scope, seconds)
+        try:
+            yield
+        finally:
+            connections.busy(number)
+    if scope.cancelled_caught:
+        raise trio.BrokenResourceError("the client is silent")
+
+
+async def _first_bytes(stream: trio.abc.Stream) -> bytes:
+    """Read just enough to tell the protocols apart."""
+    first = b""
+    while (missing := len(HTTP2_METHOD) - len(first)) and (
+        data := await stream.receive_some(missing)
+    ):
+        first += data
+    return first
+
+
 def _wire_form(request: Request, answer: Response, close: bool) -> bytes:
     length = len(answer.body) + len(answer.tail)
     data = head(answer.status, answer.content_type, answer.headers, length, close=close)
     return data if request.method == "HEAD" else b"".join((data, answer.body, answer.tail))
-
-
-async def _compressed(request: Request, answer: Response) -> Response:
-    """Return the response in gzip, if the client accepts that."""
-    if b"gzip" not in request.headers.get(b"accept-encoding", b""):
-        return answer
-    packer = zlib.compressobj(1, zlib.DEFLATED, 31)
-    packed: list[bytes] = []
-    view = memoryview(answer.body)
-    for start in range(0, len(view), GZIP_STEP_BYTES):
-        packed.append(packer.compress(view[start : start + GZIP_STEP_BYTES]))
-        await trio.lowlevel.checkpoint()
-    packed += packer.compress(answer.tail), packer.flush()
-    headers = (*answer.headers, (b"Content-Encoding", b"gzip"), (b"Vary", b"Accept-Encoding"))
-    return Response(answer.status, b"".join(packed), answer.content_type, headers)
 
 
 class _Connection:
@@ -186,9 +207,11 @@ class _Connection:
         self._flushing = False
         """Whether the flusher is going to send `_unsent`. Otherwise the task must."""
 
-    async def serve(self) -> None:
-        """Serve requests until the connection ends."""
+    async def serve(self, first: bytes) -> None:
+        """Serve requests until the connection ends. `first` was already read from it."""
         try:
+            if first:
+                self._take(first)
             async with trio.open_nursery() as nursery:
                 # A new task, because every resumption passes through all callers of a coroutine.
                 nursery.start_soon(self._serve, nursery.cancel_scope)
@@ -245,7 +268,7 @@ class _Connection:
         """
         if self._parser.ready or not self._waiting:
             return False
-        self._problem = BadRequest(429, "Too many large requests, please try again later.")
+        self._problem = BadRequest(429, TOO_MANY_UPLOADS)
         self._end()
         return True
 
@@ -369,7 +392,7 @@ class _Connection:
 
         scope = trio.move_on_after(SEND_SECONDS + len(answer.body) / SEND_BYTES_PER_SECOND)
         with scope, self._connections.downloads.holding(len(answer.body), give_up):
-            answer = await _compressed(request, answer)
+            answer = await compressed(request, answer)
             body, length = memoryview(answer.body), len(answer.body) + len(answer.tail)
             first = head(answer.status, answer.content_type, answer.headers, length, close=close)
             pieces: list[bytes | memoryview] = [first]
@@ -383,11 +406,7 @@ class _Connection:
         raise trio.BrokenResourceError("the client does not read its answer")
 
     async def _refuse(self, error: BadRequest) -> None:
-        if error.status == 413:
-            status = ApiError(413, "RequestEntityTooLarge", error.message).to_status()
-            answer = json_response(413, status)
-        else:
-            answer = Response(error.status, error.message.encode(), b"text/plain; charset=utf-8")
+        answer = refusal(error)
         body = answer.body + answer.tail
         data = head(answer.status, answer.content_type, (), len(body), close=True)
         await _send_all(self._stream, data + body)
@@ -404,9 +423,8 @@ class _Connection:
             )
             begun = True
         finally:
-            if not begun and answer.abandon is not None:
-                with trio.CancelScope(shield=True):
-                    await answer.abandon()
+            if not begun:
+                await abandon(answer)
         if self._paused and self._parser.upgraded is not None:
             self._read_on()  # the upgrade was ignored, and the client's end must be noticed
         with trio.CancelScope() as self._streaming:
@@ -425,9 +443,8 @@ class _Connection:
             await self._stream.send_all(b"".join(lines) + b"\r\n")
             begun = True
         finally:
-            if not begun and answer.abandon is not None:
-                with trio.CancelScope(shield=True):
-                    await answer.abandon()
+            if not begun:
+                await abandon(answer)
         client = Endpoint(self._stream, self._parser.upgraded or b"")
         await answer.run(client.receive, client.send)
         await wait_delivered(self._stream)

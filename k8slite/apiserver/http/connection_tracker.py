@@ -11,6 +11,7 @@ than reading it. Likewise one task reads all sockets, and one writes all respons
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from math import inf
 
 import trio
@@ -36,6 +37,8 @@ class ConnectionTracker:
         """Whether a connection stays open after a response."""
         self.has_timeouts = True
         """False where the clock can jump, since clients would seem to be silent for that long."""
+        self.multiplexed: dict[Callable[[], None], None] = {}
+        """For each HTTP/2 connection, the function that sends its GOAWAY."""
         self._connections_max = connections_max
         self._leaving = 0
         self._quiet: dict[int, tuple[trio.CancelScope, float]] = {}
@@ -133,6 +136,11 @@ class ConnectionTracker:
         if self.closing and self.open <= self._endless:
             self._empty.set()
 
+    def go_away(self) -> None:
+        """Tell the HTTP/2 clients to send their next requests on new connections."""
+        for go_away in self.multiplexed:
+            go_away()
+
     async def drain(self, grace_seconds: float = 0.0) -> None:
         """Close idle connections, and wait until only long-running responses remain.
 
@@ -140,6 +148,7 @@ class ConnectionTracker:
         now, could not tell whether its request was executed. So it gets `grace_seconds` for it.
         """
         self.closing, self.keep_alive = True, False
+        self.go_away()
         self._closes_at = trio.current_time() + grace_seconds
         for number, (scope, _) in list(self._quiet.items()):
             if number in self._idle or not grace_seconds:

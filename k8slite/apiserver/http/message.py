@@ -95,12 +95,12 @@ class Request:
     `received_at` is in seconds since 1970. `audit` is set if the request is audited. `answer_type`
     is the negotiated media type, if it is not JSON. `seconds` is the client's timeout, 0 if there
     is none. The values of a repeated header are joined by commas in `headers`, and separate in
-    `repeated`.
+    `repeated`. An HTTP/2 client that gives up cancels the handler, unless `outlives_client` is set.
     """
 
     __slots__ = (
-        "_query", "answer_type", "audit", "body", "headers", "method", "path", "peer",
-        "query_string", "received_at", "repeated", "seconds",
+        "_query", "answer_type", "audit", "body", "headers", "method", "outlives_client", "path",
+        "peer", "query_string", "received_at", "repeated", "seconds",
     )  # fmt: skip
 
     def __init__(
@@ -125,6 +125,7 @@ class Request:
         self.received_at = 0.0
         self.answer_type = ""
         self.seconds = 0.0
+        self.outlives_client = False
 
     def header(self, name: bytes) -> str:
         """Return a header's value as text, empty if absent."""

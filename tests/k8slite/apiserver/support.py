@@ -16,6 +16,7 @@ from typing import Any
 
 import httptools
 import orjson
+import pytest
 import trio
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -25,6 +26,7 @@ from k8slite.apiserver.store.base import Store
 from k8slite.lab.injection.api.hook import open_apiserver
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
+from tests.k8slite.apiserver.http2_client import Translator
 
 ADMIN = "admin-token"
 ALICE = "alice-token"
@@ -32,6 +34,14 @@ TOKENS = (
     StaticToken(ADMIN, "admin", "", ("system:masters",)),
     StaticToken(ALICE, "alice", "uid-of-alice", ("devs",)),
 )
+HTTP2 = False
+"""Whether servers offer HTTP/2, and sessions use it. The fixture `protocol` sets this."""
+
+
+def both_protocols(*marks: Any) -> Any:
+    """Mark a test to run over HTTP/1.1, and with these further marks over HTTP/2."""
+    variants = ["http1", pytest.param("http2", marks=marks)]
+    return pytest.mark.parametrize("protocol", variants, indirect=True)
 
 
 @lru_cache(maxsize=1)
@@ -51,6 +61,7 @@ def make_config(**changes: Any) -> ApiserverConfig:
         "tokens": TOKENS,
         "service_account_private_key": signing_key(),
         "allow_loopback_endpoints": True,
+        "http2": HTTP2,
         **changes,
     }
     return ApiserverConfig(**settings)
@@ -178,10 +189,15 @@ class Answer:
         self.done = True
 
 
+async def _connect(server: Apiserver) -> Any:
+    stream = await trio.open_tcp_stream(*server.address)
+    return Translator(stream) if HTTP2 else stream
+
+
 @asynccontextmanager
 async def open_session(server: Apiserver, token: str = ADMIN) -> AsyncIterator[Session]:
     """Open a connection to the server."""
-    stream = await trio.open_tcp_stream(server.address.host, server.address.port)
+    stream = await _connect(server)
     async with stream:
         yield Session(stream, token)
 
@@ -229,7 +245,7 @@ async def open_watch(
     server: Apiserver, path: str, *, accept: str = "application/json", token: str = ADMIN
 ) -> AsyncIterator[Watcher]:
     """Open a watch; the context is entered once the response headers have arrived."""
-    stream = await trio.open_tcp_stream(server.address.host, server.address.port)
+    stream = await _connect(server)
     async with stream:
         await stream.send_all(encode_request("GET", path, None, "", accept, token))
         watcher = Watcher(stream)

@@ -29,6 +29,7 @@ from tests.certificates import Authority
 from tests.k8slite.apiserver.support import (
     ALICE,
     Session,
+    both_protocols,
     open_session,
     open_test_apiserver,
     open_watch,
@@ -206,6 +207,7 @@ async def test_local_services_are_registered(server: Apiserver, session: Session
     )
 
 
+@both_protocols()
 async def test_requests_are_passed_on_in_the_name_of_the_user(tmp_path: Path) -> None:
     async with world(tmp_path) as (server, session, extension):
         status, answer = await session.call("GET", f"{GIZMOS}/a%20b?x=1&y=%2F")
@@ -245,6 +247,7 @@ async def grant(server: Apiserver) -> None:
         await post(admin, f"/apis/{group}/v1/clusterrolebindings", binding)
 
 
+@both_protocols()
 async def test_streams_and_upgrades_go_through(tmp_path: Path) -> None:
     async with world(tmp_path) as (server, _, extension):
         async with open_watch(server, f"{GIZMOS}?watch=1") as watch:

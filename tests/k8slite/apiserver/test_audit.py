@@ -19,10 +19,13 @@ from k8slite.apiserver.http.request_info import request_info
 from k8slite.apiserver.user import User
 from tests.k8slite.apiserver.support import (
     Watcher,
+    both_protocols,
     encode_request,
     open_session,
     open_test_apiserver,
 )
+
+pytestmark = both_protocols(pytest.mark.long, pytest.mark.campaign)
 
 POLICY = """
 apiVersion: audit.k8s.io/v1

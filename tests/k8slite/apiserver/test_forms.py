@@ -13,7 +13,9 @@ from k8slite.api.meta import Obj
 from k8slite.api.schema import get_type, type_of
 from k8slite.apiserver.objects import storage_kind
 from k8slite.apiserver.request.negotiation import NegotiatedFormat
-from tests.k8slite.apiserver.support import Session, config_map
+from tests.k8slite.apiserver.support import Session, both_protocols, config_map
+
+pytestmark = both_protocols(pytest.mark.long, pytest.mark.campaign)
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 PROTOBUF = "application/vnd.kubernetes.protobuf"

@@ -14,6 +14,9 @@ from k8slite.apiserver.auth.rbac import Attributes, Decision, Rule
 from k8slite.apiserver.http.message import Peer, Request
 from k8slite.apiserver.http.parser import RequestParser
 from k8slite.apiserver.user import User
+from tests.k8slite.apiserver.support import both_protocols
+
+pytestmark = both_protocols(pytest.mark.long, pytest.mark.campaign)
 
 ALICE = User("alice")
 AGENT = User(

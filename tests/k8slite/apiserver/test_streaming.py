@@ -18,6 +18,7 @@ from tests.k8slite.apiserver.support import (
     ADMIN,
     ALICE,
     Session,
+    both_protocols,
     open_session,
     open_test_apiserver,
     pod,
@@ -266,6 +267,7 @@ async def test_a_client_who_leaves_before_the_answer_leaves_nothing() -> None:
             assert answer.status == 101
 
 
+@both_protocols()
 async def test_proxies() -> None:
     async with world() as (_, backend, session):
         web = {"metadata": {"name": "web"}, "spec": {"ports": [{"name": "http", "port": 80}]}}
@@ -325,6 +327,7 @@ async def test_a_backend_cannot_send_an_endless_header() -> None:
         assert (status, answer["message"].endswith("headers are too large")) == (503, True)
 
 
+@both_protocols()
 async def test_a_response_that_was_cut_off_does_not_look_complete() -> None:
     async with world() as (server, backend, _):
         backend.answer = b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc"
@@ -334,6 +337,7 @@ async def test_a_response_that_was_cut_off_does_not_look_complete() -> None:
             assert b"".join([data async for data in stream]).endswith(b"abc\r\n")
 
 
+@both_protocols()
 async def test_proxied_redirects_and_streams() -> None:
     async with world() as (server, backend, session):
         head = "HTTP/1.1 302 Found\r\nContent-Length: 0\r\nLocation: {}\r\nX-Own: 1\r\n\r\n"

@@ -11,10 +11,13 @@ from k8slite.apiserver import Apiserver
 from tests.k8slite.apiserver.support import (
     ALICE,
     Session,
+    both_protocols,
     config_map,
     open_session,
     pod,
 )
+
+pytestmark = both_protocols(pytest.mark.long, pytest.mark.campaign)
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 PODS = "/api/v1/namespaces/default/pods"

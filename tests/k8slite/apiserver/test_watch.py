@@ -13,6 +13,7 @@ from k8slite.apiserver.store.memory import MemoryStore
 from tests.k8slite.apiserver.support import (
     ADMIN,
     Session,
+    both_protocols,
     config_map,
     encode_request,
     open_session,
@@ -20,6 +21,8 @@ from tests.k8slite.apiserver.support import (
     open_watch,
     pod,
 )
+
+pytestmark = both_protocols(pytest.mark.long, pytest.mark.campaign)
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 PODS = "/api/v1/namespaces/default/pods"

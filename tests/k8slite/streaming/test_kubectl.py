@@ -9,6 +9,8 @@ import httptools
 import pytest
 import trio
 
+from tests.k8slite.apiserver.conftest import protocol  # noqa: F401
+from tests.k8slite.apiserver.support import both_protocols
 from tests.k8slite.streaming.lab import SECONDS, Lab, open_lab
 from tests.ports import free_port
 
@@ -25,6 +27,7 @@ DATA = bytes(range(256)) * 8000
 
 
 @BOTH
+@both_protocols(pytest.mark.long, pytest.mark.campaign)
 async def test_exec(kind: str, tmp_path: Path) -> None:
     async with open_lab(kind, tmp_path) as lab:
         await lab.run_pod("p", "sleep 1000 & wait")
@@ -60,6 +63,7 @@ def until_size(size: str) -> str:
 
 @pytest.mark.sampled(1)
 @BOTH
+@both_protocols(pytest.mark.long, pytest.mark.campaign)
 async def test_attach_and_run(kind: str, tmp_path: Path) -> None:
     async with open_lab(kind, tmp_path) as lab:
         await lab.run_pod("i", "exec sh", stdin=True, tty=True)
@@ -176,6 +180,7 @@ async def serving(lab: Lab, text: str) -> None:
 
 
 @BOTH
+@both_protocols(pytest.mark.long, pytest.mark.campaign)
 async def test_port_forward(kind: str, tmp_path: Path) -> None:
     async with open_lab(kind, tmp_path) as lab:
         await lab.run_pod("p", SERVE % ("$POD_IP" if kind == "process" else "127.0.0.1"))
@@ -190,6 +195,7 @@ async def test_port_forward(kind: str, tmp_path: Path) -> None:
                             nursery.start_soon(fetch, port)
 
 
+@both_protocols(pytest.mark.long)
 async def test_proxy_and_logs(tmp_path: Path) -> None:
     async with open_lab("process", tmp_path) as lab:
         await lab.run_pod("p", SERVE % "$POD_IP")
@@ -208,6 +214,17 @@ async def test_proxy_and_logs(tmp_path: Path) -> None:
             assert following.stdout is not None
             with trio.fail_after(SECONDS):
                 assert bytes(await following.stdout.receive_some()) == b"serving\n"
+
+
+@pytest.mark.parametrize("protocol", ["http2"], indirect=True)
+async def test_kubectl_uses_http2_and_still_upgrades(tmp_path: Path) -> None:
+    async with open_lab("process", tmp_path) as lab:
+        await lab.run_pod("p", "sleep 1000 & wait")
+        for way in WAYS:
+            env = {**way, "GODEBUG": "http2debug=2"}
+            done = await lab.kubectl("exec", "p", "--", "echo", "out", env=env)
+            assert (done.code, done.out) == (0, "out\n")
+            assert "http2: Transport received DATA" in done.err
 
 
 async def test_a_killed_client_leaves_no_process(tmp_path: Path) -> None:

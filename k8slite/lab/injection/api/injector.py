@@ -88,7 +88,7 @@ class ApiInjector:
         return max(0.001, due - self._parts.host.now())
 
     async def handle(self, request: Request) -> Answer:
-        """Return the response. Raises BrokenResourceError to reset the connection."""
+        """Return the response. Raises BrokenResourceError to reset the connection or stream."""
         parts = self._parts
         if request.path.startswith(CONTROL_PATH):
             try:
@@ -100,6 +100,8 @@ class ApiInjector:
         if not self._board.knows(user.name):
             return await parts.handle(request)
         request.received_at, kind = parts.host.now(), kind_of(parts, info)
+        # A zombie's write must arrive although its sender gave up, and every effect is recorded.
+        request.outlives_client = request.method not in ("GET", "HEAD")
         exchange = _Exchange(request, info, kind, user, described(request, info, kind, user))
         try:
             answer = await self._disturb(exchange)

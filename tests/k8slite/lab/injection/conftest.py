@@ -1,3 +1,3 @@
-from tests.k8slite.apiserver.conftest import server, session
+from tests.k8slite.apiserver.conftest import protocol, server, session
 
-__all__ = ["server", "session"]
+__all__ = ["protocol", "server", "session"]

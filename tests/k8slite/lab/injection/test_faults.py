@@ -13,6 +13,7 @@ from k8slite.apiserver.store.memory import MemoryStore
 from k8slite.lab.faults.api_faults import FOREIGN
 from tests.k8slite.apiserver.support import (
     ALICE,
+    both_protocols,
     config_map,
     encode_request,
     open_session,
@@ -68,6 +69,7 @@ async def assert_silent(watch):
         pytest.fail(f"the watch got {await watch.next()}")
 
 
+@both_protocols()
 async def test_only_the_owner_may_use_faults_and_no_cluster_admin(server, session, alice):
     step = {"api": {"fault": "refusal", "identity": "admin"}}
     for method, path, body in (
@@ -103,6 +105,7 @@ async def test_a_mistaken_fault_is_refused(session, step, words):
     assert words in answer["message"]
 
 
+@both_protocols()
 async def test_a_refusal_hits_the_nth_matching_request_of_one_identity(session, alice):
     await aim(session, "refusal", status=429, verb="create", resource="cm", object="a*", nth=2)
     assert (await session.call("POST", MAPS, config_map("a0")))[0] == 201
@@ -114,6 +117,7 @@ async def test_a_refusal_hits_the_nth_matching_request_of_one_identity(session, 
     assert await names(session) == ["a0", "a1", "a3", "b1"]
 
 
+@both_protocols()
 async def test_a_fault_fires_once_among_several_servers():
     store = MemoryStore()
     async with (
@@ -135,6 +139,7 @@ async def test_a_fault_fires_once_among_several_servers():
         assert sorted(statuses) == [201] * 7 + [503]
 
 
+@both_protocols()
 async def test_a_lost_reply_is_triggered_by_the_changed_field_and_recorded(session, alice):
     await alice.call("POST", MAPS, config_map("a", x="1", y="1"))
     await aim(session, "lost-reply", fields=["data.y"])
@@ -152,6 +157,7 @@ async def test_a_lost_reply_is_triggered_by_the_changed_field_and_recorded(sessi
     ]
 
 
+@both_protocols()
 async def test_a_conflict_is_a_real_change_by_another_party(session, alice):
     _, read = await alice.call("POST", MAPS, config_map("a"))
     await aim(session, "conflict")
@@ -165,6 +171,7 @@ async def test_a_conflict_is_a_real_change_by_another_party(session, alice):
     assert "finalizers" not in patched["metadata"]
 
 
+@both_protocols()
 async def test_a_crash_commits_the_write_and_kills_the_pod_of_its_token(server, session):
     pods = "/api/v1/namespaces/default/pods"
     await session.call("POST", pods, pod("operator"))
@@ -188,6 +195,7 @@ async def test_a_crash_commits_the_write_and_kills_the_pod_of_its_token(server, 
         await session.call("DELETE", FAULTS)
 
 
+@both_protocols()
 async def test_a_lagging_watch_gets_every_event_in_order_and_others_flow(server, session, alice):
     secrets = "/api/v1/namespaces/default/secrets"
     async with (
@@ -208,6 +216,7 @@ async def test_a_lagging_watch_gets_every_event_in_order_and_others_flow(server,
         assert [(await lagging.brief())[1] for _ in range(3)] == list("bcd")
 
 
+@both_protocols()
 async def test_a_fault_ends_when_its_time_or_its_lease_is_over(server, session, alice):
     async with open_watch(server, WATCH, token=ALICE) as watch:
         await aim(session, "lagging-watch", lasts="200ms")
@@ -220,6 +229,7 @@ async def test_a_fault_ends_when_its_time_or_its_lease_is_over(server, session, 
 
 
 @pytest.mark.parametrize("fault", ["coalesced-events", "absence"])
+@both_protocols()
 async def test_missed_events_end_the_watch_with_410(server, session, alice, fault):
     async with open_watch(server, WATCH, token=ALICE) as watch:
         await aim(session, fault)
@@ -237,6 +247,7 @@ async def test_missed_events_end_the_watch_with_410(server, session, alice, faul
 
 
 @pytest.mark.parametrize("reset", [False, True])
+@both_protocols()
 async def test_a_broken_watch_ends_and_the_next_one_works(server, session, alice, reset):
     async with open_watch(server, WATCH, token=ALICE) as watch:
         await aim(session, "broken-watch", reset=reset)
@@ -248,6 +259,7 @@ async def test_a_broken_watch_ends_and_the_next_one_works(server, session, alice
         assert await watch.brief() == ("ADDED", "a")
 
 
+@both_protocols()
 async def test_only_present_watches_fall_silent(server, session, alice):
     async with open_watch(server, WATCH, token=ALICE) as silent:
         await aim(session, "silent-watch")
@@ -261,6 +273,7 @@ async def test_only_present_watches_fall_silent(server, session, alice):
             await silent.next()
 
 
+@both_protocols()
 async def test_time_travel_hits_only_reads_of_any_version(server, session, alice):
     _, old = await session.call("POST", MAPS, config_map("old"))
     await session.call("DELETE", f"{MAPS}/old")
@@ -280,6 +293,7 @@ async def test_time_travel_hits_only_reads_of_any_version(server, session, alice
         assert [await watch.brief(), await watch.brief()] == [("DELETED", "old"), ("ADDED", "new")]
 
 
+@both_protocols()
 async def test_time_travel_shows_nothing_that_is_forbidden(server, session):
     await session.call("POST", MAPS, config_map("a"))
     await aim(session, "time-travel")
@@ -288,6 +302,7 @@ async def test_time_travel_shows_nothing_that_is_forbidden(server, session):
             assert (await alice.call("GET", f"{path}resourceVersion=0"))[0] == 403
 
 
+@both_protocols()
 async def test_the_write_of_a_zombie_arrives_late(session, alice):
     await session.call("POST", MAPS, config_map("a"))
     await aim(session, "zombie-leader", verb="patch")
@@ -301,6 +316,28 @@ async def test_the_write_of_a_zombie_arrives_late(session, alice):
         await session.call("PATCH", f"{MAPS}/a", {"data": {"by": "successor"}}, **MERGE)
         await session.call("DELETE", FAULTS)
     assert (await session.call("GET", f"{MAPS}/a"))[1]["data"] == {"by": "zombie"}
+
+
+@both_protocols()
+async def test_the_write_of_a_zombie_arrives_although_it_has_given_up(server, session, alice):
+    await aim(session, "zombie-leader", verb="create")
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(alice.call, "POST", MAPS, config_map("late"))
+        await wait_for_hit(session)
+        nursery.cancel_scope.cancel()
+    await alice.stream.aclose()
+    async with open_watch(server, WATCH) as watch:
+        await session.call("DELETE", FAULTS)
+        with trio.fail_after(20):
+            assert await watch.brief() == ("ADDED", "late")
+
+
+@both_protocols()
+async def test_a_lost_reply_can_be_a_reset(session, alice):
+    await aim(session, "lost-reply", reset=True)
+    with pytest.raises(NO_ANSWER):
+        await alice.call("POST", MAPS, config_map("a"))
+    assert await names(session) == ["a"]
 
 
 @pytest.mark.slow
