@@ -106,6 +106,16 @@ def add_commands(actions: Any) -> None:
     add("--name", metavar="CLUSTER", help="use this running cluster instead of creating one")
     add("--simulate", action="store_true", help="run a deterministic simulation in virtual time")
     add_cluster_switch(parser, "realistic", REALISTIC)
+    words = "use the real etcd and Kubernetes control plane from the PATH"
+    add_cluster_switch(parser, "upstream", words)
+    add(
+        "--upstream-dir",
+        metavar="DIR",
+        dest="set",
+        action="append",
+        type=lambda text: ("upstreamDir", str(Path(text).expanduser().absolute())),
+        help="like --upstream, with the programs in this directory",
+    )
     seeds = parser.add_mutually_exclusive_group()
     seeds.add_argument(
         "--seed",

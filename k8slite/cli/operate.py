@@ -14,6 +14,7 @@ import attrs
 from k8slite.cli.common import add_command, add_name, add_output, existing, note_if_stopped, running
 from k8slite.cli.output import CommandFailed, UsageError, error_message, pluralize, print_json
 from k8slite.cluster import lock
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
 from raftkv.base.cli.colour import colour
@@ -167,12 +168,19 @@ def operate(
         raise KeyboardInterrupt from None
 
 
+def require_own_control_plane(spec: ClusterSpec, feature: str) -> None:
+    """Raise CommandFailed unless the cluster runs k8slite's own control plane."""
+    if reason := distribution_of(spec).why_not(feature):
+        raise CommandFailed(reason)
+
+
 def _scale(arguments: argparse.Namespace) -> int:
     given = {"control_planes": arguments.control_planes, "nodes": arguments.nodes}
     wanted = {field: number for field, number in given.items() if number is not None}
     if not wanted:
         raise UsageError("say what to scale: --control-planes N, --nodes N, or both")
     before, place = running(arguments.name).read()
+    require_own_control_plane(before, "scaling")
     after = attrs.evolve(before, **wanted)  # checks the numbers
     report = Report(arguments)
 
@@ -234,6 +242,7 @@ def _repair(arguments: argparse.Namespace) -> int:
     layout = existing(arguments.name)
     spec, _ = layout.read()
     report = Report(arguments)
+    require_own_control_plane(spec, "a repair")
     if not spec.raft_members:
         raise CommandFailed(f"with --store {spec.store}, the cluster has no members to repair")
     if not layout.is_running():

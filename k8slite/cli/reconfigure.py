@@ -7,7 +7,7 @@ from typing import Final
 
 import attrs
 
-from k8slite.cli.operate import Report, operate
+from k8slite.cli.operate import Report, operate, require_own_control_plane
 from k8slite.cli.output import CommandFailed
 from k8slite.cluster.changes.actions import LiveCluster
 from k8slite.cluster.changes.configuring import unchangeable
@@ -37,6 +37,8 @@ def wanted_spec(
         "node_cidr": spec.node_cidr,
         "metrics": spec.metrics,
         "realistic": spec.realistic,
+        "upstream": spec.upstream,
+        "upstream_dir": spec.upstream_dir,
     }
     given = {option: value for option, value in vars(arguments).items() if value != "auto"}
     if given.get("runtime") in (None, spec.runtime_flag):
@@ -68,6 +70,8 @@ def check_whole(spec: ClusterSpec, wanted: ClusterSpec, *, is_running: bool) -> 
     """Refuse a change before any part of it is made. Raises CommandFailed."""
     outcome = "nothing was changed" if is_running else "it was not started"
     refuse_unchangeable(spec, wanted, outcome)
+    if (spec.control_planes, spec.node_numbers) != (wanted.control_planes, wanted.node_numbers):
+        require_own_control_plane(spec, "scaling")
     ours = published(spec) if is_running else []
     in_use = {(each.host, each.protocol) for port in ours for each in port.each()}
     single = (each for port in published(wanted) for each in port.each())

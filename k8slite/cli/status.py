@@ -305,7 +305,7 @@ def _why_not(row: dict[str, Any]) -> str:
 
 def _figures(row: dict[str, Any]) -> str:
     status = row["status"]
-    shown = [n for n in FIGURES[row["role"]] if n in status]
+    shown = [n for n in ("program", *FIGURES[row["role"]]) if n in status]
     details = [f"{n.removeprefix('raft_')}={status[n]}" for n in shown]
     if status.get("problems"):
         details.append(f"problems={len(status['problems'])}: {status['problems'][0]}")

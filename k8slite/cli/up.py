@@ -18,12 +18,14 @@ import attrs
 from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, existing
 from k8slite.cli.output import CommandFailed, pluralize
 from k8slite.cluster import running_code
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.layout import Layout, locate
 from k8slite.cluster.options.flags import add_flags, flag_of
 from k8slite.cluster.options.reading import (
     absolute,
     check_store,
     given_options,
+    is_realistic,
     new_spec,
     parse_options,
 )
@@ -93,7 +95,7 @@ def _up(arguments: argparse.Namespace) -> int:
     flags = dict(vars(arguments))
     if arguments.config is not None:
         arguments, config = _with_file(arguments)
-    if flags["fast"] and arguments.realistic:
+    if flags["fast"] and is_realistic(vars(arguments)):
         raise InvalidSpec(
             "--fast shortens the timeouts, but a realistic cluster needs those of Kubernetes: "
             "leave out --fast"
@@ -334,7 +336,8 @@ def _print_ready(
     _print_ports(spec)
     what = f"{pluralize(spec.control_planes, 'control plane')}, {pluralize(spec.nodes, 'node')}"
     what += f", {spec.runtime} pods, {spec.proxy} proxy"
-    what += ", realistic" if spec.realistic else ""
+    if spec.realistic:
+        what += f", {distribution_of(spec).programs() or 'realistic'}"
     if spec.api_only:
         what = f"{pluralize(spec.control_planes, 'API server')} without controllers"
     done = colour(f"Cluster {name!r} is ready", "green")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
 from typing import TYPE_CHECKING, Any, Final
 
@@ -228,6 +228,16 @@ async def open_scheduler(context: Context) -> AsyncIterator[Running]:
 
 @asynccontextmanager
 async def open_controller_manager(context: Context) -> AsyncIterator[Running]:
+    component, selection = context.component, context.spec.controllers.split(",")
+    async with open_controllers(context, component.role, selection, component.program) as running:
+        yield running
+
+
+@asynccontextmanager
+async def open_controllers(
+    context: Context, identity: str, selection: Sequence[str], lease: str
+) -> AsyncIterator[Running]:
+    """Run the cloud controllers, and under `lease` a selection of the other controllers."""
     from k8slite.cloud.machines import LocalMachines, RouteProvider
     from k8slite.cloud.provider import LocalBalancers
     from k8slite.cloud.service import Cloud, CloudConfig, open_cloud
@@ -238,13 +248,14 @@ async def open_controller_manager(context: Context) -> AsyncIterator[Running]:
     timings, pki = context.timings, context.layout.pki
     authority = (pki / "ca.crt").read_bytes()
     config = ControllerManagerConfig(
-        client=context.client("controller-manager"),
+        client=context.client(identity),
+        lease=lease,
         identity=context.component.name,
         root_ca=authority.decode(),
         signing=Signing(authority, (pki / "ca.key").read_bytes()),
         volumes=LocalVolumes(context.layout.volumes),
         metrics=METRICS,
-        controllers=tuple(filter(None, context.spec.controllers.split(","))),
+        controllers=tuple(filter(None, selection)),
         timings=ControllerTimings(collector_delay=COLLECTOR_DELAY_SECONDS),
     )
     agent = f"cloud-controller-manager/{context.component.name}"

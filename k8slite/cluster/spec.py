@@ -164,6 +164,8 @@ class ClusterSpec(UpOptions):
                 f"--store memory allows only one API server: --control-planes "
                 f"{self.control_planes} needs --store raftkv"
             )
+        if self.upstream:
+            self._check_upstream()
         if self.realistic and self.store != "raftkv":
             raise InvalidSpec(
                 f"--realistic gives each API server its own store member, which --store "
@@ -179,6 +181,22 @@ class ClusterSpec(UpOptions):
                 "(oci, cri) need iptables, nftables or ipvs, and processes need userspace"
             )
         self._check_ranges()
+
+    def _check_upstream(self) -> None:
+        own = {
+            "--api-only": self.api_only,
+            f"--store {self.store}": self.store != "raftkv",
+            "--metrics": self.metrics,
+            "--scheduler-config": self.scheduler_config,
+            f"--ip-families {self.ip_families}": self.dual_stack,
+        }
+        for flag in filter(own.get, own):
+            raise InvalidSpec(f"{flag} needs k8slite's own control plane: leave out --upstream")
+        if not self.bridged:
+            raise InvalidSpec(
+                f"--upstream needs containers, because kube-apiserver refuses the pod addresses of "
+                f"--runtime {self.runtime}: use --runtime oci, and see `k8slite doctor`"
+            )
 
     def _check_ranges(self) -> None:
         ranges = self.node_cidr, self.pod_cidr, self.service_cidr

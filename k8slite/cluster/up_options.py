@@ -130,6 +130,16 @@ class UpOptions:
         "fail as a default kubeadm HA cluster does: use its timeouts, and do not hide failovers",
         False,
     )
+    upstream: bool = flag(
+        SIZE,
+        BOOLEAN,
+        "run the real etcd, kube-apiserver, kube-controller-manager and kube-scheduler from the "
+        "PATH as the control plane; implies --realistic",
+        False,
+    )
+    upstream_dir: str = flag(
+        SIZE, PATH, "like --upstream, with the programs in this directory", metavar="DIR"
+    )
     api_only: bool = flag(
         SIZE,
         BOOLEAN,

@@ -45,6 +45,7 @@ class ControllerManagerConfig:
     identity: str
     root_ca: str = ""
     timings: ControllerTimings = field(factory=ControllerTimings)
+    lease: str = "kube-controller-manager"
     lease_seconds: float = 15.0
     renew_seconds: float = 10.0
     retry_seconds: float = 2.0
@@ -116,7 +117,7 @@ async def run_replica(
         await run_controllers(fenced, config, host, metrics)
 
     election = LeaderElectionConfig(
-        name="kube-controller-manager",
+        name=config.lease,
         identity=config.identity,
         lease_seconds=config.lease_seconds,
         renew_seconds=config.renew_seconds,

@@ -35,6 +35,10 @@ class WorldError(Exception):
     """The cluster cannot be made or controlled. The message is for the user."""
 
 
+class NoStoreAccess(WorldError):
+    """The cluster's store can be reached only through its API servers."""
+
+
 class CannotInject(Exception):
     """A fault cannot start, for example because nothing matches its target."""
 
@@ -66,7 +70,7 @@ class World(Protocol):
         ...
 
     def open_store(self) -> AbstractAsyncContextManager[KvClient]:
-        """A client of the store's members."""
+        """A client of the store's members. Raises NoStoreAccess."""
         ...
 
     async def status(self) -> Mapping[str, Any]:

@@ -1,13 +1,13 @@
 """Gives each control plane its own IP address on the nodes' switch.
 
-The addresses are in a network namespace of their own. So their ports cannot collide with programs
+The addresses are in network namespaces of their own. So their ports cannot collide with programs
 on the host, and the host accepts no packets for them from other machines.
 """
 
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from k8slite.network import namespaces
@@ -20,14 +20,41 @@ SWITCH_PORT: Final = "host-planes"
 
 
 def connect_control_planes(switch: Switch, addresses: Iterable[str]) -> None:
-    """Create the namespace with these addresses. `delete_cluster` removes it. Raises OSError."""
-    netns = namespaces.create(namespace_name(switch.cluster, CONTROL_PLANES))
+    """Create one namespace with these addresses. `delete_cluster` removes it. Raises OSError."""
+    _connect(switch, namespace_name(switch.cluster, CONTROL_PLANES), SWITCH_PORT, addresses, {})
+
+
+def connect_components(
+    switch: Switch, addresses: Mapping[str, Sequence[str]], pod_routes: Mapping[str, str]
+) -> None:
+    """Create a namespace for each component, with its addresses. Raises OSError.
+
+    `pod_routes` has the node's address for each pod range. A component in the nodes' subnet gets
+    these routes.
+    """
+    subnet = ipaddress.IPv4Network(switch.subnet)
+    for number, (component, own) in enumerate(addresses.items()):
+        routes = pod_routes if any(ipaddress.IPv4Address(ip) in subnet for ip in own) else {}
+        name = component_namespace(switch.cluster, component)
+        _connect(switch, name, f"{SWITCH_PORT}{number}", own, routes)
+
+
+def component_namespace(cluster: str, component: str) -> str:
+    return namespace_name(cluster, f"{CONTROL_PLANES}_{component}")
+
+
+def _connect(
+    switch: Switch, name: str, port: str, addresses: Iterable[str], routes: Mapping[str, str]
+) -> None:
+    netns = namespaces.create(name)
     prefix = ipaddress.IPv4Network(switch.subnet).prefixlen
     with Rtnl(switch.netns) as rtnl:
-        rtnl.add_veth(SWITCH_PORT, UPLINK, netns, bridge=SWITCH_BRIDGE)
-    # There is no default route, so only the switch's subnet gets responses.
+        rtnl.add_veth(port, UPLINK, netns, bridge=SWITCH_BRIDGE)
+    # There is no default route, so only the cluster's own addresses get responses.
     with Rtnl(netns) as rtnl:
         rtnl.set_up("lo")
         rtnl.set_up(UPLINK)
         for address in addresses:
             rtnl.add_address(UPLINK, f"{address}/{prefix}")
+        for destination, gateway in routes.items():
+            rtnl.set_route(destination, gateway=gateway)

@@ -94,12 +94,13 @@ def k8slite(
 def _open(
     config: pytest.Config, options: dict[str, Any]
 ) -> contextlib.AbstractContextManager[ServedCluster]:
-    from k8slite.cluster.options.reading import with_config
+    from k8slite.cluster.options.reading import is_upstream, with_config
     from k8slite.lab.clusters.light.cluster import Spare, is_light
     from k8slite.lab.clusters.processes import open_processes
 
     if not is_light(options := with_config(options)):
-        return open_processes(**{**SMALLEST, **options})
+        runtime = {"runtime": "auto"} if is_upstream(options) else {}  # it needs containers
+        return open_processes(**{**SMALLEST, **runtime, **options})
     if _SPARE not in config.stash:
         config.stash[_SPARE] = Spare()
         config.add_cleanup(config.stash[_SPARE].close)

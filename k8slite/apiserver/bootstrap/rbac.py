@@ -158,6 +158,12 @@ def metrics_reader() -> Obj:
     }
 
 
+def cluster_role_for(user: str, rows: tuple[roles.RuleRow, ...]) -> Iterator[tuple[Kind, Obj]]:
+    """Yield a ClusterRole that is named after a user, and its binding to that user."""
+    yield CLUSTER_ROLES, {"metadata": _metadata(user), "rules": [_rule(row) for row in rows]}
+    yield CLUSTER_ROLE_BINDINGS, _binding(user, "ClusterRole", user, (f"User {user}",))
+
+
 def rbac_objects() -> Iterator[tuple[Kind, Obj]]:
     """Yield all roles and bindings, without apiVersion and kind."""
     for name, rows in roles.ROLES.items():

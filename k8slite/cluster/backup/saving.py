@@ -26,6 +26,7 @@ from k8slite.cluster.backup.contents import encryption_in, read_contents, unread
 from k8slite.cluster.backup.manifest import Manifest
 from k8slite.cluster.backup.reading import CannotRead, read_objects
 from k8slite.cluster.config_files import ConfigFile
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host import user_namespace
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
@@ -62,6 +63,8 @@ def save(
     step: Callable[[str], None] = lambda words: None,
 ) -> Saved:
     """Write a backup, reporting each stage to `step`. Raises CannotSave or OSError."""
+    if reason := distribution_of(layout.read()[0]).why_not("a backup"):
+        raise CannotSave(reason)
     with _operation_lock(layout), _replacing(path) as file:
         spec, place = layout.read()
         step("objects")

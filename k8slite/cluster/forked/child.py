@@ -22,6 +22,7 @@ import attrs
 import trio
 
 from k8slite.cluster.context import Context, Hooks, Jobs, Running
+from k8slite.cluster.distribution import Opener, distribution_of
 from k8slite.cluster.forked import components
 from k8slite.cluster.forked.jobs import JOBS
 from k8slite.cluster.health import dns
@@ -96,18 +97,26 @@ def _run(spawn: Spawn, fds: list[int], equip: Equip, more_jobs: Jobs) -> int:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     collect_less_often()
     channel, *passed = fds
+    if spawn.job:
+        return _do_job(_enter(spawn, layout, passed), spawn.job, {**JOBS, **more_jobs}, channel)
+    component = spawn.spec.component(spawn.role, spawn.number)
+    may_stretch = spawn.spec.timings.protections.stretched_timeouts
+    with (
+        distribution_of(spawn.spec).launch(component, spawn.place, layout) as opener,
+        stretching(Meter()) if may_stretch else contextlib.nullcontext(),
+    ):
+        return trio.run(_live, _enter(spawn, layout, passed), spawn, equip, channel, opener)
+
+
+def _enter(spawn: Spawn, layout: Layout, passed: list[int]) -> Context:
+    """Enter the process's network, and return its context."""
     abroad = NetnsThread(spawn.abroad) if spawn.abroad else None
     if spawn.netns:
         namespaces.enter(spawn.netns)
     # Jobs reach the API servers as the control plane does.
     component = spawn.spec.component("apiserver" if spawn.job else spawn.role, spawn.number)
     host = OsHost(spawn.name)
-    context = Context(component, spawn.spec, spawn.place, layout, host, abroad, passed)
-    if spawn.job:
-        return _do_job(context, spawn.job, {**JOBS, **more_jobs}, channel)
-    may_stretch = context.timings.protections.stretched_timeouts
-    with stretching(Meter()) if may_stretch else contextlib.nullcontext():
-        return trio.run(_live, context, spawn, equip, channel)
+    return Context(component, spawn.spec, spawn.place, layout, host, abroad, passed)
 
 
 def _told(error: BaseException) -> str:
@@ -207,7 +216,9 @@ async def _release_memory() -> None:
         release_memory()
 
 
-async def _live(context: Context, spawn: Spawn, equip: Equip, channel: int) -> int:
+async def _live(
+    context: Context, spawn: Spawn, equip: Equip, channel: int, opener: Opener | None
+) -> int:
     """Open the component, report it, and serve its channel until SIGTERM or the channel's end."""
     sock = trio.socket.from_stdlib_socket(socket.socket(fileno=channel))
     life = _Life()
@@ -220,7 +231,7 @@ async def _live(context: Context, spawn: Spawn, equip: Equip, channel: int) -> i
             life.handle(spawn.settings)
         nursery.start_soon(life.answer, stream)
         with life.opening:
-            async with components.open_component(context) as component:
+            async with components.open_component(context, opener) as component:
                 life.component = component
                 life.opening = trio.CancelScope()  # from now on it is shut down gracefully
                 gc.collect()

@@ -10,12 +10,13 @@ import functools
 import importlib
 import logging
 import ssl
-from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final
 
 from k8slite.cluster import config_files, control_plane
 from k8slite.cluster.context import Context, Running
+from k8slite.cluster.distribution import Opener
 from k8slite.cluster.identity.key_exchange import allowed_groups
 from k8slite.cluster.nodes import kubelet, network, system_pods
 from raftkv.errors import KvError
@@ -102,7 +103,7 @@ def _warm_up() -> None:
     allowed_groups()
 
 
-OPENERS: Final[dict[str, Callable[[Context], AbstractAsyncContextManager[Running]]]] = {
+OPENERS: Final[dict[str, Opener]] = {
     "raftkv": control_plane.open_raftkv,
     "apiserver": control_plane.open_apiserver,
     "scheduler": control_plane.open_scheduler,
@@ -114,10 +115,11 @@ OPENERS: Final[dict[str, Callable[[Context], AbstractAsyncContextManager[Running
 
 
 @asynccontextmanager
-async def open_component(context: Context) -> AsyncIterator[Running]:
+async def open_component(context: Context, opener: Opener | None = None) -> AsyncIterator[Running]:
+    opener = opener or OPENERS[context.component.role]
     async with AsyncExitStack() as stack:
         with config_files.recording(context.layout, context.spec, context.component):
-            running = await stack.enter_async_context(OPENERS[context.component.role](context))
+            running = await stack.enter_async_context(opener(context))
         try:
             system_pods.announce_pod(context.layout, context.spec, context.component, context.place)
         except OSError as error:  # the component works without a pod

@@ -14,6 +14,7 @@ import trio
 
 from k8slite.cluster.changes import jobs as changes
 from k8slite.cluster.context import Context, Jobs
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.processes.protocol import (
     ClaimEtcd,
     Clean,
@@ -39,7 +40,6 @@ def _etcd(context: Context, job: ClaimEtcd) -> None:
 def _network(context: Context, job: MakeNetwork) -> Network:
     from k8slite.network import namespaces, topology
     from k8slite.network.addresses import namespace_name
-    from k8slite.network.control_planes import connect_control_planes
     from k8slite.network.egress import egress_unavailable_reason, open_egress
     from k8slite.network.firewall import check_host_is_reached
     from k8slite.network.netlink import Rtnl
@@ -59,8 +59,7 @@ def _network(context: Context, job: MakeNetwork) -> Network:
         # As a router it reports at once that other machines are unreachable, if it has no way out.
         namespaces.set_sysctls(None, {"ipv4/ip_forward": "1"})
     switch = topology.create_switch(cluster, place.subnet)
-    if spec.has_plane_addresses:
-        connect_control_planes(switch, place.control_plane_addresses())
+    distribution_of(spec).connect(switch, place)
     pods, services = place.cluster_cidr, place.service_cidr.split(",")
     inner = [cidr for cidr in (*pods.split(","), *services) if ":" not in cidr]
     try:

@@ -6,7 +6,7 @@ sent to the supervisor.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, Final
 
 import trio
@@ -46,14 +46,20 @@ async def probe(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
         return {"reads": False}
     entries = server.core.watch_cache.cache(NODES).select("")
     found = {entry.name: entry for entry in entries}
+    nodes = node_problems(lambda name: found[name].peek() if name in found else None, spec)
+    return {"reads": True, "nodes": nodes, "dns_add_on": _dns_add_on(server, spec)}
+
+
+def node_problems(find: Callable[[str], Obj | None], spec: ClusterSpec) -> dict[str, list[str]]:
+    """Return the names of the cluster's nodes that have a problem, by that problem."""
     # The user may have switched off the controllers that remove the taints.
     taints = () if spec.controllers else TAINTS
     nodes: dict[str, list[str]] = {}
     for name in node_names(spec):
-        problem = node_problem(found[name].peek(), taints) if name in found else "not registered"
+        problem = node_problem(node, taints) if (node := find(name)) else "not registered"
         if problem:
             nodes.setdefault(problem, []).append(name)
-    return {"reads": True, "nodes": nodes, "dns_add_on": _dns_add_on(server, spec)}
+    return nodes
 
 
 def _dns_add_on(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:

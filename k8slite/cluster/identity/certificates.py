@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.layout import Layout, write_file
 from k8slite.cluster.spec import ClusterSpec, Place
 
@@ -70,7 +71,7 @@ def identities_of(spec: ClusterSpec, place: Place) -> list[Identity]:
     nodes = [place.node_address(number) for number in range(1, spec.last_node + 1)]
     shared = sorted({"127.0.0.1", place.host, place.service_address(1)})
     planes = place.control_plane_addresses() if spec.has_plane_addresses else ()
-    return identities(spec, shared, nodes, planes)
+    return distribution_of(spec).identities(identities(spec, shared, nodes, planes))
 
 
 def _make(layout: Layout, spec: ClusterSpec, place: Place, tell: Callable[[str], None]) -> int:
@@ -88,6 +89,7 @@ def _make(layout: Layout, spec: ClusterSpec, place: Place, tell: Callable[[str],
             tell("store")
             make_pki(layout.pki, [i for i in wanted if i.authority != STORE_CA])
             make_service_account_key(layout.pki)
+            distribution_of(spec).write_credentials(layout, place)
             text = kubeconfig(spec.name, place.api, layout.pki)
             write_file(layout.kubeconfig, text.encode(), 0o600)
             tell("all")

@@ -38,13 +38,13 @@ def context_of(cluster: str) -> str:
     return f"k8slite-{cluster}"
 
 
-def kubeconfig(cluster: str, address: Address, pki: Path) -> str:
-    """The administrator's kubeconfig. Raises OSError if certificates are missing."""
+def kubeconfig(cluster: str, address: Address, pki: Path, identity: str = admin.file) -> str:
+    """The kubeconfig of the administrator or a component. Raises OSError without certificates."""
 
     def encoded(path: str | Path) -> str:
         return base64.b64encode(Path(path).read_bytes()).decode()
 
-    certificate, key = pem_of(pki, admin.file)
+    certificate, key = pem_of(pki, identity)
     return TEMPLATE.format(
         context=context_of(cluster),
         address=address,

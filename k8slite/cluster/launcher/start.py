@@ -19,11 +19,12 @@ from collections.abc import Callable
 import attrs
 
 from k8slite.cluster import lock
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host import requirements, systemd
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.launcher import allocate, cleanup
 from k8slite.cluster.launcher import stop as ending
-from k8slite.cluster.layout import Layout, register, unregister
+from k8slite.cluster.layout import Layout, NoSuchCluster, register, unregister
 from k8slite.cluster.messages import from_json
 from k8slite.cluster.processes import launch
 from k8slite.cluster.running_code import why_outdated
@@ -56,7 +57,7 @@ def start(
     with contextlib.suppress(OSError):  # the host checks explain an inaccessible directory
         layout.check_claim(name)
     add_system_directories()
-    if problem := requirements.why_no_start(layout, new):
+    if problem := requirements.why_no_start(layout, new) or _why_no_programs(layout, new):
         raise CannotStart(_could_not(name, problem))
     held = None
     with contextlib.ExitStack() as undo:
@@ -84,6 +85,15 @@ def start(
             raise CannotStart(_could_not(name, _words(error))) from error
         undo.pop_all()  # the supervisor owns it now
         return Started(name, layout, process, sock, made=new is not None)
+
+
+def _why_no_programs(layout: Layout, new: ClusterSpec | None) -> str:
+    try:
+        with contextlib.suppress(NoSuchCluster):  # the start reports it
+            distribution_of(new or layout.read()[0]).programs()
+    except ValueError as error:
+        return str(error)
+    return ""
 
 
 def running_already(name: str) -> str:

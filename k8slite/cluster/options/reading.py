@@ -11,6 +11,7 @@ from typing import Any, NoReturn
 
 import attrs
 
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.options.checks import BadConfiguration, check_configuration
 from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, add_flags, flag_of
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec
@@ -103,7 +104,9 @@ def new_spec(
         "runtime": choice.runtime,
         "proxy": choice.proxy,
         "store": store,
-        "fast": bool(arguments.fast) and not arguments.realistic,
+        "upstream": is_upstream(vars(arguments)),
+        "realistic": is_realistic(vars(arguments)),
+        "fast": bool(arguments.fast) and not is_realistic(vars(arguments)),
         "cni_bin_dir": (arguments.cni_bin_dir or PLUGIN_DIRECTORIES) if arguments.cni_conf else "",
     }
     given = {option: value for option, value in given_options(arguments).items() if value != ""}
@@ -116,6 +119,10 @@ def new_spec(
         node_settings=getattr(arguments, "node_settings", None) or (),
     )
     check_store(spec)
+    try:
+        distribution_of(spec).programs()
+    except ValueError as error:
+        raise UnsupportedOption(f"--upstream: {error}") from error
     lists = spec.publish, spec.registry_mirrors, spec.cert_sans, spec.host_loopback_ports
     if any((*lists, spec.node_settings, spec.service_node_port_range, before)):
         from k8slite.cluster.options.settling import settled, with_numbered_nodes
@@ -128,6 +135,16 @@ def new_spec(
     if spec.runtime == "cri" and (missing := why_no_cri(endpoint)):
         raise UnsupportedOption(f"--runtime {spec.runtime_flag} is not available here: {missing}")
     return spec, choice.notice if spec.nodes else ""
+
+
+def is_upstream(options: Mapping[str, Any]) -> bool:
+    """Whether these options ask for the upstream control plane."""
+    return bool(options.get("upstream") or options.get("upstream_dir"))
+
+
+def is_realistic(options: Mapping[str, Any]) -> bool:
+    """Whether these options ask for a cluster without protections."""
+    return bool(options.get("realistic")) or is_upstream(options)
 
 
 def given_options(arguments: argparse.Namespace) -> dict[str, Any]:

@@ -34,6 +34,7 @@ from raftkv.wire.protocol import RELAY, WRITES
 REQUEST_SECONDS: Final = 5.0
 """etcd's time limit for a request, to which it adds two election timeouts."""
 REQUESTS_MAX: Final = 5_000
+LEADER_FAILED: Final = f"{Timeout.text}, possibly due to previous leader failure"
 NEVER_PROPOSED: Final = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
 
 
@@ -82,7 +83,10 @@ class _Relay:
                     with suppress(NotApplied):
                         return await self._propose(leader, request)
                 await self._client.pause()
-        raise Timeout("" if leader else NEVER_PROPOSED)
+        if not leader:
+            raise Timeout(NEVER_PROPOSED)
+        is_successor = leader != self._server.leader == self._server.id
+        raise Timeout(LEADER_FAILED if is_successor else "")
 
     async def _propose(self, leader: int, request: tuple[Any, ...]) -> Any:
         """Send a write once. If it or its result is lost, this never returns."""

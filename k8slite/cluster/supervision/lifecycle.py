@@ -12,6 +12,7 @@ from typing import Final
 import trio
 
 from k8slite.cluster import control
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.identity.certificates import FAILED, Certificates
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
@@ -151,14 +152,14 @@ class Start:
         machines.write(layout, spec, place, supervisor.deleted)
         certificates = _Words(self._certificates.pipe)
         await certificates.wait("store")
-        if spec.bridged and spec.metrics:  # store members listen in the nodes' network
+        if is_store_on_switch := distribution_of(spec).is_store_on_switch:
             await self._make_network()
         if spec.raft_members:
             step(f"store: {_several(spec.raft_members, 'member')}")
             prepare_members(supervisor)
             supervisor.start("raftkv")
         await remove_surplus(supervisor)  # if the supervisor was killed while it scaled down
-        if spec.bridged and not spec.metrics:
+        if spec.bridged and not is_store_on_switch:
             if spec.raft_members:  # they start while the zygote imports the network's modules
                 await supervisor.wait_first("raftkv")
             await self._make_network()

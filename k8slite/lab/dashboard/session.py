@@ -113,6 +113,8 @@ def _template(spec: ClusterSpec, loads: Sequence[Workload], given: Scenario | No
         zones=spec.zones,
         fast=spec.fast,
         realistic=spec.realistic,
+        upstream=spec.upstream,
+        upstream_dir=spec.upstream_dir,
         runtime="fake" if spec.runtime == "fake" else "auto",
     )
     description = f"Recorded in the dashboard of the cluster {spec.name}"

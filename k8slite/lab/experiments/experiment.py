@@ -21,6 +21,7 @@ from typing import IO, Any, Final
 import attrs
 import trio
 
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host.capabilities import what_containers_lack
 from k8slite.cluster.layout import NoSuchCluster, find
 from k8slite.cluster.lock import holder
@@ -30,6 +31,7 @@ from k8slite.grammar.fields import Invalid, key_of
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import as_invalid
 from k8slite.lab.checkers import CHECKERS, Checker, judge
+from k8slite.lab.checkers.control_plane.programs import PROGRAMS
 from k8slite.lab.checkers.verdicts import MACHINE_LIMIT
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import FAULTS
@@ -165,6 +167,8 @@ class Experiment:
                 await run(self.scenario, world, journal, seed=self.seed, keep=keep, **options)
 
         about = _about(spec)
+        if programs := distribution_of(spec).programs():
+            about[PROGRAMS] = programs
         if spec.runtime == "process" and (self.scenario.setup or self.scenario.apps):
             lack = what_containers_lack(spec.runtime, find(spec.name).root)
             tell(f"note: {PLAIN_PROCESSES}{lack or '. Use the oci runtime to get containers'}")

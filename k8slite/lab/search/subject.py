@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 import attrs
 
+from k8slite.cluster.distribution import distribution_of
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.base.user_code import is_ours
 from k8slite.lab.experiments.experiment import Experiment
@@ -161,6 +162,9 @@ class _Abilities:
             )
         if not (self._experiment.is_new and spec.raft_members):
             self.refused["maintenance"] = "needs a cluster that the search creates, with raftkv"
+            return group
+        if reason := distribution_of(spec).why_not("it"):
+            self.refused["maintenance"] = reason
             return group
         tasks = tuple(each for each in CLUSTER_TASKS if each in asked)
         return attrs.evolve(group, routines=tasks) if group.name == "raft" else group

@@ -8,9 +8,10 @@ from typing import Final, TypeVar
 
 import trio
 
+from k8slite.lab.workloads.api import ApiLoad
 from k8slite.lab.workloads.registers import HistoryGone, Items, OnChange, RegisterLoad, Registers
 from k8slite.lab.workloads.workload import Abilities, Failed
-from k8slite.lab.world import World
+from k8slite.lab.world import NoStoreAccess, World
 from raftkv.client import KvClient
 from raftkv.client.types import compare, prefix_end, put_op
 from raftkv.errors import Compacted, KvError, NoSpace, NotApplied
@@ -88,7 +89,12 @@ class StoreLoad(RegisterLoad):
     async def connect(self, world: World, name: str) -> AsyncIterator[list[Registers]]:
         prefix = f"/{name}/".encode()
         async with contextlib.AsyncExitStack() as stack:
-            clients = [await stack.enter_async_context(world.open_store()) for _ in range(CLIENTS)]
+            try:
+                opened = [world.open_store() for _ in range(CLIENTS)]
+            except NoStoreAccess:
+                yield await stack.enter_async_context(ApiLoad().connect(world, name))
+                return
+            clients = [await stack.enter_async_context(each) for each in opened]
             try:
                 yield [_Keys(client, prefix) for client in clients]
             finally:

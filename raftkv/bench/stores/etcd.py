@@ -18,6 +18,7 @@ from typing import Any
 
 import trio
 
+from raftkv.base.etcd_program import member_flags
 from raftkv.bench.processes import BenchFailed, CpuSets, Running, free_ports, open_processes
 from raftkv.bench.stores.links import NO_WIRES, Links
 
@@ -59,16 +60,12 @@ async def open_etcd(
     listens = [f"127.0.0.1:{port}" for port in ports[:size]]
     endpoints = [f"127.0.0.1:{port}" for port in ports[size:]]
     async with wires.open(listens) as seen:
-        cluster = ",".join(f"m{number}=http://{where}" for number, where in enumerate(seen, 1))
+        peers = {f"m{number}": f"http://{where}" for number, where in enumerate(seen, 1)}
+        more = [f"--quota-backend-bytes={8 << 30}", "--log-level=error", *options]
         commands = []
-        for number, endpoint in enumerate(endpoints):
-            name, client = f"m{number + 1}", f"http://{endpoint}"
-            command = [program, "--name", name, "--data-dir", str(directory / name)]
-            command += ["--listen-client-urls", client, "--advertise-client-urls", client]
-            command += ["--listen-peer-urls", f"http://{listens[number]}"]
-            command += ["--initial-advertise-peer-urls", f"http://{seen[number]}"]
-            command += ["--initial-cluster", cluster, "--quota-backend-bytes", str(8 << 30)]
-            commands.append([*command, "--logger", "zap", "--log-level", "error", *options])
+        for name, client, peer in zip(peers, endpoints, listens, strict=True):
+            own = member_flags(name, directory / name, f"http://{client}", peers, f"http://{peer}")
+            commands.append([program, *own, *more])
         async with open_processes("etcd", endpoints, commands, directory, cpus=cpus) as running:
             with trio.fail_after(START_SECONDS):
                 await leader_of(running)

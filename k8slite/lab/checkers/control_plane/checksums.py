@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.journal import Checksum, Journal, Member, Readiness
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
 
@@ -14,6 +15,8 @@ class Checksums(Checker):
     safety = True
 
     def check(self, journal: Journal) -> Check:
+        if foreign_programs(journal):
+            return self.skip("not run: the data of etcd's members was not compared")
         sums = journal.of(Checksum)
         members = {each.member for each in sums} | {each.member for each in journal.of(Member)}
         if len(members) < 2:

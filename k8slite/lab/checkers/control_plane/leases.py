@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.journal import FaultStarted, Journal, LeaseHeld, LeaseWrite
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
 
@@ -25,6 +26,8 @@ class Leases(Checker):
         for held in sorted(journal.of(LeaseHeld), key=lambda held: held.revision):
             holders.setdefault(held.lease, []).append(held)
         found = [*_late_writes(journal, holders), *_early_takeovers(journal)]
+        if foreign_programs(journal) and not found:
+            return self.skip("not run: kube-apiserver does not report which Lease holder wrote")
         measured = [
             Measurement("holders", sum(bool(held.holder) for held in journal.of(LeaseHeld))),
             Measurement("overlaps", len(found), limit=0),

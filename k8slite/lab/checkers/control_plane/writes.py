@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from k8slite.lab.checkers.changes import Changes, Seen, all_changes, describe, time_of
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.journal import Journal, Op
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
 
@@ -35,7 +36,7 @@ class Writes(Checker):
             ),
             [Measurement("acknowledged", acknowledged), Measurement("lost", len(lost), limit=0)],
             doubt,
-            "on k8slite's own store",
+            "on " + (foreign_programs(journal) or "k8slite's own store"),
         )
 
 

@@ -19,7 +19,7 @@ import attrs
 from k8slite.cluster import control
 from k8slite.cluster.launcher.start import CannotStart
 from k8slite.cluster.layout import MARK, Layout, home
-from k8slite.cluster.options.reading import with_config
+from k8slite.cluster.options.reading import is_realistic, with_config
 from k8slite.cluster.spec import APISERVER_FILES, ClusterSpec, InvalidSpec
 from k8slite.lab.clusters.base.options import plan_cluster
 from k8slite.lab.clusters.light.requests import Advance, ReadClock
@@ -143,7 +143,7 @@ def is_light(options: Mapping[str, Any]) -> bool:
     options = with_config(options)
     is_fixed = all(options.get(option) in (None, value) for option, value in FIXED.items())
     has_ports = any(each.publish for each in options.get("node_settings") or ())
-    needs_processes = any(map(options.get, ("publish", "metrics", "realistic")))
+    needs_processes = options.get("publish") or options.get("metrics") or is_realistic(options)
     return is_fixed and not (has_ports or needs_processes)
 
 

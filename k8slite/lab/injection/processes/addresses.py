@@ -78,11 +78,3 @@ def patterns_of(host: str, spec: ClusterSpec, place: Place) -> list[Pattern]:
         Pattern(source_of(host, spec, place)),
         *(Pattern(*a) for a in listeners_of(host, place, spec)),
     ]
-
-
-def switch_addresses(spec: ClusterSpec, place: Place) -> dict[str, list[str]]:
-    """Return the IP addresses by which the nodes' switch recognises control plane components."""
-    if not spec.bridged or spec.timings.protections.shared_endpoint:
-        return {}
-    servers = (each for each in components(spec) if each.role == "apiserver")
-    return {each.name: [place.control_plane_address(each.number)] for each in servers}

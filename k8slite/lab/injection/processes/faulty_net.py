@@ -26,6 +26,7 @@ from typing import Any, Final
 import trio
 
 from k8slite.cluster.context import Context, InheritingNet
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.spec import CONTROL_PLANES_MAX, CONTROL_ROLES
 from k8slite.lab.injection.processes import addresses
 from k8slite.lab.injection.processes.addresses import Pattern
@@ -101,7 +102,7 @@ class FaultyNet(InheritingNet):
         self._place = place
         self._nursery = nursery
         self._source = addresses.source_of(host, spec, place)
-        self._on_switch = addresses.switch_addresses(spec, place).get(host, [])
+        self._on_switch = distribution_of(spec).switch_addresses(place).get(host, [])
         # Control planes may be added while this process runs.
         possible = [f"{r}-{n + 1}" for r in CONTROL_ROLES for n in range(CONTROL_PLANES_MAX)]
         peers = [peer for peer in (*addresses.hosts_of(spec), *possible) if peer != host]

@@ -12,11 +12,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import permutations, product
 from typing import Final
 
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.spec import ClusterSpec, Place, components
 from k8slite.lab.faults.effects import LinkState
 from k8slite.lab.faults.states import link_state
 from k8slite.lab.faults.values import Resolved
-from k8slite.lab.injection.processes.addresses import hosts_of, is_node, switch_addresses
+from k8slite.lab.injection.processes.addresses import hosts_of, is_node
 
 __all__ = ["dropped_by_switch", "links_of", "switch_rules"]
 
@@ -67,7 +68,7 @@ def _is_on_switch(fault: Resolved, source: str, destination: str, control: Seque
     """Whether the switch drops the packets of a fault between two hosts.
 
     The control plane shares one port of the switch. So faults between a node and only a part of it
-    are left to the processes, except for traffic at the `switch_addresses`.
+    are left to the processes, except for traffic at `Distribution.switch_addresses`.
     """
     if not _loss_of(fault) or not (is_node(source) or is_node(destination)):
         return False
@@ -89,7 +90,7 @@ def switch_rules(
     ports = {each.node: f"node-{each.number}" for each in components(spec) if each.node}
     # The wildcard adds the port of `network.control_planes`.
     ports[control[0]] = SWITCH_PORT_OF_CONTROL + ("+" if spec.has_plane_addresses else "")
-    addresses = switch_addresses(spec, place) if place else {}
+    addresses = distribution_of(spec).switch_addresses(place) if place else {}
 
     def matches(fault: Resolved) -> Iterator[str]:
         for source, destination in permutations({**ports, **addresses}, 2):

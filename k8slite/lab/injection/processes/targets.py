@@ -13,16 +13,19 @@ import trio
 
 from k8slite.cloud import disks
 from k8slite.cluster.context import Context
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host.capabilities import what_containers_lack
 from k8slite.cluster.host.user_namespace import is_machines_root
 from k8slite.cluster.layout import find as find_cluster
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.nodes.system_pods import pods_of
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.spec import LEADERS, ClusterSpec, Component
+from k8slite.cluster.spec import CONTROL_ROLES, LEADERS, ClusterSpec, Component
 from k8slite.lab.faults import pods
 from k8slite.lab.faults.effects import (
+    ApiDisturbance,
     ClockOffset,
+    DiskLoss,
     DiskPreparation,
     DiskState,
     Killed,
@@ -38,7 +41,16 @@ from k8slite.lab.faults.values import Fault, Platform, Resolved, resolve
 from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.lab.targets.apps import AppPods
-from k8slite.lab.targets.notation import LeaseHolder, Pods, Target, parse_target, parts_of
+from k8slite.lab.targets.notation import (
+    LeaseHolder,
+    Named,
+    Pods,
+    Role,
+    Target,
+    Zone,
+    parse_target,
+    parts_of,
+)
 from k8slite.lab.targets.resolution import (
     Hit,
     NoTarget,
@@ -68,11 +80,30 @@ PATIENCE_SECONDS: Final = 5.0
 def why_not(fault: Fault, spec: ClusterSpec) -> str:
     """Why a real cluster can never have this fault; "" if it depends on its targets."""
     reason = fault.why_not(Platform("processes", spec.raft_members))
+    if not pods.hits_pods(fault):
+        reason = reason or _lack_of_hooks(fault, any(map(_is_control_plane, fault.targets())), spec)
     if not reason and (reason := pods.why_not(fault, spec.runtime, spec.control_planes)):
         needs_containers = not pods.why_not(fault, "oci", spec.control_planes)
         if needs_containers:
             reason += what_containers_lack(spec.runtime, find_cluster(spec.name).root)
     return reason or _lack_of_machine(fault, is_machines_root() and not spec.user_namespace)
+
+
+def _is_control_plane(target: Target) -> bool:
+    roles = (*CONTROL_ROLES, "control-plane")
+    return isinstance(target, Zone) or (isinstance(target, Named | Role) and target.role in roles)
+
+
+def _lack_of_hooks(fault: Fault, hits_control_plane: bool, spec: ClusterSpec) -> str:
+    """Explain why the control plane's programs cannot have a fault that acts from inside them."""
+    effect, why_not_here = fault.effect, distribution_of(spec).why_not
+    if isinstance(effect, ApiDisturbance):
+        return why_not_here(fault.kind)
+    only_drops = isinstance(effect, LinkState) and effect == LinkState(loss=effect.loss)
+    is_internal = isinstance(effect, LinkState | Resets | DiskState | DiskLoss | ClockOffset)
+    if hits_control_plane and is_internal and not only_drops:
+        return why_not_here(f"{fault.kind} of control plane components")
+    return ""
 
 
 def _lack_of_machine(fault: Fault, is_root: bool) -> str:
@@ -234,6 +265,9 @@ def _pin(fault: Fault, snapshot: Snapshot, rng: random.Random) -> Resolved:
 def _check(resolved: Resolved, cluster: SupervisorView) -> Resolved:
     """Drop the targets that this cluster cannot break. Raises NoTarget if none remain."""
     hit, effect = resolved.hit, resolved.fault.effect
+    hits_control_plane = any(each.role in CONTROL_ROLES for each in hit.processes)
+    if reason := _lack_of_hooks(resolved.fault, hits_control_plane, cluster.spec):
+        raise NoTarget(reason)  # a Lease has led to a component
     if isinstance(effect, DiskPreparation | FileChange | Pressure | Traced):
         raise NoTarget(f"{resolved.fault.kind} hits only pods, not {hit.names[0]}")
     if isinstance(effect, Killed) and effect.power:  # a Lease may have led to a component

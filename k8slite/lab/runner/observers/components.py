@@ -97,6 +97,8 @@ class Components:
     def saw_checksums(self, status: Mapping[str, Any]) -> bool:
         """Record the members' checksums. Returns whether all are of the same revision."""
         t, members = self._journal.now(), _members(status)
+        if any(each and "digest" not in each for each in members.values()):
+            return True  # etcd reports none
         for name, each in members.items():
             if each:
                 state = (each["raft_applied"], each["revision"], each["digest"])

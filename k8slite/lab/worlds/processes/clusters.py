@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 
 from k8slite.cloud import disks
 from k8slite.cluster import control
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host.capabilities import UnsupportedOption, why_no_user
 from k8slite.cluster.janitor import delete_now, deleted_if_killed
 from k8slite.cluster.launcher import start, stop
@@ -17,7 +18,7 @@ from k8slite.cluster.layout import Layout, NoSuchCluster, find, known
 from k8slite.cluster.lock import holder
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.options.files import with_paths_from
-from k8slite.cluster.options.reading import new_spec, parse_options
+from k8slite.cluster.options.reading import is_realistic, is_upstream, new_spec, parse_options
 from k8slite.cluster.running_code import why_outdated
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
 from k8slite.grammar.fields import Invalid, unknown
@@ -27,9 +28,10 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.injection.processes.targets import why_not
 from k8slite.lab.scenario.references import check_targets
-from k8slite.lab.scenario.steps import Inject, Manifests, walk
+from k8slite.lab.scenario.steps import Inject, Maintenance, Manifests, walk
 from k8slite.lab.scenario.values import Scenario, WantedCluster
 from k8slite.lab.targets.resolution import Process, Snapshot
+from k8slite.lab.targets.tasks import ADD, BACKUP, REMOVE
 from k8slite.lab.workloads.workload import Abilities
 from k8slite.lab.world import NO_SERVICES, WorldError
 
@@ -79,13 +81,18 @@ def find_running(name: str) -> Layout:
 
 def check(scenario: Scenario, spec: ClusterSpec) -> None:
     """Raise Invalid for anything in the scenario that this cluster cannot do."""
-    if scenario.cluster.realistic and not spec.realistic:
-        remedy = "leave out --name, or use a cluster that was created with `up --realistic`"
-        words = f"cluster {spec.name!r} is not realistic: {remedy}"
-        raise Invalid(words, "spec", "cluster", "realistic")
+    for option, is_wanted in (("upstream", is_upstream), ("realistic", is_realistic)):
+        if is_wanted(scenario.cluster.options) and not getattr(spec, option):
+            remedy = f"leave out --name, or use a cluster that was created with `up --{option}`"
+            words = f"cluster {spec.name!r} is not {option}: {remedy}"
+            raise Invalid(words, "spec", "cluster", option)
     for path, step in walk(scenario.steps, "spec", "steps"):
         if isinstance(step, Inject) and (reason := why_not(step.fault, spec)):
             raise Invalid(reason, *path)
+        if isinstance(step, Maintenance) and step.task in (ADD, REMOVE, BACKUP):
+            reason = distribution_of(spec).why_not(step.task)
+            if reason and step.app_among(scenario.apps) is None:
+                raise Invalid(reason, *path)
     for index, entry in enumerate(scenario.setup if spec.user_namespace else ()):
         for manifest in entry.objects if isinstance(entry, Manifests) else ():
             if reason := why_no_user(manifest):

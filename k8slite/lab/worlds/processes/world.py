@@ -17,6 +17,7 @@ import trio
 
 from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.cluster import control, tuning
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.requests import Status
 from k8slite.lab.base.command_field import Command
@@ -26,7 +27,15 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.injection.requests import ListFaults
 from k8slite.lab.runner.observers.sources import file_reports
-from k8slite.lab.world import CannotInject, CommandResult, Connect, Launcher, Report, WorldError
+from k8slite.lab.world import (
+    CannotInject,
+    CommandResult,
+    Connect,
+    Launcher,
+    NoStoreAccess,
+    Report,
+    WorldError,
+)
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
 from k8slite.lab.worlds.processes.node_sockets import NodeSockets, open_node_sockets
 from k8slite.lab.worlds.services import service_address
@@ -77,6 +86,8 @@ class ProcessWorld:
         return open_client(tuning.observer(config, self._timings), self.host)
 
     def open_store(self) -> AbstractAsyncContextManager[store.KvClient]:
+        if reason := distribution_of(self.spec).why_not("a client of the store"):
+            raise NoStoreAccess(reason)
         return store.open_client(
             [self.place.raft_client(n + 1) for n in range(self.spec.raft_members)],
             self.host.net,

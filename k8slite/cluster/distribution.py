@@ -1,0 +1,129 @@
+"""Whose programs form a cluster's control plane: k8slite's own, or upstream's.
+
+`distribution_of` is the only place that tells them apart. Every process of a cluster imports this
+module, so each method imports what only it needs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import AbstractAsyncContextManager, contextmanager
+from functools import partial
+from typing import TYPE_CHECKING, TypeAlias
+
+import attrs
+
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
+
+if TYPE_CHECKING:
+    from k8slite.cluster.context import Context, Running
+    from k8slite.cluster.identity.pki import Identity
+    from k8slite.network.topology import Switch
+
+Opener: TypeAlias = Callable[["Context"], AbstractAsyncContextManager["Running"]]
+
+
+@attrs.frozen
+class Distribution:
+    """k8slite's own control plane."""
+
+    _spec: ClusterSpec
+
+    def programs(self) -> str:
+        """Name the user's own programs, if any. Raises ValueError if one is unusable."""
+        return ""
+
+    def why_not(self, feature: str) -> str:
+        """Explain why a feature that needs k8slite's own components is missing, or return ""."""
+        return ""
+
+    def identities(self, usual: list[Identity]) -> list[Identity]:
+        """Return the certificates that the cluster needs."""
+        return usual
+
+    def write_credentials(self, layout: Layout, place: Place) -> None:
+        """Write the files that are derived from the certificates. Raises OSError."""
+
+    @property
+    def is_store_on_switch(self) -> bool:
+        """Whether store members listen in the nodes' network, which must then exist first."""
+        return self._spec.bridged and self._spec.metrics
+
+    def switch_addresses(self, place: Place) -> dict[str, list[str]]:
+        """Return the IP addresses by which the nodes' switch recognises single components."""
+        if not self._spec.bridged or self._spec.timings.protections.shared_endpoint:
+            return {}
+        servers = (each for each in components(self._spec) if each.role == "apiserver")
+        return {each.name: [place.control_plane_address(each.number)] for each in servers}
+
+    def connect(self, switch: Switch, place: Place) -> None:
+        """Connect the control plane to the nodes' switch. Raises OSError."""
+        from k8slite.network.control_planes import connect_control_planes
+
+        if self._spec.has_plane_addresses:
+            connect_control_planes(switch, place.control_plane_addresses())
+
+    @contextmanager
+    def launch(self, component: Component, place: Place, layout: Layout) -> Iterator[Opener | None]:
+        """Start a component's program in its new process. Raises OSError, ValueError.
+
+        Yields the function that reports how the program is doing, or None if the component is ours.
+        """
+        yield None
+
+
+class _Upstream(Distribution):
+    """etcd, kube-apiserver, kube-controller-manager and kube-scheduler."""
+
+    def programs(self) -> str:
+        from k8slite.cluster.upstream.programs import describe
+
+        return describe(self._spec.upstream_dir)
+
+    def why_not(self, feature: str) -> str:
+        return f"{feature} needs k8slite's own control plane: use --realistic instead of --upstream"
+
+    def identities(self, usual: list[Identity]) -> list[Identity]:
+        from k8slite.cluster.upstream.credentials import with_upstream_names
+
+        return with_upstream_names(usual)
+
+    def write_credentials(self, layout: Layout, place: Place) -> None:
+        from k8slite.cluster.upstream.credentials import write_credentials
+
+        write_credentials(layout.pki, place.api)
+
+    @property
+    def is_store_on_switch(self) -> bool:
+        return True
+
+    def switch_addresses(self, place: Place) -> dict[str, list[str]]:
+        from k8slite.cluster.upstream.addresses import all_addresses
+
+        return all_addresses(self._spec, place)
+
+    def connect(self, switch: Switch, place: Place) -> None:
+        from k8slite.network.control_planes import connect_components
+
+        routes = {place.pod_cidr(n): place.node_address(n) for n in self._spec.node_numbers}
+        connect_components(switch, self.switch_addresses(place), routes)
+
+    @contextmanager
+    def launch(self, component: Component, place: Place, layout: Layout) -> Iterator[Opener | None]:
+        if component.role not in CONTROL_ROLES:
+            yield None
+            return
+        from k8slite.cluster.upstream import commands, launching, monitors, programs
+        from k8slite.network.control_planes import component_namespace
+        from k8slite.network.namespaces import path_of
+
+        path = programs.find(programs.PROGRAMS[component.role], self._spec.upstream_dir)
+        command = [path, *commands.flags_of(component, self._spec, place, layout)]
+        netns = path_of(component_namespace(layout.network(self._spec.name), component.name))
+        with launching.become(command, netns, component.name) as program:
+            yield partial(monitors.open_monitor, program)
+
+
+def distribution_of(spec: ClusterSpec) -> Distribution:
+    return _Upstream(spec) if spec.upstream else Distribution(spec)

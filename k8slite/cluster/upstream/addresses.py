@@ -1,0 +1,32 @@
+"""The addresses of the upstream programs in a cluster (pure).
+
+Each program has its own network namespace on the nodes' switch, so that the switch can partition
+any two of them. They talk to each other in a range that only these namespaces route. The API
+servers also have their control plane's address, at which pods reach them.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, Place, components
+
+ETCD_CLIENT_PORT, ETCD_PEER_PORT = 2379, 2380
+SECURE_PORTS: Final = {"controller-manager": 10257, "scheduler": 10259}
+
+
+def private_address(role: str, number: int) -> str:
+    """Return an address in a range that RFC 5737 reserves, so no network of the user has it."""
+    return f"192.0.2.{10 * number + CONTROL_ROLES.index(role)}"
+
+
+def all_addresses(spec: ClusterSpec, place: Place) -> dict[str, list[str]]:
+    """Return the IP addresses of each program, by the name of its component."""
+    return {
+        each.name: [
+            private_address(each.role, each.number),
+            *([place.control_plane_address(each.number)] if each.role == "apiserver" else []),
+        ]
+        for each in components(spec)
+        if each.role in CONTROL_ROLES
+    }

@@ -1,0 +1,91 @@
+"""Finds the upstream programs that the user has installed, and checks their versions."""
+
+from __future__ import annotations
+
+import functools
+import os
+import re
+import shutil
+import subprocess
+from typing import Final
+
+ETCD: Final = "etcd"
+PROGRAMS: Final = {
+    "raftkv": ETCD,
+    "apiserver": "kube-apiserver",
+    "controller-manager": "kube-controller-manager",
+    "scheduler": "kube-scheduler",
+}
+"""The program for each role in the control plane."""
+OLDEST_ETCD, OLDEST_KUBERNETES = (3, 4), (1, 29)
+VERSION_SECONDS: Final = 20.0
+GET_ETCD: Final = (
+    "take it from a release at https://github.com/etcd-io/etcd/releases, or from Debian's "
+    "etcd-server package"
+)
+GET_KUBERNETES: Final = (
+    "take the server binaries from https://kubernetes.io/releases/download, or run "
+    "`micromamba create -p DIR -c conda-forge kubernetes-server`"
+)
+
+
+class UnusableProgram(ValueError):
+    """A program is missing or unsupported. The message says how to obtain it."""
+
+    def __init__(self, name: str, problem: str) -> None:
+        super().__init__(f"{problem}: {GET_ETCD if name == ETCD else GET_KUBERNETES}")
+
+
+def find(name: str, directory: str = "") -> str:
+    """Return a program's path in `directory` or its `bin`, or else on the PATH.
+
+    With a directory, only etcd may come from the PATH, since it is packaged separately. Otherwise
+    a mistake would silently test another Kubernetes version. Raises UnusableProgram.
+    """
+    places = [os.path.join(directory, below, name) for below in ("", "bin") if directory]
+    wheres = [f"in {directory}"] if directory else []
+    if name == ETCD or not directory:
+        places.append(name)
+        wheres.append("in the PATH")
+    if path := next(filter(None, map(shutil.which, places)), None):
+        return os.path.abspath(path)
+    raise UnusableProgram(name, f"{name} is not {' or '.join(wheres)}")
+
+
+@functools.cache
+def _version(name: str, path: str) -> tuple[int, ...]:
+    try:
+        output = subprocess.run(
+            [path, "--version"],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=VERSION_SECONDS,
+            check=False,
+        ).stdout
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise UnusableProgram(name, f"{path} does not run ({error})") from None
+    prefix = b"etcd Version: " if name == ETCD else b"Kubernetes v"
+    found = re.search(prefix + rb"(\d+)\.(\d+)\.(\d+)", output)
+    if found is None:
+        raise UnusableProgram(name, f"`{path} --version` does not print a version of {name}")
+    version = tuple(map(int, found.groups()))
+    if version < (oldest := OLDEST_ETCD if name == ETCD else OLDEST_KUBERNETES):
+        problem = f"{path} is version {_text(version)}, but {_text(oldest)} or later is needed"
+        raise UnusableProgram(name, problem)
+    return version
+
+
+def _text(version: tuple[int, ...]) -> str:
+    return ".".join(map(str, version))
+
+
+def describe(directory: str = "") -> str:
+    """Check all programs, and name their versions. Raises UnusableProgram."""
+    paths = {name: find(name, directory) for name in PROGRAMS.values()}
+    versions = {name: _version(name, path) for name, path in paths.items()}
+    etcd, server = versions.pop(ETCD), versions["kube-apiserver"]
+    for name, version in versions.items():
+        if server[1] - version[1] not in (0, 1):  # upstream's version skew policy
+            problem = f"{paths[name]} is {_text(version)}, but kube-apiserver is {_text(server)}"
+            raise UnusableProgram(name, problem)
+    return f"Kubernetes {_text(server)} with etcd {_text(etcd)}"
