@@ -6,22 +6,21 @@ Owns the processes. Both servers get the same certificate and the same token of 
 from __future__ import annotations
 
 import contextlib
-import datetime
-import ipaddress
-import json
-import shutil
 import tempfile
 from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 import trio
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID
 
 from k8slite.bench.clusters import Api, Cluster
 from k8slite.bench.connections import Target
+from k8slite.cluster.address_ranges import DEFAULT_SERVICES
+from k8slite.cluster.identity.kubeconfig import kubeconfig
+from k8slite.cluster.identity.pki import identities, make_pki, make_service_account_key
+from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.upstream import commands, programs
+from k8slite.cluster.upstream.credentials import with_upstream_names, write_credentials
+from raftkv.base.host import Address
 from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed, Running, free_ports, open_processes
 from raftkv.bench.stores.etcd import open_etcd
@@ -32,6 +31,7 @@ __all__ = ["find_program", "open_apiserver", "open_kubernetes"]
 
 HOST = "127.0.0.1"
 TOKEN = "bench-token"
+TOKENS = "tokens.csv"
 READY_SECONDS = 60.0
 UNTHROTTLED = ("--kube-api-qps", "100000", "--kube-api-burst", "100000")
 """By default, Kubernetes' components limit themselves to 20 or 50 requests per second."""
@@ -39,13 +39,10 @@ UNTHROTTLED = ("--kube-api-qps", "100000", "--kube-api-burst", "100000")
 
 def find_program(name: str) -> str:
     """The path of a component of Kubernetes. Raises BenchFailed."""
-    path = shutil.which(name)
-    if path is None:
-        raise BenchFailed(
-            f"{name} is not in the PATH; get it from a release of Kubernetes, or from "
-            "conda-forge's kubernetes-server"
-        )
-    return path
+    try:
+        return programs.find(name)
+    except programs.UnusableProgram as error:
+        raise BenchFailed(str(error)) from None
 
 
 @contextlib.asynccontextmanager
@@ -54,8 +51,14 @@ async def open_apiserver(members: int, store: str = "raftkv") -> AsyncIterator[C
     with tempfile.TemporaryDirectory(prefix="k8slite-bench-") as home:
         opened = open_etcd if store == "etcd" else open_members
         async with opened(members, Path(home)) as stored:
-            target, flags = _credentials(Path(home))
-            flags += _store_flags(stored)
+            target = _credentials(Path(home))
+            flags = [
+                f"--tls-cert-file={home}/apiserver.crt",
+                f"--tls-private-key-file={home}/apiserver.key",
+                f"--service-account-signing-key-file={home}/service-accounts.key",
+                f"--token-auth-file={home}/{TOKENS}",
+                *_store_flags(stored),
+            ]
             listen = ["--listen", f"{HOST}:{target.port}"]
             command = module_command("k8slite.programs.apiserver", *listen, *flags)
             async with _open_server("apiserver", command, target.port, Path(home)) as pid:
@@ -79,32 +82,25 @@ async def open_kubernetes(
 
         async def start(name: str, port: int, *flags: str) -> None:
             listen = ["--bind-address", HOST, "--secure-port", str(port)]
-            command = [find_program(f"kube-{name}"), *listen, *flags]
+            command = [find_program(f"kube-{name}"), *flags, *listen]
             pids[name] = await stack.enter_async_context(_open_server(name, command, port, home))
 
-        target, flags = _credentials(home)
+        target, urls = _credentials(home), [f"http://{each}" for each in stored.endpoints]
         await start(
             "apiserver",
             target.port,
-            *flags,
-            *_store_flags(stored),
+            *commands.apiserver_flags(home, HOST, target.port, urls, DEFAULT_SERVICES[0]),
+            commands.AUTHORIZATION,
+            f"--token-auth-file={home}/{TOKENS}",
+            "--endpoint-reconciler-type=none",  # an endpoint cannot have a loopback address
             *options,
-            "--authorization-mode",
-            "Node,RBAC",
-            "--advertise-address",
-            HOST,
-            "--endpoint-reconciler-type",
-            "none",
-            "--service-cluster-ip-range",
-            "10.96.0.0/16",
-            "--service-account-key-file",
-            target.ca,
-            "--service-account-issuer",
-            "https://kubernetes.default.svc",
         )
         await _wait_for(target, "/readyz")
         for name, port in zip(components, free_ports(len(components)), strict=True):
-            await start(name, port, "--kubeconfig", _kubeconfig(target, home), *UNTHROTTLED)
+            flags = commands.elected_flags(name, home, f"{HOST}:{target.port}")
+            # Only an administrator is exempt from the API server's flow control.
+            flags = [each for each in flags if each != commands.OWN_ACCOUNTS]
+            await start(name, port, *flags, f"--kubeconfig={home}/kubeconfig", *UNTHROTTLED)
         if "controller-manager" in components:
             await _wait_for(target, "/api/v1/namespaces/default/serviceaccounts/default")
         yield Cluster(Api(target), pids)
@@ -138,60 +134,12 @@ def _store_flags(stored: Running) -> list[str]:
     return ["--store", ",".join(stored.endpoints)]
 
 
-def _credentials(home: Path) -> tuple[Target, list[str]]:
-    """Write certificate, key and token. Returns how to connect, and the flags of either server."""
-    certificate, key = _certificate(home)
-    tokens = home / "tokens.csv"
-    tokens.write_text(f"{TOKEN},admin,u0,system:masters\n")
-    flags = ["--tls-cert-file", certificate, "--tls-private-key-file", key]
-    flags += ["--token-auth-file", str(tokens), "--service-account-signing-key-file", key]
-    return Target(HOST, free_ports(1)[0], certificate, TOKEN), flags
-
-
-def _kubeconfig(target: Target, home: Path) -> str:
-    server = {"server": f"https://{HOST}:{target.port}", "certificate-authority": target.ca}
-    config = {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "clusters": [{"name": "bench", "cluster": server}],
-        "users": [{"name": "bench", "user": {"token": target.token}}],
-        "contexts": [{"name": "bench", "context": {"cluster": "bench", "user": "bench"}}],
-        "current-context": "bench",
-    }
-    path = home / "kubeconfig"
-    if not path.exists():
-        path.write_text(json.dumps(config))
-    return str(path)
-
-
-def _certificate(directory: Path) -> tuple[str, str]:
-    """A self-signed certificate for 127.0.0.1, and its key, as files."""
-    key = ec.generate_private_key(ec.SECP256R1())
-    name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "bench")])
-    now = datetime.datetime.now(datetime.UTC)
-    certificate = (
-        x509.CertificateBuilder(
-            name,
-            name,
-            key.public_key(),
-            x509.random_serial_number(),
-            now - datetime.timedelta(hours=1),
-            now + datetime.timedelta(days=1),
-        )
-        .add_extension(x509.BasicConstraints(True, 0), critical=True)
-        .add_extension(
-            x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]),
-            critical=False,
-        )
-        .sign(key, hashes.SHA256())
-    )
-    paths = directory / "apiserver.pem", directory / "apiserver.key"
-    paths[0].write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
-    paths[1].write_bytes(
-        key.private_bytes(
-            serialization.Encoding.PEM,
-            serialization.PrivateFormat.PKCS8,
-            serialization.NoEncryption(),
-        )
-    )
-    return str(paths[0]), str(paths[1])
+def _credentials(home: Path) -> Target:
+    """Write a cluster's certificates, a token and a kubeconfig. Returns how to connect."""
+    server = Address(HOST, free_ports(1)[0])
+    make_pki(home, with_upstream_names(identities(ClusterSpec(control_planes=1), [HOST], [])))
+    make_service_account_key(home)
+    write_credentials(home, server)
+    (home / "kubeconfig").write_text(kubeconfig("bench", server, home))
+    (home / TOKENS).write_text(f"{TOKEN},admin,u0,system:masters\n")
+    return Target(*server, str(home / "ca.crt"), TOKEN)

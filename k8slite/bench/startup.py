@@ -5,6 +5,9 @@ node is Ready and the service account `default` exists. Memory is the sum of the
 sizes (PSS) of all processes of the cluster, including the supervisor. CPU time and wake-ups
 are those of the same processes, over `--measure` seconds. A wake-up is a thread that had gone to
 sleep by itself, as Linux counts it.
+
+With `--compare kubernetes`, runs alternate with clusters of `up --upstream`. Their figures leave
+out the monitor beside each upstream program, which a real cluster does not have.
 """
 
 from __future__ import annotations
@@ -23,6 +26,8 @@ from pathlib import Path
 from typing import Any
 
 from k8slite.bench.clusters import temporary_home
+from k8slite.bench.rounds import KUBERNETES
+from k8slite.cluster.upstream.programs import UnusableProgram, describe
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.python import module_command
 from raftkv.base.starvation import times_of
@@ -69,17 +74,23 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="then measure CPU time and wake-ups for so long (default: 10s)",
     )
     add("--fast", action="store_true", help="start the clusters with --fast")
+    add("--compare", choices=(KUBERNETES,), help="compare with the control plane of --upstream")
+    add("--upstream-dir", metavar="DIR", help="like --compare, with the programs in this directory")
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the command. Returns the exit code."""
     up = ["--control-planes", str(arguments.control_planes), "--nodes", str(arguments.nodes)]
-    up += ["--runtime", arguments.runtime, *(["--fast"] if arguments.fast else [])]
+    up += ["--runtime", arguments.runtime]
+    ours = [*up, *(["--fast"] if arguments.fast else [])]
     report = _progress if sys.stderr.isatty() else _silence
     try:
-        results = run_startup(arguments.runs, up, arguments.idle, report, arguments.measure)
-    except BenchFailed as error:
+        if arguments.compare or arguments.upstream_dir:
+            results = _compare(arguments, ours, up, report)
+        else:
+            results = run_startup(arguments.runs, ours, arguments.idle, report, arguments.measure)
+    except (BenchFailed, UnusableProgram) as error:
         sys.stderr.write(f"bench startup: {error}\n")
         return 1
     if arguments.output == "json":
@@ -89,9 +100,28 @@ def run(arguments: argparse.Namespace) -> int:
     return 0
 
 
+def _compare(
+    arguments: argparse.Namespace, ours: list[str], sizes: list[str], report: Callable[[str], None]
+) -> dict[str, Any]:
+    """Alternate between both control planes. Raises BenchFailed, UnusableProgram."""
+    directory = arguments.upstream_dir or ""
+    theirs = [*sizes, f"--upstream-dir={directory}" if directory else "--upstream"]
+    upstream: dict[str, Any] = {"programs": describe(directory), "runs": []}
+    results: dict[str, Any] = {"cpus": os.cpu_count(), "runs": [], "upstream": upstream}
+    for number in range(1, arguments.runs + 1):
+        report(f"run {number} of {arguments.runs}")
+        for side, up in ((results, ours), (upstream, theirs)):
+            side["runs"] += run_startup(1, up, arguments.idle, _silence, arguments.measure)["runs"]
+    return results
+
+
 def show(results: dict[str, Any]) -> str:
-    """Format the runs and their medians as a table."""
-    runs = results["runs"]
+    """Format the runs and their medians as a table for each control plane."""
+    ours, theirs = _table(results["runs"]), results.get("upstream")
+    return f"k8slite\n{ours}\n{theirs['programs']}\n{_table(theirs['runs'])}" if theirs else ours
+
+
+def _table(runs: Sequence[dict[str, Any]]) -> str:
     shown = {title: column for title, column in COLUMNS.items() if column[0] in runs[0]}
     median = {key: statistics.median(each[key] for each in runs) for key, _, _ in shown.values()}
     lines = [f"{'RUN':6}" + "".join(f"{title:>12}" for title in shown)]

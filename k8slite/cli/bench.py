@@ -26,7 +26,11 @@ CLUSTER: Final = {
 } | {
     "pods": Benchmark(
         "k8slite.bench.pods.command", "measure real pods: startup, logs, exec, cp and port-forward"
-    )
+    ),
+    "realism": Benchmark(
+        "k8slite.bench.realism.command",
+        "compare what clients see in faults on the built-in, realistic and upstream control planes",
+    ),
 }
 
 

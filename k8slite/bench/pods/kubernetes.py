@@ -32,18 +32,9 @@ async def open_kubernetes_with_node(work: Path, cgroup: str) -> AsyncIterator[Ku
     """
     daemons = _Daemons(work)
     daemons.start("containerd", "--config", _containerd_config(work))
-    flags = ["--kubelet-preferred-address-types", "InternalIP"]
-    async with open_kubernetes(1, ["scheduler"], flags) as control_plane:
+    async with open_kubernetes(1, ["scheduler", "controller-manager"]) as control_plane:
         kubectl = Kubectl(Path(control_plane.api.target.ca).with_name("kubeconfig"))
         access = f"--kubeconfig={kubectl.kubeconfig}"
-        daemons.start(
-            "kube-controller-manager",
-            access,
-            f"--root-ca-file={control_plane.api.target.ca}",
-            f"--flex-volume-plugin-dir={work}/volume-plugins",
-            f"--kube-api-qps={UNTHROTTLED}",
-            f"--kube-api-burst={UNTHROTTLED}",
-        )
         load = ["ctr", "-a", SOCKET, "-n", "k8s.io", "images", "import", str(write_image(work))]
         await daemons.retry(output_of, load)
         config = _write_json(work / "kubelet.json", _kubelet_config(work, cgroup))

@@ -1,6 +1,6 @@
 """The flags of the upstream programs (pure).
 
-They are those that kubeadm sets, so every timeout keeps its default. `pki` is a directory that
+They follow kubeadm's, and leave failure detection at its defaults. `pki` is a directory that
 `credentials.py` has filled.
 """
 
@@ -27,6 +27,7 @@ PASSED_ON: Final = {
 }  # fmt: skip
 """The options of `up` that are also flags of each role's program."""
 AUTHORIZATION: Final = "--authorization-mode=Node,RBAC"
+OWN_ACCOUNTS: Final = "--use-service-account-credentials"
 
 
 def apiserver_flags(
@@ -83,7 +84,7 @@ def elected_flags(role: str, pki: Path, server: str) -> list[str]:
         f"--cluster-signing-cert-file={pki}/ca.crt",
         f"--cluster-signing-key-file={pki}/ca.key",
         f"--service-account-private-key-file={pki}/service-accounts.key",
-        "--use-service-account-credentials",
+        OWN_ACCOUNTS,
         f"--flex-volume-plugin-dir={pki}/volume-plugins",  # or it creates a directory in /usr
     ]
 

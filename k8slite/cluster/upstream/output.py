@@ -23,8 +23,9 @@ def level_of(line: str) -> int:
     found = _LEVEL.match(line)
     if found is None:
         return logging.ERROR if _FATAL.match(line) else logging.INFO
-    letter = (found[1] or found[2]).upper()
-    return {"D": logging.INFO, "I": logging.INFO, "W": logging.WARNING}.get(letter, logging.ERROR)
+    letter = found[1] or found[2]
+    # A normal start of kube-apiserver prints hundreds of warnings, which explain nothing.
+    return logging.INFO if letter in "IWdi" else logging.WARNING if letter == "w" else logging.ERROR
 
 
 def raft_role_in(line: str) -> tuple[str, int] | None:

@@ -1,0 +1,1 @@
+"""`k8slite bench realism`: the same faults on three control planes, as their clients see them."""
