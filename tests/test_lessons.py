@@ -1,6 +1,6 @@
 """Follows the lessons of the manual as a reader would, and compares what their commands print.
 
-A block of YAML or sh that begins with `# NAME` is saved under that name, and one with
+A block of YAML, sh or Python that begins with `# NAME` is saved under that name, and one with
 `# append to NAME` is added to it.
 In a console block, `$ ` begins a command, and `...` stands for any text.
 """
@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 DOCS = Path(__file__).parents[1] / "docs"
-BLOCK = re.compile(r"^```(yaml|sh|console)\n(.*?)^```", re.MULTILINE | re.DOTALL)
+BLOCK = re.compile(r"^```(yaml|sh|python|console)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 NUMBER = re.compile(r"\d+(?:[.,]\d+)*")
 FAILOVER = re.compile(r"\b1\.\d s\b")
 """Simulated failovers depend on random timeouts, which any change to the server draws anew."""
@@ -172,3 +172,12 @@ def test_first_quorum_benchmark(terminal):
 def test_first_search(terminal):
     list(commands_of("first-application.md", terminal.home))  # saves its files
     follow("first-search.md", terminal)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.tool("kubectl")
+@pytest.mark.campaign  # three runs on real clusters take minutes
+def test_first_operator(terminal):
+    follow("first-operator.md", terminal)

@@ -16,10 +16,10 @@ from k8slite.bench.clusters import Api, Cluster
 from k8slite.bench.connections import Target
 from k8slite.cluster.address_ranges import DEFAULT_SERVICES
 from k8slite.cluster.identity.kubeconfig import kubeconfig
-from k8slite.cluster.identity.pki import identities, make_pki, make_service_account_key
+from k8slite.cluster.identity.pki import identities
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.cluster.upstream import commands, programs
-from k8slite.cluster.upstream.credentials import with_upstream_names, write_credentials
+from k8slite.cluster.upstream.credentials import make_credentials
 from raftkv.base.host import Address
 from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed, Running, free_ports, open_processes
@@ -137,9 +137,7 @@ def _store_flags(stored: Running) -> list[str]:
 def _credentials(home: Path) -> Target:
     """Write a cluster's certificates, a token and a kubeconfig. Returns how to connect."""
     server = Address(HOST, free_ports(1)[0])
-    make_pki(home, with_upstream_names(identities(ClusterSpec(control_planes=1), [HOST], [])))
-    make_service_account_key(home)
-    write_credentials(home, server)
+    make_credentials(home, identities(ClusterSpec(control_planes=1), [HOST], []), server)
     (home / "kubeconfig").write_text(kubeconfig("bench", server, home))
     (home / TOKENS).write_text(f"{TOKEN},admin,u0,system:masters\n")
     return Target(*server, str(home / "ca.crt"), TOKEN)

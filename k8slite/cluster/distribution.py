@@ -18,7 +18,6 @@ from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, Component, Place, c
 
 if TYPE_CHECKING:
     from k8slite.cluster.context import Context, Running
-    from k8slite.cluster.identity.pki import Identity
     from k8slite.network.topology import Switch
 
 Opener: TypeAlias = Callable[["Context"], AbstractAsyncContextManager["Running"]]
@@ -31,19 +30,19 @@ class Distribution:
     _spec: ClusterSpec
 
     def programs(self) -> str:
-        """Name the user's own programs, if any. Raises ValueError if one is unusable."""
+        """Name the programs that the user supplies, or return "" if there are none."""
+        return ""
+
+    def why_no_start(self) -> str:
+        """Explain which program is missing or unsupported, or return ""."""
         return ""
 
     def why_not(self, feature: str) -> str:
         """Explain why a feature that needs k8slite's own components is missing, or return ""."""
         return ""
 
-    def identities(self, usual: list[Identity]) -> list[Identity]:
-        """Return the certificates that the cluster needs."""
-        return usual
-
-    def write_credentials(self, layout: Layout, place: Place) -> None:
-        """Write the files that are derived from the certificates. Raises OSError."""
+    def make_credentials(self, layout: Layout, place: Place) -> None:
+        """Create what is needed beyond the usual certificates. Raises OSError, ValueError."""
 
     @property
     def is_store_on_switch(self) -> bool:
@@ -79,20 +78,26 @@ class _Upstream(Distribution):
     def programs(self) -> str:
         from k8slite.cluster.upstream.programs import describe
 
-        return describe(self._spec.upstream_dir)
+        # A running cluster may have been started with another PATH.
+        return "upstream Kubernetes" if self.why_no_start() else describe(self._spec.upstream_dir)
+
+    def why_no_start(self) -> str:
+        from k8slite.cluster.upstream.programs import UnusableProgram, describe
+
+        try:
+            describe(self._spec.upstream_dir)
+        except UnusableProgram as error:
+            return str(error)
+        return ""
 
     def why_not(self, feature: str) -> str:
         return f"{feature} needs k8slite's own control plane: use --realistic instead of --upstream"
 
-    def identities(self, usual: list[Identity]) -> list[Identity]:
-        from k8slite.cluster.upstream.credentials import with_upstream_names
+    def make_credentials(self, layout: Layout, place: Place) -> None:
+        from k8slite.cluster.identity.certificates import identities_of
+        from k8slite.cluster.upstream.credentials import make_credentials
 
-        return with_upstream_names(usual)
-
-    def write_credentials(self, layout: Layout, place: Place) -> None:
-        from k8slite.cluster.upstream.credentials import write_credentials
-
-        write_credentials(layout.pki, place.api)
+        make_credentials(layout.pki, identities_of(self._spec, place), place.api)
 
     @property
     def is_store_on_switch(self) -> bool:

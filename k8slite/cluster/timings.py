@@ -73,6 +73,8 @@ class Timings:
     """How often a kubelet looks for containers that have exited; 0: it notices them at once."""
     apiserver_start: float = 0.0
     """The least time from the start of an API server until it serves requests."""
+    dns_ttl: int = 5
+    """For how long clients may cache the cluster's DNS records."""
     http2: bool = False
     """Whether API servers offer HTTP/2, whose connections outlive a request's timeout."""
     protections: Protections = attrs.field(factory=Protections)
@@ -218,6 +220,7 @@ REALISTIC = Timings(
     http2=True,
     proxy_sync=1.0,
     container_poll=1.0,
+    dns_ttl=30,
     apiserver_start=4.0,
     # client-go pings after 30 s of silence, and gives the connection up 15 s later.
     request_patience=45.0,

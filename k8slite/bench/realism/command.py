@@ -72,7 +72,7 @@ def run(arguments: argparse.Namespace) -> int:
             raise BenchFailed(f"--report {arguments.report} exists already: name a new directory")
         async with trio.open_nursery() as nursery:
             for plane in arguments.planes:
-                found = results["results"][plane] = {}
+                found = results["results"].setdefault(plane, {})
                 if arguments.parallel:
                     await nursery.start(_run_plane, plane, arguments, found)
                 else:

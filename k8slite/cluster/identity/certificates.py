@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.layout import Layout, write_file
 from k8slite.cluster.spec import ClusterSpec, Place
 
@@ -40,8 +39,13 @@ class Certificates:
         os.waitpid(self.pid, 0)
 
 
-def begin_certificates(layout: Layout, spec: ClusterSpec, place: Place) -> Certificates:
-    """Fork a child that creates the certificates.
+def begin_certificates(
+    layout: Layout,
+    spec: ClusterSpec,
+    place: Place,
+    first: Callable[[Layout, Place], None] = lambda layout, place: None,
+) -> Certificates:
+    """Fork a child that calls `first`, and then creates the certificates that are missing.
 
     This process must be single-threaded, with no event loop yet.
     """
@@ -58,7 +62,7 @@ def begin_certificates(layout: Layout, spec: ClusterSpec, place: Place) -> Certi
         def tell(word: str) -> None:
             os.write(writing, f"{word}\n".encode())
 
-        code = _make(layout, spec, place, tell)
+        code = _make(layout, spec, place, first, tell)
     finally:
         sys.stderr.flush()
         os._exit(code)
@@ -71,10 +75,16 @@ def identities_of(spec: ClusterSpec, place: Place) -> list[Identity]:
     nodes = [place.node_address(number) for number in range(1, spec.last_node + 1)]
     shared = sorted({"127.0.0.1", place.host, place.service_address(1)})
     planes = place.control_plane_addresses() if spec.has_plane_addresses else ()
-    return distribution_of(spec).identities(identities(spec, shared, nodes, planes))
+    return identities(spec, shared, nodes, planes)
 
 
-def _make(layout: Layout, spec: ClusterSpec, place: Place, tell: Callable[[str], None]) -> int:
+def _make(
+    layout: Layout,
+    spec: ClusterSpec,
+    place: Place,
+    first: Callable[[Layout, Place], None],
+    tell: Callable[[str], None],
+) -> int:
     from k8slite.cluster.identity.kubeconfig import kubeconfig
     from k8slite.cluster.identity.pki import (
         STORE_CA,
@@ -85,11 +95,11 @@ def _make(layout: Layout, spec: ClusterSpec, place: Place, tell: Callable[[str],
     wanted = identities_of(spec, place)
     with contextlib.suppress(BrokenPipeError):  # the supervisor has ended
         try:
+            first(layout, place)
             make_pki(layout.pki, [i for i in wanted if i.authority == STORE_CA])
             tell("store")
             make_pki(layout.pki, [i for i in wanted if i.authority != STORE_CA])
             make_service_account_key(layout.pki)
-            distribution_of(spec).write_credentials(layout, place)
             text = kubeconfig(spec.name, place.api, layout.pki)
             write_file(layout.kubeconfig, text.encode(), 0o600)
             tell("all")

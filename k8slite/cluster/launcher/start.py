@@ -89,11 +89,9 @@ def start(
 
 def _why_no_programs(layout: Layout, new: ClusterSpec | None) -> str:
     try:
-        with contextlib.suppress(NoSuchCluster):  # the start reports it
-            distribution_of(new or layout.read()[0]).programs()
-    except ValueError as error:
-        return str(error)
-    return ""
+        return distribution_of(new or layout.read()[0]).why_no_start()
+    except NoSuchCluster:
+        return ""  # the start reports it
 
 
 def running_already(name: str) -> str:

@@ -290,6 +290,7 @@ class _Names:
             node_name=self._context.component.node,
             listen=Address(address, DNS_PORT if bridged else HIGH_DNS_PORT),
             cluster_ip=place.dns_address,
+            ttl=self._context.timings.dns_ttl,
             metrics_port=DNS_METRICS_PORT if self._context.spec.metrics else 0,
             high_port=0 if bridged else HIGH_DNS_PORT,
             host_address=self._host_address,

@@ -11,7 +11,6 @@ from typing import Any, NoReturn
 
 import attrs
 
-from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.options.checks import BadConfiguration, check_configuration
 from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, add_flags, flag_of
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec
@@ -119,10 +118,6 @@ def new_spec(
         node_settings=getattr(arguments, "node_settings", None) or (),
     )
     check_store(spec)
-    try:
-        distribution_of(spec).programs()
-    except ValueError as error:
-        raise UnsupportedOption(f"--upstream: {error}") from error
     lists = spec.publish, spec.registry_mirrors, spec.cert_sans, spec.host_loopback_ports
     if any((*lists, spec.node_settings, spec.service_node_port_range, before)):
         from k8slite.cluster.options.settling import settled, with_numbered_nodes

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from k8slite.cluster import running_code
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.identity.certificates import begin_certificates
 from k8slite.cluster.layout import Layout, NoSuchCluster
 from k8slite.cluster.lock import Lock
@@ -51,7 +52,9 @@ def main(arguments: list[str], extension: Extension) -> int:
         running_code.record(layout)
         reporter.step("certificates")
         zygote = start_zygote(layout, spec)
-        certificates = begin_certificates(layout, spec, place)
+        certificates = begin_certificates(
+            layout, spec, place, distribution_of(spec).make_credentials
+        )
     except (NoSuchCluster, OSError) as error:
         log.error("start failed: %s", error)
         reporter.tell(Progress(error=str(error)))

@@ -9,7 +9,13 @@ from typing import Final
 from cryptography.hazmat.primitives import serialization
 
 from k8slite.cluster.identity.kubeconfig import kubeconfig
-from k8slite.cluster.identity.pki import CLUSTER_CA, SERVICE_ACCOUNTS, Identity
+from k8slite.cluster.identity.pki import (
+    CLUSTER_CA,
+    SERVICE_ACCOUNTS,
+    Identity,
+    make_pki,
+    make_service_account_key,
+)
 from k8slite.cluster.layout import write_file
 from k8slite.cluster.spec import CONTROL_PLANES_MAX
 from k8slite.cluster.upstream.addresses import SECURE_PORTS, private_address
@@ -19,7 +25,7 @@ CLOUD: Final = Identity(CLUSTER_CA, "cloud", "k8slite:cloud-controller-manager")
 """The identity of our controllers for nodes, load balancers and volumes."""
 
 
-def with_upstream_names(identities: Iterable[Identity]) -> list[Identity]:
+def _with_upstream_names(identities: Iterable[Identity]) -> list[Identity]:
     """Extend a cluster's certificates by the addresses at which the programs serve."""
     numbers = range(1, CONTROL_PLANES_MAX + 1)
     added = {
@@ -30,8 +36,10 @@ def with_upstream_names(identities: Iterable[Identity]) -> list[Identity]:
     return [*(i._replace(names=(*i.names, *added.get(i.file, ()))) for i in identities), CLOUD]
 
 
-def write_credentials(pki: Path, server: Address) -> None:
-    """Add the files that only the upstream programs need to a complete `pki`. Raises OSError."""
+def make_credentials(pki: Path, identities: Iterable[Identity], server: Address) -> None:
+    """Fill `pki` for a cluster that usually has these identities. Raises OSError, ValueError."""
+    make_pki(pki, _with_upstream_names(identities))
+    make_service_account_key(pki)
     key = serialization.load_pem_private_key((pki / f"{SERVICE_ACCOUNTS}.key").read_bytes(), None)
     encoding = serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     write_file(pki / f"{SERVICE_ACCOUNTS}.pub", key.public_key().public_bytes(*encoding), 0o644)

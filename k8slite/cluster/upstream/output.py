@@ -1,4 +1,4 @@
-"""Reads log levels and elections from the output of the upstream programs (pure).
+"""Reads log levels and elections from the output of the upstream programs.
 
 Their APIs cannot say when a role changed. etcd's status also pairs a new leader with the old term
 for a moment, which would look like two leaders in one term.

@@ -30,7 +30,7 @@ CLEAN_SECONDS: Final = 5.0
 def _failed(error: Exception) -> Failed:
     if isinstance(error, ApiError):
         # After a status from 500 on, the write may still be in the store's log.
-        return Failed(f"{error.code} {error.reason}", certain=error.code < 500)
+        return Failed(f"{error.code} {error.reason or error.message}", certain=error.code < 500)
     if isinstance(error, UnknownOutcome):
         return Failed("connection lost", certain=False)
     return Failed("no API server answers", certain=True)

@@ -8,13 +8,13 @@ import pytest
 import trio
 import trio.testing
 
-from k8slite.bench.servers import _certificate
 from k8slite.kubelet.runtime.local.pipes import Pipe
 from k8slite.streaming import pace
 from k8slite.streaming.batching import BULK_BYTES, GAP_SECONDS
 from k8slite.streaming.bytes import ByteStream, Endpoint, relay, wait_delivered
 from k8slite.streaming.websocket import WebSocket
 from raftkv.base.tls import TlsStream, unverified_context
+from tests.certificates import Authority
 
 CHUNK = bytes(32 * 1024)
 CHUNKS = 10 * BULK_BYTES // len(CHUNK)
@@ -95,7 +95,7 @@ async def test_a_pipe_carries_more_than_its_buffer_holds(nursery):
 
 async def tls_pair(directory):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(*_certificate(directory))
+    context.load_cert_chain(*Authority(directory).files("server")[1:])
     near, far = trio.testing.memory_stream_pair()
     pair = TlsStream(near, unverified_context(), "localhost"), TlsStream(far, context)
     async with trio.open_nursery() as nursery:

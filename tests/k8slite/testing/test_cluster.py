@@ -25,7 +25,7 @@ def test_it_survives_its_leaders_and_a_node() -> None:
     assert after["raft"] < 10
     assert after["scheduler"] < 40
     assert after["controller-manager"] < 40
-    # 40 seconds until the node is marked unreachable, 300 more until its pods are evicted.
+    # 50 seconds until the node is marked unreachable, 300 more until its pods are evicted.
     assert 330 < after["node"] < 400
 
 

@@ -61,9 +61,12 @@ def plan_cluster(wanted: WantedCluster, paths_from: str = ".") -> ClusterSpec:
     name = f"chaos-{secrets.token_hex(3)}"
     directory = find(name).root
     try:
-        return new_spec(parse_options(name, options), directory)[0]
+        spec, _ = new_spec(parse_options(name, options), directory)
     except (UnsupportedOption, InvalidSpec) as error:
         raise Invalid(str(error), "spec", "cluster") from None
+    if reason := distribution_of(spec).why_no_start():
+        raise Invalid(reason, "spec", "cluster")
+    return spec
 
 
 def find_running(name: str) -> Layout:

@@ -1,0 +1,98 @@
+"""The load balancer in front of a realistic cluster's API servers, on a simulated network."""
+
+from contextlib import asynccontextmanager, suppress
+
+import trio
+import trio.testing
+
+from k8slite.cluster.supervision.load_balancer import Health, LoadBalancer
+from raftkv.base.host import Address
+from raftkv.base.nursery import open_background
+
+
+class Servers:
+    """Answer each message with their name, and a health check according to `ready`."""
+
+    def __init__(self, nursery):
+        self.nursery, self.ready, self.latency = nursery, {"a", "b"}, 0.0
+        self.balancer = LoadBalancer(lambda: {name: Address(name, 1) for name in "ab"}, self)
+
+    async def open_stream(self, address):
+        near, far = trio.testing.memory_stream_pair()
+        self.nursery.start_soon(self._serve, address.host, far)
+        return near
+
+    async def _serve(self, name, stream):
+        with suppress(trio.BrokenResourceError):
+            async for data in stream:
+                await trio.sleep(self.latency)
+                status = b"HTTP/1.1 %d \r\n" % (200 if name in self.ready else 500)
+                await stream.send_all(status if b"/readyz" in data else name.encode())
+
+    def connect(self):
+        near, far = trio.testing.memory_stream_pair()
+        self.nursery.start_soon(self.balancer.relay, far)
+        return near
+
+    async def connect_twice(self):
+        return {await ask(each): each for each in (self.connect(), self.connect())}
+
+
+async def ask(stream):
+    await stream.send_all(b"?")
+    return (await stream.receive_some()).decode()
+
+
+@asynccontextmanager
+async def open_servers():
+    with trio.fail_after(300):
+        async with open_background() as nursery:
+            servers = Servers(nursery)
+            nursery.start_soon(servers.balancer.check_health, lambda: None)
+            yield servers
+
+
+def test_only_consecutive_checks_change_a_servers_health():
+    health, states = Health(), ""
+    for result in "--+---+-++":
+        health.record(result == "+")
+        states += "U" if health.is_up else "d"
+    assert states == "UUUUUddddU"
+
+
+async def test_a_failed_server_keeps_its_connections_but_gets_no_new_ones(autojump_clock):
+    async with open_servers() as servers:
+        servers.ready = {"b"}
+        before = await servers.connect_twice()
+        await trio.sleep(7)
+        assert [*await servers.connect_twice()] == ["b"]
+        assert await ask(before["a"]) == "a"
+        servers.ready = {"a", "b"}
+        await trio.sleep(5)
+        assert len(await servers.connect_twice()) == 2
+
+
+async def test_slow_servers_stay_up(autojump_clock):
+    async with open_servers() as servers:
+        servers.latency = 1.5
+        await trio.sleep(30)
+        assert len(await servers.connect_twice()) == 2
+
+
+async def test_without_a_server_connections_are_closed(autojump_clock):
+    async with open_servers() as servers:
+        servers.ready = set()
+        await trio.sleep(7)
+        assert await servers.connect().receive_some() == b""
+
+
+async def test_a_partition_holds_data_back_until_it_heals(autojump_clock):
+    async with open_servers() as servers:
+        held = (await servers.connect_twice())["a"]
+        servers.balancer.cut_off(["a"])
+        with trio.move_on_after(60) as waiting:
+            await ask(held)
+        assert waiting.cancelled_caught
+        assert not servers.balancer.is_up("a")
+        servers.balancer.cut_off([])
+        assert await held.receive_some() == b"a"

@@ -1,0 +1,155 @@
+"""A realistic cluster shows its clients the failures that kubeadm's does, and stays safe."""
+
+import attrs
+import pytest
+import trio
+
+from k8slite.api.kinds import CONFIG_MAPS, ENDPOINT_SLICES
+from k8slite.api.status import ApiError
+from k8slite.client.client import open_client
+from k8slite.experiments import run_scenario
+from k8slite.lab.matrix.branches import Branches
+from k8slite.testing import ClusterConfig, run_cluster
+from raftkv.base.host import Address
+from tests.seeds import batches, seeds_of
+
+pytestmark = pytest.mark.slow
+
+STORIES = []
+
+
+def story(function):
+    STORIES.append(function)
+    return function
+
+
+@pytest.fixture(scope="module")
+def outcomes():
+    """Tells each story on a copy of one started cluster. All times are simulated."""
+
+    async def tell(cluster, function):
+        with trio.fail_after(200):
+            leader = int((await cluster.wait_leader("raft"))[-1])
+            await function(cluster, leader, leader % 3 + 1)
+
+    async def scenario(cluster):
+        await trio.sleep(1)
+        found = {}
+        for function in STORIES:
+            try:
+                found[function] = await branches.run(lambda f=function: tell(cluster, f))
+            except Exception as error:
+                found[function] = error
+        return found
+
+    config = attrs.evolve(ClusterConfig.like_up(nodes=0, realistic=True), controller_managers=1)
+    with Branches() as branches:
+        return run_cluster(3, scenario, config).result
+
+
+def client_of(cluster, server):
+    endpoints = (Address(f"apiserver-{server}", 6443),)
+    config = attrs.evolve(cluster.client_config(), endpoints=endpoints)
+    return open_client(config, cluster.host("user"))
+
+
+async def write(cluster, server, name="probe"):
+    """Create a ConfigMap through one API server. Returns the seconds taken, and the error."""
+    began = trio.current_time()
+    async with client_of(cluster, server) as client:
+        try:
+            await client.create(CONFIG_MAPS, {"metadata": {"name": name, "namespace": "default"}})
+        except ApiError as error:
+            return trio.current_time() - began, f"{error.code} {error.message}"
+    return trio.current_time() - began, ""
+
+
+@story
+async def a_write_that_an_election_loses_times_out_and_is_not_resent(cluster, leader, follower):
+    cluster.kill(f"raftkv-{leader}", seconds=20)
+    await trio.sleep(0.7)  # nobody has noticed the closed sockets
+    seconds, error = await write(cluster, follower)
+    assert error.startswith("500 etcdserver: request timed out")
+    assert seconds == pytest.approx(7, abs=0.1)
+    assert (await write(cluster, follower))[1] == ""
+
+
+@story
+async def a_read_outlasts_an_election(cluster, leader, follower):
+    cluster.pause(f"raftkv-{leader}", seconds=20)
+    with trio.fail_after(5):
+        async with client_of(cluster, follower) as client:
+            assert (await client.list(CONFIG_MAPS, "kube-system")).items
+
+
+@story
+async def a_slow_network_fails_no_write(cluster, leader, follower):
+    cluster.delay("raftkv-all", by=0.15)
+    for number in range(3):
+        assert (await write(cluster, follower, f"probe-{number}"))[1] == ""
+
+
+@story
+async def a_server_without_its_member_fails_a_write_after_34_seconds(cluster, leader, follower):
+    cluster.kill(f"raftkv-{follower}", seconds=60)
+    assert (await write(cluster, leader, "other"))[1] == ""
+    seconds, error = await write(cluster, follower)
+    assert error.startswith("504 Timeout: request did not complete within requested timeout")
+    assert seconds == pytest.approx(34, abs=0.1)
+
+
+@story
+async def a_server_reconnects_to_its_member_with_a_back_off(cluster, leader, follower):
+    cluster.kill(f"raftkv-{follower}", seconds=6.5)
+    await trio.sleep(0.1)
+    seconds, error = await write(cluster, follower)
+    assert (error, seconds > 7.3) == ("", True)
+
+
+@story
+async def watches_end_after_their_member_has_had_no_leader(cluster, leader, follower):
+    async with client_of(cluster, follower) as client:
+        version = (await client.list(CONFIG_MAPS, "default")).resource_version
+        others = ",".join(f"raftkv-{n}" for n in (1, 2, 3) if n != follower)
+        with trio.fail_after(20):
+            async with client.watch(CONFIG_MAPS, "default", resource_version=version) as events:
+                cluster.pause(others, seconds=6)
+                assert [each async for each in events] == []
+
+
+@story
+async def a_dead_server_stays_an_endpoint_until_its_lease_expires(cluster, leader, follower):
+    async def count():
+        found = await cluster.client().get(ENDPOINT_SLICES, "kubernetes", "default")
+        return len(found["endpoints"])
+
+    while await count() < 3:
+        await trio.sleep(1)
+    cluster.kill("apiserver-3", seconds=60)
+    await trio.sleep(4.5)
+    assert await count() == 3
+    await trio.sleep(22)
+    assert await count() == 2
+
+
+@story
+async def a_scheduler_loses_its_lease_with_its_own_api_server(cluster, leader, follower):
+    scheduler = await cluster.wait_leader("scheduler")
+    cluster.kill(f"apiserver-{scheduler[-1]}", seconds=60)
+    await trio.sleep(13)
+    assert cluster.leader("scheduler") != scheduler
+
+
+@pytest.mark.parametrize("function", STORIES, ids=lambda function: function.__name__)
+def test_failure_mode(outcomes, function):
+    if isinstance(outcomes[function], Exception):
+        raise outcomes[function]
+
+
+@pytest.mark.parametrize("seeds", batches(seeds_of("SIM_SEEDS", "0:12"), 1, short=0, ci=2))
+def test_random_faults_break_no_safety_check(seeds):
+    for seed in seeds:
+        ran = run_scenario(
+            "random-faults", simulate=True, seed=seed, parameters={"realistic": True}
+        )
+        assert ran, ran.verdict.reason
