@@ -64,7 +64,7 @@ class StoreConfig:
     idle_seconds: float = 0.0
     """For these four, see `raftkv.client.open_client`."""
     local_member: Address | None = None
-    """If set, the server depends on this member alone (`store/local_member.py`)."""
+    """If set, the server depends on this member alone (`raftkv.client.local_member`)."""
 
 
 @frozen

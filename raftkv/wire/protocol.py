@@ -142,8 +142,6 @@ STORE_VERSION: Final = 2
 SESSIONS: Final = "sessions"
 ONCE: Final = "once"
 WATCH_LEADER: Final = "watch_leader"
-RELAY: Final = "relay"
-"""Asks a member to pass `op, *arguments` on to the leader. Only k8slite's members serve it."""
 
 MAX_REQUEST_BYTES: Final = 1536 * 1024
 """The largest single request; etcd's default."""

@@ -19,9 +19,9 @@ from k8slite.apiserver.store.base import (
     prefix_end,
     revision_of,
 )
-from k8slite.apiserver.store.local_member import open_local_client
 from raftkv.base.host import Host
 from raftkv.client.client import KvClient, open_client
+from raftkv.client.local_member import open_local_client
 from raftkv.client.types import KeyValue, compare, delete_op, get_op, put_op
 from raftkv.client.watch import Watch as KvWatch
 from raftkv.errors import UnknownOutcome

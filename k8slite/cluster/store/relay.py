@@ -2,7 +2,7 @@
 
 An etcd follower forwards a proposal once, to the leader that it knows, and then waits to see it
 committed. If that leader is dead, nobody tells the follower, so the write times out long after the
-election. A read starts over with each new leader. The client is `apiserver/store/local_member.py`.
+election. A read starts over with each new leader. The client is `raftkv/client/local_member.py`.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
 from raftkv.client import KvClient
 from raftkv.client.forwarding import LOCAL, address_of_member, open_forwarder
+from raftkv.client.local_member import RELAY
 from raftkv.client.router import UNREACHABLE
 from raftkv.errors import (
     InvalidRequest,
@@ -29,7 +30,6 @@ from raftkv.errors import (
 )
 from raftkv.server import Server
 from raftkv.server.connections import Session
-from raftkv.wire.protocol import RELAY, WRITES
 
 REQUEST_SECONDS: Final = 5.0
 """etcd's time limit for a request, to which it adds two election timeouts."""
@@ -53,15 +53,17 @@ class _Relay:
         self._waiting = 0
 
     def begin(self, session: Session, request_id: int, message: list[Any]) -> None:
-        if len(message) < 3 or type(message[2]) is not str or message[2] == RELAY:
-            raise InvalidRequest("the arguments of relay are another operation and its arguments")
+        if len(message) < 4 or message[3] == RELAY:
+            raise InvalidRequest("the arguments of relay are a boolean and another request")
         if self._waiting >= REQUESTS_MAX or self._nursery.cancel_scope.cancel_called:
             raise TooManyRequests
         self._waiting += 1
-        self._nursery.start_soon(self._answer, session, request_id, tuple(message[2:]))
+        self._nursery.start_soon(self._answer, session, request_id, message[2], tuple(message[3:]))
 
-    async def _answer(self, session: Session, request_id: int, request: tuple[Any, ...]) -> None:
-        send = self._write if request[0] in WRITES else self._read
+    async def _answer(
+        self, session: Session, request_id: int, is_write: bool, request: tuple[Any, ...]
+    ) -> None:
+        send = self._write if is_write else self._read
         try:
             session.reply_packed(request_id, await send(request))
         except KvError as error:

@@ -84,12 +84,12 @@ def test_options_that_need_our_control_plane_are_refused(options):
 )
 def test_faults_that_need_our_control_plane_are_refused_before_the_run(step):
     with pytest.raises(Invalid, match="needs k8slite's own control plane"):
-        check(scenario_in({**HEADER, "spec": {"steps": [step]}}, Path()), ClusterSpec(**UPSTREAM))
+        check(scenario_in(Path(), {**HEADER, "spec": {"steps": [step]}}), ClusterSpec(**UPSTREAM))
 
 
 @pytest.mark.parametrize("name", EXPERIMENTS)
 def test_the_compared_experiments_are_scenarios_that_upstream_can_run(name):
-    scenario = scenario_in(scenario_of(name, sys.executable), Path())
+    scenario = scenario_in(Path(), scenario_of(name, sys.executable))
     check(scenario, ClusterSpec(**UPSTREAM))
     assert scenario.description == EXPERIMENTS[name].title
 

@@ -1,7 +1,7 @@
 """A store client that depends on one member, as kubeadm's API server depends on its local etcd.
 
 It follows etcd's Go client: requests wait for a connection, reads are retried, and writes are not.
-The member passes the requests on to the leader (`cluster/store/relay.py`).
+The member passes the requests on to the leader (`k8slite/cluster/store/relay.py`).
 """
 
 from __future__ import annotations
@@ -19,8 +19,10 @@ from raftkv.client.client import KvClient
 from raftkv.client.connection import ConnectionLost, NotSent
 from raftkv.client.watch import Watch
 from raftkv.errors import Compacted, KvError, NoLeader, NotApplied, NotCapable, Timeout
-from raftkv.wire.protocol import RELAY, error_of, is_error
+from raftkv.wire.protocol import WRITES, error_of, is_error
 
+RELAY: Final = "relay"
+"""An operation whose arguments are whether a request is a write, and that request."""
 SILENCE_SECONDS: Final = 40.0
 """kube-apiserver pings etcd after 30 s of silence, and gives the connection up 10 s later."""
 CONNECT_SECONDS: Final = 20.0
@@ -74,7 +76,7 @@ class _LocalClient(KvClient):
         while True:
             connection = await self.near_connection(is_binding=True)
             with suppress(NotSent, NotCapable):  # a member listens before its relay is open
-                result = await self.call(connection, (RELAY, *request))
+                result = await self.call(connection, (RELAY, request[0] in WRITES, *request))
                 if is_error(result):
                     raise error_of(result)
                 return result
