@@ -1,6 +1,8 @@
 """A store client that depends on one member, as kubeadm's API server depends on its local etcd.
 
-It follows etcd's Go client: requests wait for a connection, reads are retried, and writes are not.
+It follows etcd's Go client: requests wait for a connection and for a leader, reads are retried, and
+writes are not.
+
 The member passes the requests on to the leader (`k8slite/cluster/store/relay.py`).
 """
 
@@ -75,7 +77,8 @@ class _LocalClient(KvClient):
     async def _relay(self, request: tuple[Any, ...]) -> Any:
         while True:
             connection = await self.near_connection(is_binding=True)
-            with suppress(NotSent, NotCapable):  # a member listens before its relay is open
+            # None of these was proposed. NotCapable: a member listens before its relay is open.
+            with suppress(NotSent, NoLeader, NotCapable):
                 result = await self.call(connection, (RELAY, request[0] in WRITES, *request))
                 if is_error(result):
                     raise error_of(result)

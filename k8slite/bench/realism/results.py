@@ -14,7 +14,6 @@ from raftkv.base.cli.table import format_table
 ERRORS: Final = {
     "etcdserver: request timed out": "etcd timeout",
     "client timeout": "client timeout",
-    "deadline exceeded": "etcd deadline",
     "rpc error": "etcd connection lost",
     "client connection lost": "HTTP/2 ping failed",
     "refused": "refused",

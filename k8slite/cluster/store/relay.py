@@ -23,6 +23,7 @@ from raftkv.errors import (
     InvalidRequest,
     KvError,
     LeaderChanged,
+    NoLeader,
     NotApplied,
     Timeout,
     TooManyRequests,
@@ -35,7 +36,6 @@ REQUEST_SECONDS: Final = 5.0
 """etcd's time limit for a request, to which it adds two election timeouts."""
 REQUESTS_MAX: Final = 5_000
 LEADER_FAILED: Final = f"{Timeout.text}, possibly due to previous leader failure"
-NEVER_PROPOSED: Final = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
 
 
 @asynccontextmanager
@@ -86,7 +86,7 @@ class _Relay:
                         return await self._propose(leader, request)
                 await self._client.pause()
         if not leader:
-            raise Timeout(NEVER_PROPOSED)
+            raise NoLeader
         is_successor = leader != self._server.leader == self._server.id
         raise Timeout(LEADER_FAILED if is_successor else "")
 

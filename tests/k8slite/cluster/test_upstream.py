@@ -129,7 +129,7 @@ def upstream(request):
     is_root = request.param == "root"
     home = make_home(0) if is_root else make_home()
     try:
-        with cluster(home, "upstream", () if is_root else as_user()) as made:
+        with cluster(home / "clusters", "upstream", () if is_root else as_user()) as made:
             yield made
     finally:
         shutil.rmtree(home)
@@ -185,7 +185,7 @@ def test_faults_depose_the_real_leaders_and_unobservable_checks_do_not_pass(upst
     healthy = {"wait": {"until": "healthy", "timeout": "2m"}}
     steps = [step for fault in faults for step in (fault, {"wait": "6s"}, healthy)]
     spec = {"load": [{"store": {"rate": 5}}], "steps": steps}
-    file = upstream.home / "leaders.yaml"
+    file = upstream.home.parent / "leaders.yaml"
     file.write_text(json.dumps({**HEADER, "spec": spec}))
     upstream.must("up", "--detach", "--upstream", "--nodes", "1")
     printed = upstream.must("chaos", "run", str(file), "-o", "json")

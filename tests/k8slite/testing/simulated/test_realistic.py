@@ -83,6 +83,14 @@ async def a_read_outlasts_an_election(cluster, leader, follower):
 
 
 @story
+async def a_write_waits_while_its_member_knows_no_leader(cluster, leader, follower):
+    cluster.kill(",".join(f"raftkv-{n}" for n in (1, 2, 3) if n != follower), seconds=14)
+    await trio.sleep(3)
+    seconds, error = await write(cluster, follower)
+    assert (error, seconds > 11) == ("", True)
+
+
+@story
 async def a_slow_network_fails_no_write(cluster, leader, follower):
     cluster.delay("raftkv-all", by=0.15)
     for number in range(3):
