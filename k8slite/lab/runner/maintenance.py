@@ -23,6 +23,7 @@ from k8slite.lab.scenario.steps import MAINTENANCE_STEP, Maintenance
 from k8slite.lab.targets import tasks
 from k8slite.lab.targets.apps import App, AppPods
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.world import CannotInject, CommandResult, World
 from raftkv.base.python import module_command
 
@@ -97,6 +98,9 @@ class Maintainer:
     async def _pods_for(self, step: Maintenance, app: App, client: Client) -> list[PodInfo]:
         """The pods that a task works on. Raises CannotInject."""
         pods, task = [p for p in await pods_of(app, client) if p.is_active], app.task(step.task)
+        for pod in () if task else pods:
+            if reason := why_no_target(pod.obj):
+                raise CannotInject(reason)
         if task.run if task else step.task == tasks.ROLLING_RESTART:
             return pods
         leader = AppPods(which="leader", app=app.name) if app.leader else None

@@ -174,3 +174,21 @@ async def test_a_kill_ends_when_something_else_starts_its_components(
         made.children["proxy-1"].start_afresh()
         with trio.fail_after(1):
             await fault.ended.wait()
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_a_node_is_silent_before_any_of_its_processes_dies(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock, is_deleted: bool
+) -> None:
+    async with node(tmp_path, monkeypatch, cleaning=2) as (made, machine):
+
+        async def silence(nodes: set[str]) -> None:
+            await trio.sleep(1)
+            machine.told.append(f"silent: {sorted(nodes)}")
+
+        monkeypatch.setattr(made.faults._settings, "silence", silence)
+        if is_deleted:
+            await made.faults.processes.delete_machine("node-1", [made.children["proxy-1"]])
+        else:
+            await kill(made, 1000)
+        assert machine.told[:2] == ["silent: ['node-1']", "proxy-1 ends"]

@@ -210,3 +210,26 @@ def test_chaos_cuts_off_a_component_without_privileges(whole: Cluster) -> None:
     whole.must("chaos", "heal")
     assert eventually(whole.answers)
     assert restarts() == before
+
+
+def test_a_killed_node_closes_no_connection_even_when_it_returns(whole: Cluster) -> None:
+    pods = "/api/v1/namespaces/default/pods"
+    whole.get(pods, pod("held", "sh", "-c", "sleep 999 | nc -l -p 7000", nodeName="node-2"))
+    ip = eventually(lambda: whole.get(f"{pods}/held")["status"].get("podIP"))
+    script = f"sleep 999 | until nc {ip} 7000; do sleep 1; done; sleep 999"
+    # A probe reports the state of the connection: 1B58 is its port, and 01 is ESTABLISHED.
+    probe = {"exec": {"command": ["grep", ":1B58 01", "/proc/net/tcp"]}, "timeoutSeconds": 30}
+    holder = pod("holder", "sh", "-c", script, nodeName="node-1")
+    probe |= {"periodSeconds": 1, "failureThreshold": 1}
+    holder["spec"]["containers"][0]["readinessProbe"] = probe
+    whole.get(pods, holder)
+
+    def state(name: str) -> dict[str, Any]:
+        return (whole.get(f"{pods}/{name}")["status"].get("containerStatuses") or [{}])[0]
+
+    assert eventually(lambda: state("holder").get("ready"))
+    before = state("held")["containerID"]
+    whole.must("chaos", "kill", "node-2", "--for", "0")
+    assert eventually(lambda: state("held").get("containerID") not in (None, before))
+    answer(whole, "later", "sleep 3")  # long enough for a retransmitted FIN, and for the probe
+    assert state("holder")["ready"]

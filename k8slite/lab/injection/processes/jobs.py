@@ -55,6 +55,10 @@ def _signal_node_pods(context: Context, job: SignalNodePods) -> None:
     root = context.layout.node(job.node)
     if job.action == "kill":
         cleanup(root)
+        if context.spec.bridged:
+            from k8slite.lab.injection.processes.pods.unplugging import unplug_pods
+
+            unplug_pods(context.layout.network(context.spec.name), job.node)
         return
     number = signal.SIGSTOP if job.action == "pause" else signal.SIGCONT
     still_paused = stopped_processes(context.layout)  # by faults of their own

@@ -25,6 +25,13 @@ class NodePower(Mechanism):
         self._of_pods: dict[int, Evidence] = {}
 
     async def begin(self, active: Active) -> None:
+        try:
+            async with self._processes.silenced(active.hit.nodes):
+                await self._cut_power(active)
+        finally:
+            await self._processes.settle()  # which reconnects the nodes after a refusal
+
+    async def _cut_power(self, active: Active) -> None:
         nodes = parse_target(list(active.hit.nodes))
         running = [child for child in active.held.values() if child.alive and not child.paused]
         for child in running:  # a machine without power reports no dead containers

@@ -7,8 +7,8 @@ fate of the node when it is killed or paused as a whole.
 from __future__ import annotations
 
 import math
-from collections.abc import Collection
-from contextlib import ExitStack, suppress
+from collections.abc import AsyncIterator, Collection
+from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -49,9 +49,31 @@ class ProcessFaults(Mechanism):
         self._active: list[Active] = []
         self._paused_nodes: set[str] = set()
         self._deleted_nodes: set[str] = set()
+        self._dying: list[Collection[str]] = []
         self._shut_down: dict[int, trio.Event] = {}
 
+    @asynccontextmanager
+    async def silenced(self, nodes: Collection[str]) -> AsyncIterator[None]:
+        """Cut these nodes off before the block kills them. Call `settle` afterwards.
+
+        The kernel closes the sockets of a killed process, but a dead machine sends no FIN or RST.
+        """
+        self._dying.append(nodes)
+        try:
+            if nodes:
+                await self._silence()
+            yield
+        finally:
+            self._dying.remove(nodes)
+
     async def begin(self, active: Active) -> None:
+        is_kill = isinstance(active.fault.effect, Killed)
+        async with self.silenced(active.hit.nodes if is_kill else ()):
+            await self._strike(active)
+        await self.settle()
+        self._nursery.start_soon(self._follow, active)
+
+    async def _strike(self, active: Active) -> None:
         held = active.held
         active.done = [summary_of(child) for child in held.values()]
         processes = {name: child.process for name, child in held.items() if child.process}
@@ -65,8 +87,6 @@ class ProcessFaults(Mechanism):
         else:
             await self._kill(list(held.values()), active.hit.nodes)
             _observe_ends(active, processes)
-        await self.settle()
-        self._nursery.start_soon(self._follow, active)
 
     async def _follow(self, active: Active) -> None:
         """Release the components that others start during a fault, and reconnect their nodes."""
@@ -140,7 +160,10 @@ class ProcessFaults(Mechanism):
         for node in sorted(self._paused_nodes - paused):
             self._paused_nodes.discard(node)
             await self._signal_pods(node, "resume")
-        off = self._deleted_nodes & self._cluster.deleted
+        await self._silence()
+
+    async def _silence(self) -> None:
+        off = (self._deleted_nodes & self._cluster.deleted).union(*self._dying)
         for active in self._active:
             if isinstance(active.fault.effect, Killed):
                 back = {p.node for p in active.resolved.hit.processes if p.name not in active.held}
@@ -150,7 +173,8 @@ class ProcessFaults(Mechanism):
     async def delete_machine(self, node: str, components: list[SupervisedProcess]) -> None:
         """Kill a node that is listed as deleted. This is not a fault, so `heal` leaves it down."""
         self._deleted_nodes.add(node)
-        await self._kill(components, [node])
+        async with self.silenced([node]):
+            await self._kill(components, [node])
         await self.settle()
 
     # --- the three faults -----------------------------------------------------------------------

@@ -20,6 +20,7 @@ from k8slite.lab.injection.processes.pods.traffic import Filter
 from k8slite.lab.targets.affected import AffectedPods
 from k8slite.lab.targets.pods import PodInfo, Pods, select_pods
 from k8slite.lab.targets.resolution import NoTarget
+from k8slite.lab.targets.system_pods import why_no_target
 
 __all__ = ["AimedAction", "AimedFault", "addresses_of", "aim", "evidence_of", "filter_of", "ips_of"]
 
@@ -86,7 +87,7 @@ def _pinned(
     """Resolve the targets that are chosen only once into pod names. Raises NoTarget."""
     pinned = []
     for target in targets:
-        found = _matching([target], pods)
+        found = _real_pods(target, _matching([target], pods), notes)
         candidates = [pod for pod in found if _can_hit(part, target, pod)]
         on_host = [pod.key for pod in found if pod.is_active and pod not in candidates]
         if on_host:
@@ -110,12 +111,25 @@ def _pinned(
     return tuple(pinned)
 
 
+def _real_pods(target: Pods, found: list[PodInfo], notes: list[str]) -> list[PodInfo]:
+    """Leave out the pods that represent our processes. Raises NoTarget if they were the aim."""
+    real = [pod for pod in found if not why_no_target(pod.obj)]
+    reasons = sorted({why_no_target(pod.obj) for pod in found} - {""})
+    if reasons and target != Pods(nodes=target.nodes):  # nobody means them by "all pods"
+        if target.names or not real:
+            raise NoTarget("; ".join(reasons))
+        notes += reasons
+    return real
+
+
 def _phases(part: PodFault, target: Pods) -> tuple[str, ...]:
     """The phases that a target asks for, if the fault can hit pods that do not run."""
     return target.phases if isinstance(part.effect, Deleted) else ()
 
 
 def _has_effect(part: PodFault, pod: PodInfo) -> bool:
+    if why_no_target(pod.obj):
+        return False
     return not (Need.NETWORK in traits_of(part.effect).needs and pod.obj["spec"].get("hostNetwork"))
 
 
