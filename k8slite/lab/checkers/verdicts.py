@@ -16,6 +16,7 @@ from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.crashes import crashes
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.histories.history import HistoryChecker
+from k8slite.lab.checkers.leniencies import leniencies
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.log_excerpts import log_excerpt
 from k8slite.lab.checkers.operators.oracles import Oracles
@@ -28,6 +29,7 @@ from k8slite.lab.journal import AppState, ClientStarted, Journal, LoadStarted
 from k8slite.lab.journal.contents import without_collector
 from k8slite.lab.journal.failovers import failovers
 from k8slite.lab.journal.fault_records import NeverServed
+from k8slite.lab.journal.leniency import leniency_caveat
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict, Violation
 
 __all__ = ["judge"]
@@ -81,7 +83,13 @@ def _judge(journal: Journal) -> Verdict:
         caveats.append(str(limit))
     facts = (journal.duration, run.world, run.seed, run.command)
     verdict = Verdict(run.name, checks, journal.derived(failovers), *facts, caveats)
-    return _with_crash(verdict, journal)
+    return _with_leniencies(_with_crash(verdict, journal), journal)
+
+
+def _with_leniencies(verdict: Verdict, journal: Journal) -> Verdict:
+    found = leniencies(journal)
+    told = [leniency_caveat(found)] if found and verdict.result is Result.PASS else []
+    return evolve(verdict, leniencies=found, caveats=[*verdict.caveats, *told])
 
 
 def _with_crash(verdict: Verdict, journal: Journal) -> Verdict:

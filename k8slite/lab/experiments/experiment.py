@@ -164,6 +164,7 @@ class Experiment:
                     await nursery.start(_cancel_at_signal, nursery.cancel_scope)
                 nursery.start_soon(observe_starvation, journal, holder(world.layout.lock))
                 options: dict[str, Any] = {"command": self.command, "about": about}
+                options["timings"] = world.spec.timings
                 await run(self.scenario, world, journal, seed=self.seed, keep=keep, **options)
 
         about = _about(spec)

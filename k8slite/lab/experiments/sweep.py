@@ -19,6 +19,7 @@ import attrs
 from k8slite.lab.experiments.experiment import Experiment, directory_names
 from k8slite.lab.experiments.progress import say, several, show
 from k8slite.lab.faults.vocabulary import describe
+from k8slite.lab.journal.leniency import Leniency, leniency_caveat
 from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result, Verdict
 from k8slite.lab.report.directory import report_files
 from k8slite.lab.report.results import show_verdict, write_junit
@@ -160,7 +161,10 @@ class Sweep:
                 print(f"  {printable(text)}")
             print(f"It fails with {printable(shrunk.verdict.reason)}")
             print(f"Repeat it with: {shrunk.command}\n")
-        print(f"{gravest.result.upper()} {printable(gravest.name)}: {_counts(verdicts)}")
+        summary = ", but ".join(
+            filter(None, [_counts(verdicts), leniency_caveat(_leniencies(verdicts))])
+        )
+        print(f"{gravest.result.upper()} {printable(gravest.name)}: {summary}")
         if self.report is not None:
             print(f"Report of seed {gravest.seed}: {(self.report / 'report.html').absolute()}")
         sys.stdout.flush()
@@ -169,6 +173,7 @@ class Sweep:
         seeds = [{"seed": v.seed, "result": v.result, "reason": v.reason} for v in verdicts]
         report = self.report and str(self.report / "report.html")
         fields: dict[str, Any] = {**gravest.to_json(), "seeds": seeds, "report": report}
+        fields["leniencies"] = [each.to_json() for each in _leniencies(verdicts)]
         fields["shrunk"] = shrunk and {
             "file": str(shrunk.file),
             "faults": shrunk.faults,
@@ -186,6 +191,11 @@ def _free_name(directory: Path, stem: str, text: str) -> str:
 
     names = (f"{stem}-{n}.yaml" if n > 1 else f"{stem}.yaml" for n in itertools.count(1))
     return next(name for name in names if is_free(directory / name))
+
+
+def _leniencies(verdicts: Sequence[Verdict]) -> list[Leniency]:
+    passed = (each for each in verdicts if each.result is Result.PASS)
+    return list(dict.fromkeys(each for verdict in passed for each in verdict.leniencies))
 
 
 def _counts(verdicts: Sequence[Verdict]) -> str:

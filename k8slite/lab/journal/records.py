@@ -44,6 +44,7 @@ from k8slite.lab.journal.operator_records import (
     OperatorProcess,
     OperatorRequest,
 )
+from k8slite.lab.journal.realism_records import ApiClients, ClusterSettings, VolumeMoved
 
 VERSION: Final = 1
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
@@ -413,4 +414,7 @@ Record = (
     | OperatorRequest
     | ObjectChanged
     | Checkpoint
+    | ClusterSettings
+    | ApiClients
+    | VolumeMoved
 )

@@ -11,6 +11,7 @@ from attrs import frozen
 
 from k8slite.lab.journal.anomaly import Anomaly
 from k8slite.lab.journal.cluster_records import LogLine
+from k8slite.lab.journal.leniency import Leniency
 from raftkv.base.version import VERSION
 
 __all__ = [
@@ -266,6 +267,8 @@ class Verdict:
     """The command that repeats the run."""
     caveats: Sequence[str] = ()
     """What a reader might wrongly take the result to show."""
+    leniencies: Sequence[Leniency] = ()
+    """How the cluster spared the user's software. A pass repeats them in its caveats."""
 
     @property
     def result(self) -> Result:
@@ -317,6 +320,7 @@ class Verdict:
             "reason": self.reason,
             "headline": self.headline,
             "caveats": list(self.caveats),
+            "leniencies": [each.to_json() for each in self.leniencies],
             "world": self.world,
             "seed": self.seed,
             "duration": self.duration,

@@ -17,6 +17,7 @@ from typing import Any, Final
 import attrs
 import trio
 
+from k8slite.cluster.timings import Timings
 from k8slite.lab.base.user_code import first_error, user_error
 from k8slite.lab.checkers.table import CHECKERS, always_applied
 from k8slite.lab.faults.world import FaultWorld
@@ -26,6 +27,7 @@ from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.runner.first_start import open_first_start
 from k8slite.lab.runner.nemesis import open_nemesis
 from k8slite.lab.runner.observers import Observers, open_observers
+from k8slite.lab.runner.observers.realism import record_settings
 from k8slite.lab.runner.setup import Setup, set_up
 from k8slite.lab.runner.steps import run_steps
 from k8slite.lab.scenario.format import mapping_of
@@ -56,15 +58,19 @@ async def run(
     command: str = "",
     about: Mapping[str, Any] | None = None,
     keep: bool = False,
+    timings: Timings | None = None,
 ) -> None:
     """Run the scenario. However this ends, its faults are healed and the journal has an end.
 
-    `command` repeats the run. `keep`: leave the objects that the scenario has created. Raises
-    Invalid for a mistake in the scenario that only the cluster can see.
+    `command` repeats the run. `keep`: leave the objects that the scenario has created.
+    `timings` are the cluster's, for the verdict's caveats.
+    Raises Invalid for a mistake in the scenario that only the cluster can see.
     """
     header = _header(scenario, world, journal.passwords)
     about = {"k8slite": VERSION, **(about or {})}
     journal.write(header._replace(seed=seed, command=command, about=about))
+    if timings is not None:
+        record_settings(timings, journal)
     try:
         phases = _experiment if scenario.checks_cluster else _steps_only
         try:

@@ -13,6 +13,7 @@ import attrs
 
 from k8slite.cluster.health.reasons import listed
 from k8slite.lab.experiments.progress import several
+from k8slite.lab.journal.leniency import Leniency, leniency_caveat
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, Violation
 from k8slite.lab.search.coverage import Coverage
 from k8slite.lab.search.fault_kinds import KINDS
@@ -242,7 +243,15 @@ class SearchResult:
             text += f"; {others:,} more had no conclusive result"
         if self.trials and str(self.coverage):
             text += f"; {self.coverage}"
+        if self.leniencies:
+            text += f"; but {leniency_caveat(self.leniencies)}"
         return f"{text}. To continue: {self.sequel}" if self.trials and self.sequel else text
+
+    @property
+    def leniencies(self) -> list[Leniency]:
+        """How the cluster spared the user's software in the trials that passed."""
+        passed = (trial for trial in self.trials if trial.result is Result.PASS)
+        return list(dict.fromkeys(each for trial in passed for each in trial.leniencies))
 
     @cached_property
     def coverage(self) -> Coverage:
@@ -332,6 +341,7 @@ class SearchResult:
             "covered": self.covered(),
             "elections": self.elections,
             "leftOut": self.left_out,
+            "leniencies": [each.to_json() for each in self.leniencies],
             "file": self.file,
             "command": self.command,
             "failure": failure and _failure_json(failure),

@@ -49,6 +49,7 @@ def run_shard(
             reason="" if each.result is Result.PASS else each.reason,
             seconds=each.duration,
             elapsed=each.duration,
+            leniencies=tuple(each.leniencies),
             failovers=tuple(
                 (change.role, change.total) for change in each.failovers if change.ended
             ),

@@ -15,6 +15,7 @@ from k8slite.lab.checkers.crashes import crashes
 from k8slite.lab.faults.points import SeenCall
 from k8slite.lab.journal import AppState, Call, Journal, LogLine, ProcessorTime, RoleChanged, Step
 from k8slite.lab.journal.fault_records import MAINTENANCE
+from k8slite.lab.journal.leniency import Leniency
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict
 from k8slite.lab.search.fault_kinds import TRACE
 from k8slite.lab.search.planned_fault import Seen
@@ -142,6 +143,7 @@ class Trial:
     """False if no write had been acknowledged when its last fault ended."""
     lack_of_disks: str = ""
     """The reason, if the trial could not run because the host does not support disk faults."""
+    leniencies: tuple[Leniency, ...] = ()
 
     @property
     def name(self) -> str:
@@ -204,6 +206,7 @@ def trial_of(
         calls=calls,
         logged=logged,
         had_data=summary.had_data(),
+        leniencies=tuple(verdict.leniencies),
         has_missed_points=_has_missed_points(planned.schedule, verdict, result),
     )
 

@@ -221,4 +221,5 @@ def _figure_json(configuration: Configuration, figure: Figure) -> dict[str, Any]
 def _run_json(run: Run) -> dict[str, Any]:
     verdict = run.verdict
     facts = {"seed": verdict.seed, "result": verdict.result.value, "reason": verdict.reason}
-    return {**facts, "command": verdict.command, "report": run.report}
+    leniencies = [each.to_json() for each in verdict.leniencies]
+    return {**facts, "command": verdict.command, "report": run.report, "leniencies": leniencies}

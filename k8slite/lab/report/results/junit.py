@@ -37,6 +37,8 @@ def junit_xml(verdicts: Sequence[Verdict]) -> bytes:
             if value is not None:
                 SubElement(properties, "property", name=key, value=printable(str(value)))
         suite.extend(_case(verdict, c) for s in Subject for c in verdict.checks if c.subject is s)
+        if verdict.caveats:  # many CI systems do not show properties
+            SubElement(suite, "system-out").text = printable(verdict.headline)
         _count(suite)
     _count(root)
     del root.attrib["skipped"]  # The schema of Jenkins' xUnit plugin allows it only on a suite.

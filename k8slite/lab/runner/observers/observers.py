@@ -36,6 +36,7 @@ from k8slite.lab.runner.observers.looking import why_impossible
 from k8slite.lab.runner.observers.objects import ObjectObserver
 from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.runner.observers.probes import Prober
+from k8slite.lab.runner.observers.realism import RealismObserver
 from k8slite.lab.scenario.steps import (
     Action,
     Apply,
@@ -88,6 +89,7 @@ class Observers:
         limits = [each.longest for each in expect if isinstance(each, Recovery)]
         self._load_patience = max([SETTLE_SECONDS, *(limit + 1 for limit in limits)])
         self._components = Components(journal)
+        self._realism = RealismObserver(client, journal, self._pods)
         self._objects = ObjectObserver(client, journal, self._pods)
         self.apps: dict[str, AppObserver] = {}
         self._asking = trio.Lock()
@@ -204,6 +206,7 @@ class Observers:
             while self._components.problems:  # it has relapsed
                 await self.healthy()
         await self._pods.finish()
+        await self._realism.finish(pods_run=self._world.kind == "processes")
 
     async def read_logs(self) -> None:
         """Record the logs of the pods that were hit, for a run that ends without `recover`."""
@@ -231,6 +234,7 @@ class Observers:
         self._application.saw_record(record)
         self._prober.saw_record(record)
         self._pods.saw_record(record)
+        self._realism.saw_record(record)
         for app in self.apps.values():
             app.service.saw_record(record)
             if isinstance(record, FaultStarted):

@@ -173,7 +173,16 @@ async def run_on(
     for process in cluster.components.processes.values():
         process.on_bug = partial(_record_bug, journal)
     world = SimWorld(cluster)
-    await run(scenario, world, journal, seed=seed, command=command, about=about, keep=True)
+    await run(
+        scenario,
+        world,
+        journal,
+        seed=seed,
+        command=command,
+        about=about,
+        keep=True,
+        timings=config.timings,
+    )
 
 
 def warm_up() -> None:

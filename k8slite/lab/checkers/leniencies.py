@@ -1,0 +1,145 @@
+"""Finds the shortened timeouts and protections that affected the user's software. Pure.
+
+A setting alone does not count. The journal must show that it came into play.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import Final
+
+from k8slite.cluster.timings import REALISTIC
+from k8slite.grammar.fields import duration_text
+from k8slite.lab.checkers.limits.failover import LEASES
+from k8slite.lab.checkers.loads import load_subject
+from k8slite.lab.journal import FaultSpan, Journal, LoadStarted, PodEvent, Readiness, Step
+from k8slite.lab.journal.failovers import failovers
+from k8slite.lab.journal.leniency import Leniency
+from k8slite.lab.journal.realism_records import ApiClients, ClusterSettings, VolumeMoved
+from k8slite.lab.journal.verdict import Subject
+
+TIMEOUTS: Final = {
+    "node_grace": "node failure detection",
+    "toleration": "pod eviction",
+    "leader_lease": "scheduler and controller failover",
+    "proxy_sync": "Service updates",
+}
+ETCD_REQUEST_SECONDS: Final = 5 + 2 * REALISTIC.raft_election
+FAILOVERS: Final = {
+    "store_failover": (
+        "raftkv-",
+        "a store failover was hidden from API clients, whose requests can fail after "
+        f"{ETCD_REQUEST_SECONDS:g}s with etcd",
+    ),
+    "shared_endpoint": (
+        "apiserver-",
+        "an API server failure was hidden from its clients, which Kubernetes can refuse for "
+        f"{REALISTIC.endpoint:g}s or leave hanging for {REALISTIC.request_patience:g}s",
+    ),
+}
+"""For each protection, the components whose failures it hides."""
+ONLY_SLOW: Final = ("delay", "bandwidth", "slow-disk", "skew")
+"""The faults that components usually work through, so that there is no failure to hide."""
+ENDS_CONTAINERS: Final = ("kill", "power-loss", "lose-disk", "corrupt", "io-error")
+REACTION_SECONDS: Final = 2.0
+
+
+def leniencies(journal: Journal) -> list[Leniency]:
+    """List the ways in which the cluster spared the user's software in this run."""
+    begin = journal.phase("steps")
+    if begin is None or not journal.of(ClusterSettings):
+        return []
+    settings, found = journal.of(ClusterSettings)[0], []
+    felt = set(_felt_timeouts(journal, begin, {name: real for name, _, real in settings.timeouts}))
+    if timeouts := tuple(each for each in settings.timeouts if each[0] in felt):
+        figures = ", ".join(
+            f"{TIMEOUTS[name]} {duration_text(ours)} instead of {duration_text(real)}"
+            for name, ours, real in timeouts
+        )
+        found.append(Leniency("timeouts", f"timeouts were shortened ({figures})", timeouts))
+    for protection, (prefix, text) in FAILOVERS.items():
+        spans = (span for span in journal.faults if _takes_down(journal, span, prefix))
+        is_felt = any(_used_api(journal, span.start, span.end) for span in spans)
+        if protection in settings.protections and is_felt:
+            found.append(Leniency("failover", text))
+    if "portable_volumes" in settings.protections and journal.of(VolumeMoved):
+        text = "a volume followed its pod to another zone, which a zonal disk cannot"
+        found.append(Leniency("volume", text))
+    if "instant_restarts" in settings.protections and _skipped_back_off(journal):
+        text = "a killed container restarted without its crash back-off of 10s or more"
+        found.append(Leniency("backOff", text))
+    return found
+
+
+def _felt_timeouts(journal: Journal, begin: float, real: dict[str, float]) -> Iterator[str]:
+    states = journal.of(Readiness)
+    clients = {pod for each in journal.of(ApiClients) for pod in each.pods}
+    pods = [e for e in states if e.kind == "pod" and _is_users(e.name, clients)]
+    changes = [each for each in pods if each.t > begin]
+    lost = {e.name for e in states if e.kind == "node" and e.state == "unready" and e.t > begin}
+    lost &= {e.name for e in states if e.kind == "node" and e.state == "ready"}
+    if any(each.place in lost for each in pods):
+        yield from ("node_grace", "toleration")
+    for each in journal.derived(failovers):
+        if each.role in LEASES.values():
+            # A step that waits for the failover would have waited for a slower one too.
+            waits = (s.end for s in journal.of(Step) if s.kind == "wait" and s.end > each.start)
+            stop = min([each.start + real.get("leader_lease", 0.0), *waits])
+            stop = max(stop, each.start + each.total + REACTION_SECONDS)
+            if any(each.start < c.t < stop for c in changes) or _used_api(
+                journal, each.start, stop
+            ):
+                yield "leader_lease"
+    # kube-proxy delays only an update that closely follows another, as in a rolling update.
+    updates, ready = [], set[str]()
+    for pod in pods:
+        if (pod.state == "ready") != (pod.name in ready):
+            ready ^= {pod.name}
+            updates += [pod] if pod.t > begin else []
+    gaps = (b.t - a.t for a, b in pairwise(updates) if b.reason == "Terminating")
+    has_load = any(load_subject(journal, load) is Subject.APPLICATION for load in journal.ops)
+    if has_load and any(gap < real.get("proxy_sync", 0.0) for gap in gaps):
+        yield "proxy_sync"
+
+
+def _is_users(pod: str, api_clients: set[str]) -> bool:
+    return not pod.startswith("kube-system/") or pod in api_clients
+
+
+def _takes_down(journal: Journal, span: FaultSpan, prefix: str) -> bool:
+    """Whether a fault has put a component whose name has this prefix out of service."""
+    if not any(name.startswith(prefix) for name in span.fault.aims):
+        return False
+    elections = (each.start for each in journal.derived(failovers) if each.role == "raft")
+    return span.fault.kind not in ONLY_SLOW or any(span.start <= t <= span.end for t in elections)
+
+
+def _used_api(journal: Journal, start: float, stop: float) -> bool:
+    """Whether the user's pods, commands or own loads may have called the API in this time."""
+    loads = (e for e in journal.of(LoadStarted) if e.kind not in ("api", "store", "http"))
+    commands = [(each.t, each.end) for each in journal.of(Step) if each.kind == "run"]
+    commands += [(e.start, e.end) for e in journal.faults if e.fault.kind == "maintenance"]
+    probes = (each["command"] for each in journal.run.expect if "command" in each)
+    return (
+        bool(journal.of(ApiClients))
+        or any(not each.app for each in loads)
+        or any(began < stop + REACTION_SECONDS and ended > start for began, ended in commands)
+        or any(isinstance(e, dict) and e.get("window", "after") != "after" for e in probes)
+    )
+
+
+def _skipped_back_off(journal: Journal) -> bool:
+    """Whether a fault killed a pod that had restarted before. A first restart is always prompt."""
+    if journal.run.world == "simulation":  # its kubelets always keep the back-off
+        return False
+    kills: Counter[str] = Counter()
+    for span in journal.faults:
+        if span.fault.kind in ENDS_CONTAINERS:
+            pods = {name for name in span.fault.aims if "/" in name}
+            kills.update(pods)
+            earlier = (e for e in journal.of(PodEvent) if e.t < span.start and e.pod in pods)
+            if any(each.reason == "Restarted" for each in earlier):
+                return True
+    return any(count > 1 for count in kills.values())
