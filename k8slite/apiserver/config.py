@@ -164,7 +164,7 @@ class ApiserverConfig:
     holds_requests: bool = field(default=True, kw_only=True)
     """Whether requests are held back or refused while the store is silent (`availability.py`)."""
     start_seconds: float = field(default=0.0, kw_only=True)
-    """The least time for which connections wait at the start, as kube-apiserver starts slowly."""
+    """The least time for which connections wait at a restart, as kube-apiserver starts slowly."""
     prompt_endpoints: bool = field(default=True, kw_only=True)
     """Whether `kubernetes` loses an expired endpoint at once, or only when a Lease is renewed."""
     watch_seconds_min: float = 1800.0

@@ -72,7 +72,7 @@ class Timings:
     container_poll: float = 0.0
     """How often a kubelet looks for containers that have exited; 0: it notices them at once."""
     apiserver_start: float = 0.0
-    """The least time from the start of an API server until it serves requests."""
+    """The least time from the restart of an API server until it serves requests."""
     dns_ttl: int = 5
     """For how long clients may cache the cluster's DNS records."""
     http2: bool = False
@@ -221,7 +221,7 @@ REALISTIC = Timings(
     proxy_sync=1.0,
     container_poll=1.0,
     dns_ttl=30,
-    apiserver_start=4.0,
+    apiserver_start=8.0,  # measured for kube-apiserver 1.34 on two shared cores
     # client-go pings after 30 s of silence, and gives the connection up 15 s later.
     request_patience=45.0,
     ping=45.0 / 3.5,

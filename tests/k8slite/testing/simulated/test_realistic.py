@@ -141,6 +141,13 @@ async def a_dead_server_stays_an_endpoint_until_its_lease_expires(cluster, leade
 
 
 @story
+async def a_restarted_server_lets_its_clients_wait(cluster, leader, follower):
+    cluster.kill("apiserver-3", seconds=1)
+    await trio.sleep(1.5)
+    assert await write(cluster, 3) == (pytest.approx(7.5, abs=0.5), "")
+
+
+@story
 async def a_scheduler_loses_its_lease_with_its_own_api_server(cluster, leader, follower):
     scheduler = await cluster.wait_leader("scheduler")
     cluster.kill(f"apiserver-{scheduler[-1]}", seconds=60)
