@@ -26,10 +26,11 @@ __all__ = ["Context", "Controller", "ControllerTimings", "Signing", "enqueue_to"
 
 @frozen(kw_only=True)
 class ControllerTimings:
-    """Timings in seconds, by default those of Kubernetes."""
+    """Timings in seconds. `KUBERNETES_TIMINGS` has those of Kubernetes 1.36."""
 
     node_monitor_period: float = 5.0
-    node_monitor_grace: float = 50.0
+    node_monitor_grace: float = 40.0
+    """The default is kept for existing callers. Kubernetes raised it in 1.32."""
     node_startup_grace: float = 60.0
     node_eviction_rate: float = 0.1
     """How many nodes per second can get a NoExecute taint in one zone; the first at once."""
@@ -60,6 +61,9 @@ class ControllerTimings:
     """Changes within this time are handled in one pass."""
 
 
+KUBERNETES_TIMINGS = ControllerTimings(node_monitor_grace=50.0)
+
+
 @frozen
 class Signing:
     """Certificate and private key of a CA (PEM)."""
@@ -76,7 +80,7 @@ class Context:
     host: Host
     informers: SharedInformers
     nursery: trio.Nursery
-    timings: ControllerTimings = field(factory=ControllerTimings)
+    timings: ControllerTimings = KUBERNETES_TIMINGS
     root_ca: str = ""
     """The cluster's CA certificate (PEM), published in every namespace."""
     workers: int = 5

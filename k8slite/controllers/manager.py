@@ -18,7 +18,7 @@ from k8slite.client.informer import open_informers
 from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
 from k8slite.client.metrics import Metrics, open_metrics_server
 from k8slite.client.rest_metrics import export_leadership
-from k8slite.controllers.context import Context, ControllerTimings, Signing
+from k8slite.controllers.context import KUBERNETES_TIMINGS, Context, ControllerTimings, Signing
 from k8slite.controllers.table import CONTROLLERS, selected
 from k8slite.controllers.volume_provider import VolumeProvider
 from raftkv.base.host import Address, Host
@@ -44,7 +44,7 @@ class ControllerManagerConfig:
     client: ClientConfig
     identity: str
     root_ca: str = ""
-    timings: ControllerTimings = field(factory=ControllerTimings)
+    timings: ControllerTimings = KUBERNETES_TIMINGS
     lease: str = "kube-controller-manager"
     lease_seconds: float = 15.0
     renew_seconds: float = 10.0

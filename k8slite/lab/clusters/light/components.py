@@ -24,7 +24,7 @@ from k8slite.cluster.nodes import kubelet as parts
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.nodes.settings import configured
 from k8slite.cluster.spec import ClusterSpec, Place
-from k8slite.cluster.timings import Timings
+from k8slite.cluster.timings import DEFAULT, Timings
 from k8slite.kubelet.config import KubeletConfig, KubeletTimings
 from k8slite.kubelet.fleet import CAPACITY
 from k8slite.kubelet.kubelet import open_kubelet
@@ -43,7 +43,8 @@ INNER_API: Final = Address("apiserver", 80)
 LONG_SECONDS: Final = 10**9
 """A duration that is longer than any jump of the clock."""
 
-TIMINGS: Final = Timings(
+TIMINGS: Final = attrs.evolve(
+    DEFAULT,
     election=(2 * LONG_SECONDS, LONG_SECONDS, 300.0),
     watch_silence=math.inf,
     standbys=False,

@@ -10,7 +10,7 @@ from attrs import field, frozen
 from k8slite.client.client import ClientConfig
 from k8slite.cluster import tuning
 from k8slite.cluster.timings import Timings, timings_of
-from k8slite.controllers.context import ControllerTimings
+from k8slite.controllers.context import KUBERNETES_TIMINGS, ControllerTimings
 from k8slite.kubelet.config import KubeletTimings
 from raftkv.base.host import Address
 
@@ -45,7 +45,7 @@ class ClusterConfig:
     raft_tick_seconds: float = 0.5
     """Five make an election timeout. Longer than raftkv's own: idle hours are simulated tick by
     tick."""
-    controllers: ControllerTimings = field(factory=ControllerTimings)
+    controllers: ControllerTimings = KUBERNETES_TIMINGS
     kubelet: KubeletTimings = field(factory=KubeletTimings)
     timings: Timings | None = None
     """`DEFAULT` or `FAST` of `k8slite.cluster.timings`: run exactly as `k8slite up` does, with its
