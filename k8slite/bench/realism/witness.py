@@ -76,6 +76,7 @@ def operator() -> None:
         now = time.strftime("%Y-%m-%dT%H:%M:%S.000000Z", time.gmtime())
         spec = {"holderIdentity": name, "leaseDurationSeconds": 15, "renewTime": now}
         lease = {"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "spec": spec}
+        lease["metadata"] = {"name": name}
         path = f"{LEASES}/{name}?fieldManager=witness"
         return request(PROXY, "PATCH", path, min(seconds, RENEW_SECONDS / 2), lease)
 
