@@ -92,8 +92,13 @@ class World(Protocol):
         """
         ...
 
-    async def run_command(self, command: Command, directory: str) -> CommandResult:
-        """Run a command with KUBECONFIG set. Cancelling kills it together with its children."""
+    async def run_command(
+        self, command: Command, directory: str, stop: trio.Event | None = None
+    ) -> CommandResult:
+        """Run a command with KUBECONFIG set. Cancelling kills it together with its children.
+
+        Setting `stop` sends them SIGTERM instead, and waits for the result.
+        """
         ...
 
 

@@ -56,6 +56,8 @@ def unless_starved(check: Check, journal: Journal) -> Check:
     """The check, made inconclusive if it may have failed for lack of a CPU."""
     if check.result is Result.INCONCLUSIVE and check.name in ("baseline", "load"):
         is_mistake = check.cause is Cause.BAD_CLIENT  # it is one on any machine
+        if journal.phase("steps") is None:
+            is_mistake |= any(cause_of(step) is Cause.BROKEN for step in journal.of(Step))
         cause = None if is_mistake else _notable(journal, 0.0, journal.duration)
     elif check.result is Result.FAIL and check.violation is not None:
         cause = _cause(check, check.violation.t, journal)
@@ -64,7 +66,7 @@ def unless_starved(check: Check, journal: Journal) -> Check:
     if cause is None:
         return check
     text = f"{check.text}; but {cause}"
-    return evolve(check, result=Result.INCONCLUSIVE, text=text, violation=None, cause=Cause.STARVED)
+    return evolve(check, result=Result.INCONCLUSIVE, text=text, cause=Cause.STARVED)
 
 
 def was_starved(journal: Journal) -> bool:

@@ -29,6 +29,7 @@ from k8slite.lab.checkers.limits.failover import FailoverTime
 from k8slite.lab.checkers.limits.latency import Latency
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.limits.recovery import Recovery
+from k8slite.lab.checkers.limits.two_leaders import TwoLeaders
 from k8slite.lab.checkers.limits.write_gap import WriteGap
 from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
@@ -67,6 +68,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         WriteGap,
         Recovery,
         FailoverTime,
+        TwoLeaders,
         Latency,
         Errors,
         Outage,

@@ -25,7 +25,7 @@ from k8slite.lab.checkers.run.completion import Completion
 from k8slite.lab.checkers.run.faults import unless_injector_failed
 from k8slite.lab.checkers.starvation import unless_starved
 from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry, history_checkers
-from k8slite.lab.journal import AppState, ClientStarted, Journal, LoadStarted
+from k8slite.lab.journal import AppState, ClientStarted, Journal, LoadStarted, Readiness, Step
 from k8slite.lab.journal.contents import without_collector
 from k8slite.lab.journal.failovers import failovers
 from k8slite.lab.journal.fault_records import NeverServed
@@ -67,7 +67,10 @@ def _judge(journal: Journal) -> Verdict:
             # Nothing was tried, and a list of all that is missing would hide why.
             made = [check for check in made if check.result is Result.FAIL]
         if isinstance(checker, HistoryChecker):
-            saw_data |= any(_covers_hit_pods(journal, check.name) for check in made)
+            saw_data |= any(
+                check.result is Result.FAIL or _covers_hit_pods(journal, check.name)
+                for check in made
+            )
         else:
             saw_data |= checker.sees_data and any(map(_judges_application, made))
         if isinstance(checker, Condition) and checker.sees_data and not checker.sometimes:
@@ -109,8 +112,14 @@ def _unchecked(journal: Journal, saw_data: bool) -> Iterator[str]:
         yield DATA_UNCHECKED
     if any(outage.is_permanent for outage in Outage.entries(journal)):
         yield "the scenario expects an outage until the end"
-    if not journal.faults:
+    ended = [each.t for each in journal.of(Readiness) if each.reason == "Terminating"]
+    if not journal.faults and not any(e.t < t for e in _changes(journal)[:1] for t in ended):
         yield "no fault was injected"
+
+
+def _changes(journal: Journal) -> list[Step]:
+    """The steps that can disturb an application without being faults, as `kubectl drain` does."""
+    return [each for each in journal.of(Step) if each.kind in ("run", "apply", "delete")]
 
 
 def _covers_hit_pods(journal: Journal, load: str) -> bool:
@@ -118,7 +127,14 @@ def _covers_hit_pods(journal: Journal, load: str) -> bool:
     apps = {each.app for each in journal.of(LoadStarted) if each.load == load}
     pods = {each.pod for each in journal.of(ClientStarted) if each.load == load}
     pods.update(pod for each in journal.of(AppState) if each.app in apps for pod in each.pods)
-    return not pods or not pods.isdisjoint(journal.hit_pods)
+    return not pods or not pods.isdisjoint(journal.hit_pods) or _felt_faults(journal, load)
+
+
+def _felt_faults(journal: Journal, load: str) -> bool:
+    """Whether a load began to fail under a pod fault, as if the pods are behind its own."""
+    first = next((op for op in journal.ops.get(load, ()) if op.outcome != "ok"), None)
+    spans = (span for span in journal.faults if not span.fault.aims.isdisjoint(journal.hit_pods))
+    return first is not None and any(e.start <= first.end and first.t <= e.end + 1 for e in spans)
 
 
 def _judges_application(check: Check) -> bool:
@@ -206,5 +222,9 @@ def _in_context(journal: Journal, check: Check) -> Check:
     last = max(begun, key=lambda span: span.end, default=None)
     if not faults and last is not None and t - last.end < FAULT_LINGERS:
         faults = [f"{last.text}, ended at {last.end:.2f}s"]
+    steps = [each for each in _changes(journal) if each.t <= t and not each.error]
+    running = [f"the step `{e.text}`, since {e.t:.2f}s" for e in steps if t <= e.end]
+    recent = [e for e in steps[-1:] if t - e.end < FAULT_LINGERS]
+    faults = [*faults, *running] or [f"the step `{e.text}`, ended at {e.end:.2f}s" for e in recent]
     logs = log_excerpt(journal, t, check.subject)
     return evolve(check, violation=evolve(check.violation, faults=faults, logs=logs))

@@ -7,6 +7,7 @@ from collections.abc import Hashable, Iterable
 from typing import Any, Final
 
 from k8slite.lab import journal as r
+from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.journal.failovers import failovers
 from k8slite.lab.journal.verdict import Check, Failover
 from k8slite.lab.report.calls import Lanes
@@ -98,7 +99,7 @@ def _still_true(records: Iterable[r.Record]) -> list[r.Record]:
         match record:
             case r.Member(member=name) | r.RoleChanged(member=name) | r.LeaseHeld(lease=name):
                 last[type(record), name] = record
-            case r.AppState(app=name) | r.LoadStarted(load=name):
+            case r.AppState(app=name) | r.LoadStarted(load=name) | LeaseExpiry(lease=name):
                 last[type(record), name] = record
             case r.Readiness(state="gone"):
                 last.pop((record.kind, record.name), None)

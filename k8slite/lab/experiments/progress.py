@@ -12,7 +12,8 @@ from typing import Final, TextIO
 
 from k8slite.lab import journal as j
 from k8slite.lab.experiments.experiment import Experiment, Outcome
-from k8slite.lab.journal.fault_records import FaultArmed
+from k8slite.lab.journal.fault_records import FaultArmed, StepStarted
+from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.report.results.summary import printable
 from k8slite.lab.scenario.passwords import shown_parameters
 from k8slite.lab.scenario.steps import expand, planned_seconds
@@ -158,6 +159,13 @@ class RunProgress:
                     )
             case j.Step() if record.error:
                 return f"failed: {record.text}: {record.error}", "red"
+            case StepStarted():
+                return record.text, ""
+            case j.Step(kind="run"):
+                return (
+                    f"{'stopped' if record.cause == Cause.STOPPED else 'ended'}: {record.text}",
+                    "",
+                )
             case j.Step() if not record.text.startswith("wait") or "until" in record.text:
                 return record.text, ""
             case j.Note():

@@ -111,8 +111,12 @@ class Campaign:
                 raise
         try:
             return await self._learn(quiet)
-        except (NoBaseline, FailsWithoutFault):
-            if not (self.isolated and cause is FIXED_PORT):
+        except (NoBaseline, FailsWithoutFault) as error:
+            # An operator that got as far as the deletion has worked in its namespaces.
+            has_worked = (
+                isinstance(error, FailsWithoutFault) and error.bug.oracle == "clean-deletion"
+            )
+            if has_worked or not (self.isolated and cause is FIXED_PORT):
                 raise
         self.isolated, self.exclusive = False, True
         self.say(

@@ -77,6 +77,8 @@ async def learn(trial: Trial, number: int, quiet: float) -> Trace:
         if during and not traces:
             raise _no_baseline(trial, violated.text + during)
         sentence, lines = f"Without any fault, {violated.text}{during}.", violated.diff
+        if violated.oracle == "clean-deletion":
+            sentence += " If the operator keeps an object by design, pass --ignore RESOURCE/NAME."
         content = trial.content.getvalue()
         raise FailsWithoutFault(
             Bug(violated.oracle, sentence, lines or trial.output(), journal=content)

@@ -74,3 +74,11 @@ class LeaseWrite(NamedTuple):
     holder: str
     revision: int
     transitions: int = 0
+
+
+class LeaseExpiry(NamedTuple):
+    """A Lease has run out without a successor, or its holder has renewed it after that."""
+
+    t: float
+    lease: str
+    expired: bool

@@ -49,3 +49,18 @@ class NeverServed(NamedTuple):
 
     t: float
     end: float
+
+
+class TaskFailed(NamedTuple):
+    """The maintenance task with this id has failed, but something may have disturbed it."""
+
+    t: float
+    id: int
+    error: str
+
+
+class StepStarted(NamedTuple):
+    """A `run` step has started its command. A `Step` follows when the command has ended."""
+
+    t: float
+    text: str

@@ -10,11 +10,11 @@ So it is hidden only where the text around it shows it to be a password.
 from __future__ import annotations
 
 import base64
-import functools
 import json
 import re
+from bisect import bisect_left, insort
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 from urllib.parse import quote, quote_plus, unquote
 
 from k8slite.lab.journal import records as r
@@ -29,6 +29,10 @@ WORD_LENGTH_MIN: Final = 3
 PART_LENGTH_MIN: Final = 8
 """From this length on, it is also hidden within words, encoded, and cut off."""
 LENGTH_MAX: Final = 8192
+FEW: Final = 100
+"""Looking for so many passwords in a text is cheaper than looking for their surroundings."""
+PEM_LINE: Final = re.compile(r"(?m)^[A-Za-z0-9+/]{64,76}$")
+"""Keys consist of such lines, which need no escaping and contain no further password."""
 QUANTITY: Final = re.compile(r"\d{1,3}|[\d.]+(?:[mu]?s|[mhd%])")
 PROSE: Final = frozenset(
     ("text", "error", "detail", "details", "seen", "problem", "problems", "command", "repeat")
@@ -42,12 +46,44 @@ DATA: Final[Mapping[type, tuple[str, ...]]] = {
 """Fields with users' data, which checkers read."""
 
 
-class _Search(NamedTuple):
-    long: list[str]
-    parts: re.Pattern[str] | None
-    """Matches the long passwords in all their forms."""
-    words: re.Pattern[str] | None
-    """Matches the shorter ones, where they stand as words."""
+class _Index:
+    """Finds the spellings of passwords in a text, in a time that does not grow with their number.
+
+    A regular expression would have to be compiled again for each new password.
+    """
+
+    def __init__(self, width: int) -> None:
+        self._width = width
+        self._lengths: dict[str, tuple[int, ...]] = {}
+        """By their first `width` characters, the lengths of the spellings, longest first."""
+        self._passwords: dict[str, tuple[str, ...]] = {}
+
+    def add(self, password: str, spellings: Iterable[str]) -> None:
+        for each in set(spellings):
+            self._passwords[each] = (*self._passwords.get(each, ()), password)
+            lengths = self._lengths.get(head := each[: self._width], ())
+            if len(each) not in lengths:
+                self._lengths[head] = tuple(sorted((*lengths, len(each)), reverse=True))
+
+    def starts(self, text: str) -> list[int]:
+        """The positions at which a spelling may begin."""
+        width, heads = self._width, self._lengths
+        return [at for at in range(len(text) if heads else 0) if text[at : at + width] in heads]
+
+    def hide(self, text: str, names: str, *, only_words: bool = False) -> str:
+        """Hide the longest spelling at each position, unless its password is part of `names`."""
+        kept, done = [], 0
+        for start in self.starts(text):
+            if start < done or (only_words and text[start - 1 : start].isalnum()):
+                continue
+            for end in (start + each for each in self._lengths[text[start : start + self._width]]):
+                if only_words and text[end : end + 1].isalnum():
+                    continue
+                if any(each not in names for each in self._passwords.get(text[start:end], ())):
+                    kept.append(text[done:start])
+                    done = end
+                    break
+        return HIDDEN.join([*kept, text[done:]])
 
 
 class Passwords:
@@ -55,57 +91,62 @@ class Passwords:
 
     def __init__(self, *documents: Any) -> None:
         self._known: set[str] = set()
-        self._names: set[str] = set()
+        self._names = ""
+        self._long: list[str] = []
+        """The long passwords in order, to find those that begin with a text."""
+        self._parts, self._words = _Index(PART_LENGTH_MIN), _Index(WORD_LENGTH_MIN)
         self.learn(*documents)
 
     def learn(self, *documents: Any) -> None:
         """Collect more passwords to hide from these scenarios, objects, variables or strings."""
-
-        def note(password: str) -> str:
-            if password not in self._known and len(password) <= LENGTH_MAX:
-                self._known.update((password, password.strip(), unquote(password)))
-                # A Secret may hold a URL, a whole configuration file, or a key of many lines.
-                replace_in_text(password, note)
-                self._known.update(re.findall(r"(?m)^\S{16,}$", password))
-            return password
-
         for document in documents:
-            replace_in_data(document, note)
-            self._names.update(names_in(document))
-        vars(self).pop("_search", None)
+            replace_in_data(document, self._note)
+            for name in names_in(document):
+                if name not in self._names:
+                    self._names += f"{name}\0"
 
-    @functools.cached_property
-    def _search(self) -> _Search:
-        names = "\0".join(self._names)
-        telling = [
-            each
-            for each in self._known
-            if len(each.strip()) >= WORD_LENGTH_MIN
-            if each not in names and not QUANTITY.fullmatch(each)
-        ]
-        long = [each for each in telling if len(each) >= PART_LENGTH_MIN]
-        short = (each for each in telling if len(each) < PART_LENGTH_MIN)
-        parts = [form for each in long for form in (*_spellings(each), *_within_base64(each))]
-        words = (form for each in short for form in _spellings(each))
-        return _Search(long, _any_of(parts, "{}"), _any_of(words, r"(?<![^\W_])(?:{})(?![^\W_])"))
+    def _note(self, password: str) -> str:
+        if password not in self._known:
+            # A Secret may hold a URL, a whole configuration file, or a key of many lines.
+            lines = re.findall(r"(?m)^(\S{16,})\r?$", password)
+            for each in (password, password.strip(), unquote(password), *lines):
+                self._add(each)
+            if len(password) <= LENGTH_MAX:
+                replace_in_text(PEM_LINE.sub("", password), self._note)
+        return password
+
+    def _add(self, password: str) -> None:
+        if password in self._known or len(password) > LENGTH_MAX:
+            return
+        self._known.add(password)
+        if len(password.strip()) < WORD_LENGTH_MIN or QUANTITY.fullmatch(password):
+            return
+        if len(password) < PART_LENGTH_MIN:
+            self._words.add(password, _spellings(password))
+        else:
+            insort(self._long, password)
+            self._parts.add(password, (*_spellings(password), *_within_base64(password)))
 
     def hide(self, text: str) -> str:
         """The text without these passwords."""
         if not self._known:
             return text
-        if any(each in text for each in self._known):
+        if len(self._known) > FEW or any(each in text for each in self._known):
             text = replace_in_text(text, lambda found: HIDDEN if found in self._known else found)
-        parts, words = self._hide_long(text).split(HIDDEN), self._search.words
-        return HIDDEN.join(words.sub(HIDDEN, each) if words else each for each in parts)
+        parts = self._hide_long(text).split(HIDDEN)
+        return HIDDEN.join(self._words.hide(each, self._names, only_words=True) for each in parts)
 
     def _hide_long(self, text: str) -> str:
-        if self._search.parts is None:
+        if not self._parts.starts(text):
             return text
-        text = self._search.parts.sub(HIDDEN, text)
-        for password in self._search.long:  # long lines of logs and errors are cut off
-            start = text.rfind(password[:PART_LENGTH_MIN])
-            if start >= 0 and password.startswith(text[start:].rstrip(".'\"")):
-                return text[:start] + HIDDEN
+        text = self._parts.hide(text, self._names)
+        for start in self._parts.starts(text):  # long lines of logs and errors are cut off
+            rest = text[start : start + 2 * LENGTH_MAX].rstrip(".'\"")
+            at = bisect_left(self._long, rest)
+            while at < len(self._long) and self._long[at].startswith(rest):
+                if self._long[at] not in self._names:
+                    return text[:start] + HIDDEN
+                at += 1
         return text
 
     def hide_document(self, document: Any) -> Any:
@@ -142,19 +183,17 @@ def _map_texts(value: Any, change: Callable[[str], str]) -> Any:
     return value
 
 
-def _any_of(texts: Iterable[str], pattern: str) -> re.Pattern[str] | None:
-    longest_first = sorted(set(texts), key=lambda each: (-len(each), each))
-    choice = "|".join(map(re.escape, longest_first))
-    return re.compile(pattern.format(choice)) if choice else None
-
-
 def _spellings(password: str) -> Iterator[str]:
     """Yield the forms in which programs may print a password: plain, quoted or base64."""
     data = password.encode(errors="replace")
+    yield from (base64.b64encode(data + end).decode() for end in (b"", b"\n"))
+    if PEM_LINE.fullmatch(password):
+        quoted = password.replace("+", "%2B")
+        yield from (password, quoted, quoted.replace("/", "%2F"))
+        return
     yield from (password, quote(data), quote(data, safe=""), quote_plus(data))
     yield from (json.dumps(password)[1:-1], json.dumps(password, ensure_ascii=False)[1:-1])
     yield from (repr(password)[1:-1], repr(data)[2:-1], password.replace("'", "'\"'\"'"))
-    yield from (base64.b64encode(data + end).decode() for end in (b"", b"\n"))
 
 
 def _within_base64(password: str) -> Iterator[str]:

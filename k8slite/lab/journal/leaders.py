@@ -30,6 +30,12 @@ def states_of(journal: Journal) -> dict[str, list[AppState]]:
     return found
 
 
+def is_elected_by_lease(journal: Journal, app: str) -> bool:
+    """Whether the leader was read from a Lease, which has one holder however many pods act."""
+    apps = journal.run.scenario.get("spec", {}).get("apps", ())
+    return any(each["name"] == app and "lease" in each.get("leader", ()) for each in apps)
+
+
 def time_with(states: Sequence[AppState], end: float, *, several: bool) -> float:
     """Return the total time with `several` leaders, or otherwise with certainly no leader."""
     ends = [*(state.t for state in states[1:]), end]

@@ -34,6 +34,7 @@ PLACES: Final = tuple(
         rf"\b(?:requirepass|masterauth|sentinel-pass|auth-pass[ \t]+\S+){_NEXT_WORD}",
         r"""\b(?:password|identified by)[ \t]+\\?['"]([^'"\\\n]+)""",
         r"\b(?:(?-i:Bearer)|authorization: *basic) +([\w.~+/=-]+)",
+        r"""\b(?:authorization|cookie)["']?: *["']?(?!basic |bearer )([^\s"'][^\n"'}]*)""",
         rf"\b(?:redis|valkey)-cli{_LATER}-a{_NEXT_WORD}",
         rf"\b(?:mysql\w*|mariadb){_LATER}(?-i:-p){_VALUE}",
         rf"\b(?:mongo\w*|sshpass|cqlsh|login){_LATER}(?-i:-p){_NEXT_WORD}",
@@ -47,6 +48,10 @@ NO_PASSWORD: Final = re.compile(
     r"\$[({].*|\$[A-Z_]+|(?:/[a-z0-9_.-]+){2,}|true|false|yes|no|on|off|\[hidden.*|"
 )
 """Matches values that are not passwords: references to variables, paths, and switches."""
+PUBLIC_HEADER: Final = re.compile(
+    r"(?i)accept(-.+)?|content-.+|host|user-agent|cache-control|origin|range|x-forwarded-(for|host|proto)"
+)
+"""Matches the HTTP headers that carry no credential. Any other header may."""
 NAMING_KEYS: Final = (
     "name", "namespace", "kind", "apiVersion", "image", "labels", "matchLabels", "selector", "app",
     "pods", "target", "peers", "load", "use", "ref", "window", "role", "service", "serviceName",
@@ -109,6 +114,10 @@ def replace_in_data(value: Any, replace: Replace, name: object = "") -> Any:
     for key, each in value.items():
         if value.get("kind") == "Secret" and key in ("data", "stringData") and each:
             copy[key] = _replace_in_secret(each, replace, is_encoded=key == "data")
+        elif name == "headers" and isinstance(each, str) and not PUBLIC_HEADER.fullmatch(str(key)):
+            for part in re.findall(r'[ =]"?([^\s=;,"]{6,}=*)(?![^\s;,"])', each):
+                replace(part)  # a server may log a token or a cookie without the rest
+            copy[key] = each if NO_PASSWORD.fullmatch(each) else replace(each)
         else:  # the variables and headers of containers are pairs of a name and a value
             copy[key] = replace_in_data(each, replace, value.get("name") if key == "value" else key)
     return copy

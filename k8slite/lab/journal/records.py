@@ -32,12 +32,20 @@ from k8slite.lab.journal.cluster_records import (
 from k8slite.lab.journal.component_records import (
     Checksum,
     FirstCommit,
+    LeaseExpiry,
     LeaseHeld,
     LeaseSought,
     LeaseWrite,
     RoleChanged,
 )
-from k8slite.lab.journal.fault_records import CallsTraced, EmptyDirLost, FaultArmed, NeverServed
+from k8slite.lab.journal.fault_records import (
+    CallsTraced,
+    EmptyDirLost,
+    FaultArmed,
+    NeverServed,
+    StepStarted,
+    TaskFailed,
+)
 from k8slite.lab.journal.operator_records import (
     Checkpoint,
     ObjectChanged,
@@ -50,6 +58,8 @@ VERSION: Final = 1
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
 NOT_SENT: Final = "not sent in time, as earlier requests were still waiting"
 """The error of an `Op` whose turn never came, because no request succeeded in all that time."""
+UNANSWERED: Final = "no answer in time"
+"""The error of an `Op` that the load gave up at its timeout."""
 INJECTOR_TROUBLE: Final = "the injector for pods "
 """The words that mark the text of a `FaultEvidence` if the injector itself has failed."""
 
@@ -417,4 +427,7 @@ Record = (
     | ClusterSettings
     | ApiClients
     | VolumeMoved
+    | StepStarted
+    | TaskFailed
+    | LeaseExpiry
 )

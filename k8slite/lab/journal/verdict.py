@@ -87,6 +87,8 @@ class Cause(StrEnum):
     """Data may still have been on its way when the wait for it ended."""
     INJECTOR = "injector"
     """k8slite's own injector failed, and may have left pods down or a fault in place."""
+    STOPPED = "stopped"
+    """The runner cut a step short, so that the step has no result."""
 
 
 GRAVEST_FIRST: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE, Result.PASS)

@@ -39,7 +39,7 @@ class Replacer:
 
     async def restart_all(self, pods: Sequence[PodInfo], stamp: str) -> None:
         """Restart the workloads that own these pods, like `kubectl rollout restart`."""
-        workloads = dict.fromkeys([await self._workload_of(pod) for pod in pods])
+        workloads = dict.fromkeys([await self.workload_of(pod) for pod in pods])
         patch = {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: stamp}}}}}
         for kind, name in workloads:
             await self._client.patch(kind, name, self._app.namespace, patch)
@@ -48,16 +48,8 @@ class Replacer:
     async def evict(self, pod: PodInfo) -> None:
         """Evict a pod. Its node is not cordoned, so the replacement may be scheduled there."""
         count = await self._count_with(pod)
-        metadata = {"name": pod.name, "namespace": pod.namespace}
-        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
         deadline = trio.current_time() + BUDGET_SECONDS
-        while True:
-            try:
-                await self._client.create(PODS, eviction, name=pod.name, subresource="eviction")
-                break
-            except ApiError as error:
-                if error.code != TOO_MANY_REQUESTS:
-                    raise
+        while not await try_to_evict(pod, self._client):
             if trio.current_time() > deadline:
                 raise NotReplaceable(f"a disruption budget forbids the eviction of {pod.name}")
             await trio.sleep(5 * POLL_SECONDS)
@@ -76,7 +68,8 @@ class Replacer:
         _controller_of(pod.obj)
         return sum(each.is_active for each in await pods_of(self._app, self._client))
 
-    async def _workload_of(self, pod: PodInfo) -> tuple[Kind, str]:
+    async def workload_of(self, pod: PodInfo) -> tuple[Kind, str]:
+        """Return the kind and name of the workload whose rollout would replace this pod."""
         obj = pod.obj
         while True:
             owner = _controller_of(obj)
@@ -106,6 +99,19 @@ class Replacer:
             if not left and len(ready) == len(pods) >= count:
                 return
             await trio.sleep(POLL_SECONDS)
+
+
+async def try_to_evict(pod: PodInfo, client: Client) -> bool:
+    """Ask for a pod's eviction. Returns False if a disruption budget forbids it for now."""
+    metadata = {"name": pod.name, "namespace": pod.namespace}
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
+    try:
+        await client.create(PODS, eviction, name=pod.name, subresource="eviction")
+    except ApiError as error:
+        if error.code != TOO_MANY_REQUESTS:
+            raise
+        return False
+    return True
 
 
 def _controller_of(obj: Obj) -> Obj:

@@ -51,6 +51,12 @@ def is_running_job(job: Obj) -> bool:
     return not has_ended and not job["spec"].get("suspend")
 
 
+def why_unschedulable(pod: Obj) -> str:
+    """Return the scheduler's message if it has found no node for this pod, or else ""."""
+    scheduled = get_condition(pod, "PodScheduled") or {}
+    return str(scheduled.get("message", "")) if scheduled.get("reason") == "Unschedulable" else ""
+
+
 def why_not_started(pod: Obj) -> str:
     """Return the scheduler's or kubelet's reason why a pod is not starting, if any."""
     scheduled = get_condition(pod, "PodScheduled") or {}

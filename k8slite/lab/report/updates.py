@@ -9,6 +9,7 @@ from typing import Any, Final
 from k8slite.lab import journal as records
 from k8slite.lab.journal import Journal, LogLine, Member, Record
 from k8slite.lab.journal.causes import up_to_date
+from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.journal.verdict import Failover, Verdict
 from k8slite.lab.report.calls import Lanes
 from k8slite.lab.report.requests import Requests
@@ -24,6 +25,7 @@ DRAWN: Final[tuple[type[Record], ...]] = (
     records.RoleChanged,
     records.FirstCommit,
     records.LeaseHeld,
+    LeaseExpiry,
     records.AppState,
     records.LoadStarted,
     records.Member,

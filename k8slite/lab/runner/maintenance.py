@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import tempfile
+from collections import Counter
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Final
@@ -11,12 +12,14 @@ from typing import Final
 import attrs
 import trio
 
+from k8slite.api.kinds import PODS
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, LogLine
-from k8slite.lab.journal.fault_records import MAINTENANCE, EmptyDirLost
+from k8slite.lab.journal.fault_records import MAINTENANCE, EmptyDirLost, TaskFailed
 from k8slite.lab.objects.apps import pods_of
+from k8slite.lab.objects.draining import DrainStuck, drain, is_drained
 from k8slite.lab.objects.replacement import NotReplaceable, Replacer
 from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.scenario.steps import MAINTENANCE_STEP, Maintenance
@@ -58,15 +61,19 @@ class Maintainer:
         app, journal = step.app_among(self._apps), self._journal
         task = app.task(step.task) if app else None
         seconds = step.timeout or (task.timeout if task else tasks.TASK_SECONDS)
+        is_drain = step.task == tasks.DRAIN and task is None
         async with self._turn, self._world.open_api(2) as client:
             id_, has_run, error = self._nemesis.spare_id(), True, ""
             self._begun += 1
             try:
-                pods = await self._pods_for(step, app, client) if app else []
+                if is_drain:
+                    pods = await self._pods_to_drain(step, app, client)
+                else:
+                    pods = await self._pods_for(step, app, client) if app else []
             except (CannotInject, *REQUEST_ERRORS) as refusal:
                 pods, has_run, error = [], False, str(refusal)
             keys, written = [pod.key for pod in pods], {MAINTENANCE: MAINTENANCE_STEP.write(step)}
-            text = f"{MAINTENANCE} {step.task}"
+            text = f"{MAINTENANCE} {step.task}" + (f" {pods[0].node}" if is_drain and pods else "")
             journal.write(
                 FaultStarted(journal.now(), id_, MAINTENANCE, text, keys, step.name, written)
             )
@@ -78,17 +85,38 @@ class Maintainer:
                 has_run, error = False, str(refusal)
             except trio.TooSlowError:
                 error = f"it did not end within {duration_text(seconds)}"
-            except (_Failed, *REQUEST_ERRORS) as failure:
+            except (_Failed, DrainStuck, *REQUEST_ERRORS) as failure:
                 error = str(failure)
             finally:
                 journal.write(FaultEnded(journal.now(), id_))
-            is_command = task is not None or app is None
-            if has_run and not is_command and id_ not in self._replacing:
+            must_succeed = task is not None or app is None or is_drain
+            if has_run and not must_succeed and id_ not in self._replacing:
                 has_run, error = False, f"no pod was replaced: {error or 'none was running'}"
             journal.write(FaultEvidence(journal.now(), id_, error or "it succeeded", has_run, keys))
-        is_disturbed = self._begun > 1 or (bool(error) and await self._has_fault_begun())
+        if not (has_run and error):
+            return ""
+        is_disturbed = (self._begun > 1 and not is_drain) or await self._has_fault_begun()
         # Pods that Kubernetes has replaced and that do not come back are the checkers' concern.
-        return error if has_run and is_command and not is_disturbed else ""
+        if must_succeed and not is_disturbed:
+            return error
+        journal.write(TaskFailed(journal.now(), id_, error))
+        return ""
+
+    async def _pods_to_drain(
+        self, step: Maintenance, app: App | None, client: Client
+    ) -> list[PodInfo]:
+        """Choose a node, by default that with most of the application. Raises CannotInject."""
+        pods = list(filter(is_drained, PodInfo.of((await client.list(PODS)).items)))
+        own = chosen = app.among(pods) if app else pods
+        if step.target and not step.node:
+            chosen = await self._nemesis.select(step.target, own)
+        counts = Counter(pod.node for pod in chosen)
+        node = step.node or max(counts, key=counts.__getitem__, default="")
+        if not (found := [pod for pod in (own if step.app_only else pods) if pod.node == node]):
+            raise CannotInject(
+                f"{step.target or 'the application'} has no pod that a drain would evict"
+            )
+        return found
 
     async def _has_fault_begun(self) -> bool:
         if not self._nemesis.has_struck:
@@ -119,7 +147,9 @@ class Maintainer:
             if names := [each["name"] for each in volumes if "emptyDir" in each]:
                 self._journal.write(EmptyDirLost(self._journal.now(), id_, pod.key, names))
 
-        if app is None:
+        if name == tasks.DRAIN and not (app and app.task(name)):
+            await drain(pods, client, note_loss)
+        elif app is None:
             await self._change_cluster(name)
         elif (task := app.task(name)) and task.exec:
             self._check(await _execute(task, pods[0], client))

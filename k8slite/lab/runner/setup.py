@@ -15,6 +15,7 @@ from k8slite.grammar.fields import Invalid, duration_text
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.journal import JournalWriter, Note
 from k8slite.lab.journal.cluster_records import JobRunning
+from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.runner.observers import look
@@ -30,6 +31,8 @@ POLL_SECONDS: Final = 0.2
 REAL_POLL_SECONDS: Final = 0.05
 """The pause between the first polls on real time, which is shorter as the user waits too."""
 NOTE_SECONDS: Final = 10.0
+PROMPT_SECONDS: Final = 10.0
+"""A command that fails so soon has a mistake, for which a busy machine is no excuse."""
 
 
 @attrs.define
@@ -66,8 +69,10 @@ class Setup:
                 self._problem = describe_step(entry)
                 self._journal.write(Note(self._journal.now(), self._problem))
                 doing = self._run(entry) if isinstance(entry, Run) else self._wait(entry)
+                prompt = trio.current_time() + min(PROMPT_SECONDS, entry.timeout)
                 if error := await doing:
-                    raise NotReady(f"{describe_step(entry)}: {error}")
+                    cause = Cause.BROKEN if trio.current_time() < prompt else None
+                    raise NotReady(f"{describe_step(entry)}: {error}", cause=cause)
 
     async def finish(self) -> None:
         """Wait until all objects are ready."""

@@ -15,6 +15,7 @@ from k8slite.lab.base.command_field import command_text
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.table import CONDITIONS
 from k8slite.lab.journal import JournalWriter, LogLine, Note, Step
+from k8slite.lab.journal.fault_records import StepStarted
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.objects.requests import label_of
@@ -24,7 +25,7 @@ from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.observers.apps import AppObserver
 from k8slite.lab.runner.observers.components import is_broken
 from k8slite.lab.scenario import steps as s
-from k8slite.lab.world import CannotInject, World
+from k8slite.lab.world import CannotInject, CommandResult, World
 from raftkv.base.nursery import open_background
 
 __all__ = ["describe_step", "run_command", "run_steps"]
@@ -72,12 +73,17 @@ def describe_step(step: s.Step) -> str:
 async def run_command(step: s.Run, world: World, journal: JournalWriter, directory: str) -> str:
     """Run a command, and record its output. Returns why it failed, or "" if it did not."""
     with trio.move_on_after(float("inf") if step.background else step.timeout):
-        result = await world.run_command(step.command, directory)
-        lines = result.output.strip().splitlines()[-OUTPUT_LINES_MAX:]
-        for line in lines:
-            journal.write(LogLine(journal.now(), "command", line))
-        return ": ".join([f"exit code {result.code}", *lines[-1:]]) if result.code else ""
+        return _recorded(await world.run_command(step.command, directory), journal)
     return f"it did not end within {duration_text(step.timeout)}"
+
+
+def _recorded(result: CommandResult, journal: JournalWriter) -> str:
+    """Record a command's output. Returns why it failed, or "" if it did not."""
+    lines = result.output.strip().splitlines()[-OUTPUT_LINES_MAX:]
+    for line in lines:
+        journal.write(LogLine(journal.now(), "command", line))
+    has_failed = result.code and not result.stopped
+    return ": ".join([f"exit code {result.code}", *lines[-1:]]) if has_failed else ""
 
 
 @attrs.define
@@ -89,10 +95,14 @@ class _Steps:
     directory: str
     apps: Mapping[str, AppObserver]
     nursery: trio.Nursery
-    """Runs the background commands. Cancelling it ends all steps."""
+    """Runs the background tasks. Cancelling it ends all steps."""
+    commands: trio.Nursery
+    """Runs the background commands, which report their results after the steps are `over`."""
+    over: trio.Event
     maintainer: Maintainer
     tasks: list[s.Maintenance] = attrs.Factory(list)
     """The tasks that have not ended."""
+    command_ends: list[trio.Event] = attrs.Factory(list)
 
     async def run(self, step: s.Step) -> None:
         match step:
@@ -118,9 +128,23 @@ class _Steps:
             case s.Action():
                 await self._perform(step)
             case s.Run(background=True):
-                self.nursery.start_soon(self._record, step)
+                self.command_ends.append(ended := trio.Event())
+                self.commands.start_soon(self._run_in_background, step, ended)
             case _:
                 await self._record(step)
+
+    async def _run_in_background(self, step: s.Run, ended: trio.Event) -> None:
+        began, text = self.journal.now(), describe_step(step)
+        self.journal.write(StepStarted(began, text))
+        result = await self.world.run_command(step.command, self.directory, self.over)
+        error, cause = (
+            _recorded(result, self.journal),
+            Cause.STOPPED.value if result.stopped else "",
+        )
+        self.journal.write(Step(began, self.journal.now(), text, error, cause, "run"))
+        ended.set()
+        if error:
+            self.nursery.cancel_scope.cancel()
 
     async def _maintain(self, step: s.Maintenance) -> None:
         began = self.journal.now()
@@ -150,7 +174,7 @@ class _Steps:
             error, cause = await self._error_of(step), ""
         kind = WAITS.get(type(step), type(step).__name__.lower())
         record = Step(began, self.journal.now(), describe_step(step), error, kind=kind)
-        self.journal.write(record._replace(cause=cause) if error else record)
+        self.journal.write(record._replace(cause=cause) if error or cause else record)
         if error:
             self.nursery.cancel_scope.cancel()
             await trio.lowlevel.checkpoint()
@@ -162,6 +186,7 @@ class _Steps:
             case s.Heal():
                 await self.nemesis.heal_matching(lambda f, name: step.ends(s.Inject(f, name)))
             case s.Run():
+                self.journal.write(StepStarted(self.journal.now(), describe_step(step)))
                 return await run_command(step, self.world, self.journal, self.directory)
             case s.Apply() | s.Delete():
                 return await self._change(step)
@@ -196,7 +221,8 @@ class _Steps:
         if step.or_stop:
             self.journal.write(Note(self.journal.now(), f"the other steps are skipped: {seen}"))
             self.nursery.cancel_scope.cancel()
-        if step.or_stop or not step.required:
+            return "", Cause.STOPPED.value
+        if not step.required:
             return "", ""
         return f"not within {duration_text(step.timeout)}: {seen}", cause.value
 
@@ -244,13 +270,16 @@ async def run_steps(
     apps: Mapping[str, AppObserver] | None = None,
 ) -> None:
     """Run expanded steps, and let their faults run out. A step that fails ends all others."""
-    async with open_background() as nursery:
-        declared = [each.app for each in (apps or {}).values()]
-        maintainer = Maintainer(world, journal, nemesis, declared, directory)
-        runner = _Steps(
-            world, journal, nemesis, objects, directory, apps or {}, nursery, maintainer
-        )
-        await runner.run(s.Sequence(tuple(steps)))
-        while runner.tasks:
-            await trio.sleep(GLANCE_SECONDS)
-        await nemesis.wait_for_timed()
+    declared, over = [each.app for each in (apps or {}).values()], trio.Event()
+    maintainer = Maintainer(world, journal, nemesis, declared, directory)
+    async with open_background() as commands:
+        async with open_background() as nursery:
+            context = (world, journal, nemesis, objects, directory, apps or {})
+            runner = _Steps(*context, nursery, commands, over, maintainer)
+            await runner.run(s.Sequence(tuple(steps)))
+            while runner.tasks:
+                await trio.sleep(GLANCE_SECONDS)
+            await nemesis.wait_for_timed()
+        over.set()
+        for ended in runner.command_ends:
+            await ended.wait()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import difflib
 import functools
 import os
+import shlex
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -16,6 +17,7 @@ from k8slite.grammar.fields import TEXT, Invalid, at, choice, list_of, mapping
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import as_invalid, is_ours
 from k8slite.lab.checkers.table import CHECKERS
+from k8slite.lab.clusters.base.manifests import KUSTOMIZATIONS, read_manifests
 from k8slite.lab.scenario.format import scenario_from
 from k8slite.lab.scenario.parameters import Parameters, text_of
 from k8slite.lab.scenario.plugins import admit, load_plugins
@@ -79,8 +81,16 @@ def include_from(
     if name.startswith(SHIPPED_PREFIX):
         paths = {SHIPPED_PREFIX + each.stem: each for each in _files_in(SHIPPED / "manifests")}
         path = paths[choice(*paths).read(name)]
+    if _is_or_has(path, "Chart.yaml") or path.suffix == ".tgz":
+        chart = shlex.quote(os.path.join(".", name.removesuffix("Chart.yaml")))
+        raise Invalid(
+            f"{name} is a Helm chart: install it with a setup command, such as "
+            f"`run: helm install app {chart} --wait`"
+        )
     found = []
     try:
+        if _is_or_has(path, *KUSTOMIZATIONS):
+            return _built(path, read, parameters)
         for file in _files_in(path) if path.is_dir() else [path]:
             for document in read_documents(file):
                 with document.located():
@@ -93,6 +103,24 @@ def include_from(
         raise Invalid(f"{error.filename or path} cannot be read: {error.strerror}") from None
     if not found:
         raise Invalid(f"there is no manifest in {path}")
+    return found
+
+
+def _is_or_has(path: Path, *names: str) -> bool:
+    return path.name in names or any(os.path.isfile(path / each) for each in names)
+
+
+def _built(path: Path, read: Callable[[Any], Any], parameters: Parameters | None) -> list[Any]:
+    """Apply `read` to each object that a kustomization builds. Raises Invalid and OSError."""
+    found, place = [], ""
+    try:
+        for obj in read_manifests(path):
+            place = f"{path}, {obj['kind']} {obj['metadata'].get('name', '')}: "
+            found.append(read(parameters.fill(obj, lambda _: False) if parameters else obj))
+    except ValueError as error:
+        raise Invalid(f"{place}{error}") from None
+    if not found:
+        raise Invalid(f"the kustomization {path} builds no object")
     return found
 
 

@@ -32,6 +32,7 @@ from k8slite.lab.scenario.parameters import allowing_references
 from k8slite.lab.scenario.ranges import DURATION_OR_RANGE, with_ranges
 from k8slite.lab.scenario.references import check_references
 from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
+from k8slite.lab.targets.tasks import BUILT_IN_TASKS
 from k8slite.lab.workloads.table import load_entry
 
 __all__ = ["Include", "dump", "json_schema", "mapping_of", "scenario_from", "yaml_of"]
@@ -203,6 +204,9 @@ def _step(include: Include) -> tuple[Type, Mapping[str, Any]]:
         if isinstance(value, Mapping) and "apiVersion" in value:
             applied: s.Step = kinds["apply"].read(value)
             return applied
+        for word in value if isinstance(value, Mapping) else [value]:
+            if word in BUILT_IN_TASKS and word not in kinds:
+                raise Invalid(f"{word} is a maintenance task: write `maintenance: {word}`", word)
         return s.Heal() if value == "heal" else keyed.read(value)
 
     def write(value: s.Step) -> Any:

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from k8slite.grammar.fields import Invalid, at, unknown
 from k8slite.lab import checkers as judging
 from k8slite.lab.checkers.limits.failover import FailoverTime
+from k8slite.lab.checkers.limits.two_leaders import ONE_HOLDER, TwoLeaders
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.steps import (
@@ -105,6 +106,11 @@ def _check_apps(scenario: Scenario) -> None:
         if isinstance(entry, FailoverTime) and "/" not in entry.of and entry.of not in RESERVED:
             with at("expect", index, entry.kind, "of"):
                 check(entry.of, True, RESERVED)
+        if isinstance(entry, TwoLeaders):
+            with at("expect", index, entry.kind, "of"):
+                check(entry.of, True)
+                if (rule := apps[entry.of].leader) and rule.lease:
+                    raise Invalid(ONE_HOLDER)
 
 
 def _check_hit(name: str, earlier: Mapping[str, Inject]) -> None:

@@ -32,8 +32,8 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.ranges import DURATION_OR_RANGE, Range, drawn
 from k8slite.lab.targets.apps import App
-from k8slite.lab.targets.notation import TARGET, Target
-from k8slite.lab.targets.tasks import CLUSTER_TASKS, KUBERNETES_TASKS
+from k8slite.lab.targets.notation import TARGET, Host, Named, Pods, Target, parts_of
+from k8slite.lab.targets.tasks import BUILT_IN_TASKS, CLUSTER_TASKS, DRAIN, KUBERNETES_TASKS
 
 __all__ = [
     "Action", "Apply", "Delete", "Heal", "Inject", "Manifests", "Parallel", "Random", "Repeat",
@@ -163,21 +163,40 @@ class Run:
 
     command: Command = option(COMMAND, "a shell command, or a list of arguments")
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
-    background: bool = option(BOOLEAN, "run in the background until the end of the run", False)
+    background: bool = option(
+        BOOLEAN, "continue with the next step; the command gets SIGTERM after the last step", False
+    )
 
 
 @attrs.frozen
 class Maintenance:
     """Run a task of maintenance. The experiment fails if it fails before any fault."""
 
-    task: str = option(NAME, f"a task that `apps` declares, or {', '.join(KUBERNETES_TASKS)}")
+    task: str = option(NAME, f"a task that `apps` declares, or {', '.join(BUILT_IN_TASKS)}")
     app: str = option(NAME, "its application (default: the only one with this task)", "")
-    target: Target | None = option(TARGET, "the pod (default: the leader, or the first)", None)
+    target: Target | None = option(
+        TARGET, "the pod (default: the leader, or the first), or the node to drain", None
+    )
     background: bool = option(
         BOOLEAN, "run in the background; the run still waits for the task to finish", False
     )
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: the task's)", 0.0)
     name: str = option(NAME, "for `wait: {until: {ended: NAME}}`", "")
+    app_only: bool = option(BOOLEAN, "for drain: evict only the application's pods", False)
+
+    def __attrs_post_init__(self) -> None:
+        if self.app_only and self.task != DRAIN:
+            raise Invalid(f"applies only to {DRAIN}", "appOnly")
+        names_pods = all(isinstance(each, Pods) for each in parts_of(self.target))
+        if self.task == DRAIN and not (self.node or names_pods):
+            raise Invalid("must be one node, such as node-1, or a pod on it", "target")
+
+    @property
+    def node(self) -> str:
+        """The name of the node that the target names, or ""."""
+        if isinstance(self.target, Named) and self.target.role == "node":
+            return str(self.target)
+        return self.target.name if isinstance(self.target, Host) else ""
 
     def app_among(self, apps: Collection[App]) -> App | None:
         """The application of the task; None for a task of the cluster. Raises Invalid."""
@@ -185,6 +204,11 @@ class Maintenance:
         if self.app and not named:
             raise Invalid(unknown("application", self.app, [app.name for app in apps]), "app")
         able = [app for app in named if app.task(self.task) or self.task in KUBERNETES_TASKS]
+        if self.task == DRAIN and not able:
+            if self.node and not (self.app or self.app_only):
+                return None
+            if not (able := named):
+                raise Invalid("drain needs a node as its `target`, or an application in `apps`")
         if len(able) > 1:
             raise Invalid(f"'app' is missing: one of {', '.join(app.name for app in able)}")
         if able or (self.task in CLUSTER_TASKS and not self.app):
@@ -192,7 +216,7 @@ class Maintenance:
         if self.task in KUBERNETES_TASKS:
             raise Invalid(f"{self.task} needs an application: declare one in `apps`")
         declared = [task.name for app in named for task in app.maintenance]
-        raise Invalid(unknown("task", self.task, [*declared, *KUBERNETES_TASKS, *CLUSTER_TASKS]))
+        raise Invalid(unknown("task", self.task, [*declared, *BUILT_IN_TASKS]))
 
 
 MAINTENANCE_STEP: Final = record(Maintenance, short="task")

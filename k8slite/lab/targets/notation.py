@@ -176,6 +176,11 @@ def _parse_text(text: str) -> Target:
         return Role(role, which)
     if re.fullmatch(r"[-.a-z0-9]+-(worker|control-plane)[0-9]*", text):  # as kind names nodes
         return Host(text)
+    if "/" in text or "=" in text:
+        raise Invalid(
+            f"unknown target {text!r}: select pods by label or by name, as in "
+            "pods:default/app=web or pod:default/web-0"
+        )
     number = int(which) if re.fullmatch("[1-9][0-9]{0,8}", which) else 1
     known = [str(Role(role, which)) for role in _ELECTED for which in _BY_ELECTION[:2]]
     known += [str(Named(role, number)) for role in _ROLES[:-1]]

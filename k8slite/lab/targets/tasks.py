@@ -16,6 +16,9 @@ ADD, REMOVE, REPLACE = "add-control-plane", "remove-control-plane", "replace-con
 BACKUP: Final = "backup"
 CLUSTER_TASKS: Final = (ADD, REMOVE, REPLACE, BACKUP)
 """The maintenance of k8slite's own control plane."""
+DRAIN: Final = "drain"
+"""It works on a node, so it needs no application, and a search does not use it."""
+BUILT_IN_TASKS: Final = (*KUBERNETES_TASKS, DRAIN, *CLUSTER_TASKS)
 TASK_SECONDS: Final = 120.0
 
 

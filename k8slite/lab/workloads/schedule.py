@@ -19,7 +19,7 @@ import attrs
 import trio
 
 from k8slite.lab.journal import JournalWriter, Op, Unsent
-from k8slite.lab.journal.records import NOT_SENT
+from k8slite.lab.journal.records import NOT_SENT, UNANSWERED
 from k8slite.lab.workloads.workload import Failed, LoadClient, NotSent, Workload
 
 __all__ = ["TIMEOUT", "Sender", "due_times"]
@@ -28,7 +28,7 @@ WAKEUPS_MAX: Final = 100
 """How often a second the sender wakes. At higher rates, several requests are due at once."""
 HELD_SECONDS_MIN: Final = 0.01
 """The least delay that is recorded as held back. Less is the ordinary cost of starting a task."""
-TIMEOUT: Final = "no answer in time"
+TIMEOUT: Final = UNANSWERED
 
 
 def due_times(rate: float, together: int = 1) -> Iterator[float]:

@@ -155,3 +155,12 @@ def test_the_line_that_an_error_quotes_has_no_password(tmp_path, capsys):
     assert main(["chaos", "run", str(file), "--dry-run"]) == 2
     error = capsys.readouterr().err
     assert ("PGPASSWORD: [hidden]" in error, "sesame" in error) == (True, False)
+
+
+def test_each_of_many_keys_is_hidden_as_soon_as_it_is_learned():
+    passwords, rng = Passwords(), random.Random(0)
+    for size in [1200] * 100 + [9000]:
+        key = base64.encodebytes(rng.randbytes(size)).decode()
+        passwords.learn({"kind": "Secret", "stringData": {"tls.key": key}})
+        line = key.split()[3]
+        assert passwords.hide(f"a {line} b {line[:30]}...") == "a [hidden] b [hidden]"

@@ -10,15 +10,15 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import crash_in_app
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.journal import AppState, Journal
-from k8slite.lab.journal.leaders import states_of, successions, time_with
+from k8slite.lab.journal.leaders import is_elected_by_lease, states_of, successions, time_with
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
 
 
 class ApplicationLeader(Checker):
     """Checks that each application that elects a leader has exactly one after healing.
 
-    Two leaders during a partition are only measured: many applications allow that by design, and
-    the checks of their data tell whether it did harm.
+    Two leaders before the end are only reported, because many applications allow that by design.
+    `twoLeaders` in `expect` limits them.
     """
 
     kind = "appLeader"
@@ -41,9 +41,14 @@ class ApplicationLeader(Checker):
             Measurement("two at once", together, "seconds"),
             Measurement("none", time_with(states, journal.duration, several=False), "seconds"),
         ]
+        if is_elected_by_lease(journal, last.app):
+            del measured[1]
+            together = 0.0
         names = " and ".join(pod.partition("/")[2] for pod in last.leaders)
         if len(last.leaders) == 1:
-            return self.conclude(f"{names} is the leader of {last.app} at the end", (), measured)
+            check = self.conclude(f"{names} is the leader of {last.app} at the end", (), measured)
+            caveat = f"{last.app} had two leaders at once for {seconds(together)}"
+            return evolve(check, caveat=caveat if together else "")
         if not last.leaders and any(outage.is_permanent for outage in Outage.entries(journal)):
             return self.skip("the scenario expects an outage until the end")
         if healed is None or not journal.completed or (last.unknown and not last.leaders):

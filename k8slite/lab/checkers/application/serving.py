@@ -76,7 +76,11 @@ class Serving(Checker):
         good = [op.outcome == "ok" for op in after]
         # Journals of earlier releases end soon after the first success.
         if has_recovered(after, load.rate) or (good[-1] and good == sorted(good)):
-            return self.conclude(f"{load.load} succeeds again after healing", (), measured)
+            check = self.conclude(f"{load.load} succeeds again after healing", (), measured)
+            # With one broken replica among several, a streak of successes can be chance.
+            last = good[-streak_of(load.rate) :]
+            caveat = f"requests of {load.load} were still failing at the end"
+            return check if last == sorted(last) else evolve(check, caveat=caveat)
         failed = [op for op in after if op.outcome != "ok"]
         first = ops.index(failed[0])
         while first and ops[first - 1].outcome != "ok":  # the outage may be older than the healing

@@ -60,6 +60,7 @@ class ObjectState(Condition):
     path: str = option(TEXT, "a JSONPath, such as .status.readyReplicas", "", key="jsonPath")
     equals: str | None = option(_SCALAR, "the value at jsonPath", None)
     at_least: int | None = option(integer(0, 10**9), "the minimum value at jsonPath", None)
+    at_most: int | None = option(integer(0, 10**9), "the maximum value at jsonPath", None)
     count: int | None = option(integer(0, 10**6), "how many objects must be in the state", None)
     absent: bool = option(BOOLEAN, "require that no such object exists", False)
 
@@ -73,7 +74,7 @@ class ObjectState(Condition):
             raise Invalid(str(error), "selector") from None
         if self.path and not is_supported(self.path):
             raise Invalid(f"must be a JSONPath such as .status.phase, not {self.path}", "jsonPath")
-        if not self.path and (self.equals is not None or self.at_least is not None):
+        if not self.path and (self.equals, self.at_least, self.at_most) != (None, None, None):
             raise Invalid("'jsonPath' is missing: the field to compare")
         if self.absent and (self.condition or self.path or self.count is not None):
             raise Invalid("an absent object has no condition, field or count", "absent")
@@ -147,7 +148,7 @@ def _state(wanted: ObjectState, obj: Obj) -> tuple[bool, str]:
 
 def _field(wanted: ObjectState, obj: Obj) -> tuple[bool, str]:
     values, unset = find(obj, wanted.path), f"{wanted.path} is not set"
-    if wanted.equals is None and wanted.at_least is None:
+    if wanted.equals is None and wanted.at_least is None and wanted.at_most is None:
         return _compare(wanted, values[-1]) if values else (False, unset)
     results = [_compare(wanted, value) for value in values]
     if _is_left_out(obj, wanted.path):
@@ -178,13 +179,15 @@ def _compare(wanted: ObjectState, value: Any) -> tuple[bool, str]:
     seen = f"{wanted.path} is {text[:100]}"
     if wanted.equals is not None and text != wanted.equals:
         return False, f"{seen}, not {wanted.equals}"
-    if wanted.at_least is None:
+    if wanted.at_least is None and wanted.at_most is None:
         return True, seen
     try:  # labels, quantities and the data of ConfigMaps are always text
         number = quantity.parse(text.strip())
     except ValueError:
         return False, f"{seen}, which is not a number"
-    if number < wanted.at_least:
+    if wanted.at_most is not None and number > wanted.at_most:
+        return False, f"{seen}, not at most {wanted.at_most}"
+    if wanted.at_least is not None and number < wanted.at_least:
         return False, f"{seen}, not at least {wanted.at_least}"
     return True, seen
 

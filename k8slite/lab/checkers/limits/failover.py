@@ -54,6 +54,11 @@ class FailoverTime(Expectation):
             doubt = f"{_sentence(vague)} or less: the leader was not polled often enough to tell"
         if seen and seen[-1] is all_[-1] and not seen[-1].ended:
             doubt = _sentence(seen[-1])
+        for each in seen:
+            # If its successor never served, clients went on waiting through the next failover.
+            served = next((f for f in all_ if f.start >= each.start and f.ended), each)
+            if not each.ended and served.start + served.total - each.start > self.longest:
+                doubt = _sentence(each)
         measured = []
         if slowest := max(seen, key=lambda each: each.total, default=None):
             measured.append(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Sequence
 
 from attrs import frozen
 
@@ -10,6 +11,7 @@ from k8slite.grammar.fields import POSITIVE_DURATION, Invalid, option
 from k8slite.lab.checkers.limits.limit import Limit
 from k8slite.lab.checkers.loads import Scope, errors_text, op_text, too_few
 from k8slite.lab.checkers.windows import due_in, window_text
+from k8slite.lab.journal.records import NOT_SENT, UNANSWERED
 from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
 
 
@@ -44,10 +46,19 @@ class Latency(Limit):
         # Neither timeouts may be left out, nor may quick refusals make slow answers look rare.
         samples = [sorted(op.end - op.t for op in ops)]
         samples.append(sorted(op.end - op.t for op in ops if op.outcome == "ok") or samples[0])
-        measured, found = [], []
+        # A request that was given up shows only a lower bound of its latency.
+        given_up = (UNANSWERED, NOT_SENT)
+        worst = sorted(math.inf if op.error in given_up else op.end - op.t for op in ops)
+        measured, found, doubt = [], [], too_few(ops, where)
         for name, quantile, most in self.quantiles if ops else ():
-            value = max(s[max(0, math.ceil(quantile * len(s) - 1e-9) - 1)] for s in samples)
-            measured.append(Measurement(name, value, "seconds", most))
+            value = max(_at(each, quantile) for each in samples)
+            is_open = value <= most < _at(worst, quantile)
+            measured.append(Measurement(name, value, "seconds", most, ended=not is_open))
+            if is_open:
+                doubt = (
+                    f"{worst.count(math.inf):,} requests of {where} got no answer, so {name} is "
+                    f"unknown: raise the load's `timeout` above {seconds(most)}"
+                )
             if value > most:
                 slow = [op for op in ops if op.end - op.t > most]
                 text = (
@@ -58,4 +69,8 @@ class Latency(Limit):
             text = f"no request of {where} succeeded"
             found.append(Violation(ops[0].end, text, [op_text(ops[0])]))
         claim = f"requests of {where} were fast enough"
-        return self.conclude(claim, found, measured, too_few(ops, where), errors_text(ops))
+        return self.conclude(claim, found, measured, doubt, errors_text(ops))
+
+
+def _at(ordered: Sequence[float], quantile: float) -> float:
+    return ordered[max(0, math.ceil(quantile * len(ordered) - 1e-9) - 1)]

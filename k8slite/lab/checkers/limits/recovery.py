@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_right
 from collections.abc import Sequence
-from itertools import pairwise
+from itertools import groupby, pairwise
 from operator import itemgetter
 from typing import Final
 
@@ -15,7 +15,7 @@ from k8slite.grammar.fields import POSITIVE_DURATION, option
 from k8slite.lab.checkers.limits.limit import Limit
 from k8slite.lab.checkers.loads import SAMPLES_MIN, Scope
 from k8slite.lab.checkers.windows import Interval, due_in, intervals, merged
-from k8slite.lab.journal import Health, Journal, Op
+from k8slite.lab.journal import Health, Journal, Op, Step
 from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
 
 STREAK_SECONDS: Final = 1.0
@@ -45,6 +45,8 @@ class Recovery(Limit):
                 continue
             calm = Interval(part.stop, following.start)
             well, working = _healthy_from(journal, calm), _working_from(scope.ops, calm)
+            if (relapse := _last_relapse(scope, calm)) > working:
+                working = _working_from(scope.ops, Interval(relapse, calm.stop))
             until = min(max(well, working), calm.stop, journal.duration)
             took, ended = until - calm.start, max(well, working) < math.inf
             if ended or took > self.longest:
@@ -68,6 +70,18 @@ def _healthy_from(journal: Journal, calm: Interval) -> float:
     first = max(0, bisect_right(seen, calm.start, key=itemgetter(0)) - 1)
     well = (each.t for each in seen[first:] if not each.problems and each.t < calm.stop)
     return max(calm.start, next(well, math.inf))
+
+
+def _last_relapse(scope: Scope, calm: Interval) -> float:
+    """Find when the last outage began that no later fault or step explains, or else -infinity."""
+    steps = (e.t for e in scope.journal.of(Step) if e.kind in ("run", "apply", "delete"))
+    stop, began = min([calm.stop, *(t for t in steps if t > calm.start)]), -math.inf
+    ops = (op for op in due_in(scope.ops, [calm]) if op.end < stop)
+    for is_ok, same in groupby(ops, key=lambda op: op.outcome == "ok"):
+        times = [op.t for op in same]
+        if not is_ok and len(times) >= SAMPLES_MIN and times[-1] - times[0] >= STREAK_SECONDS:
+            began = times[0]
+    return began
 
 
 def _working_from(ops: Sequence[Op], calm: Interval) -> float:

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
+from attrs import evolve
+
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import Journal, Step
 from k8slite.lab.journal.causes import cause_of
-from k8slite.lab.journal.verdict import Check, Result, Subject, Violation
+from k8slite.lab.journal.fault_records import TaskFailed
+from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Violation
 
 
 class Completion(Checker):
@@ -34,7 +39,21 @@ class Completion(Checker):
             doubt = f"the run was interrupted at {end.t:.1f}s" + (
                 f": {end.detail}" if end.detail else ""
             )
-        return self.conclude("all steps ran, and the journal is complete", failed, doubt=doubt)
+        check = self.conclude("all steps ran, and the journal is complete", failed, doubt=doubt)
+        return evolve(check, caveat="; ".join(dict.fromkeys(_unfinished(journal))))
+
+
+def _unfinished(journal: Journal) -> Iterator[str]:
+    """Describe the steps that have not succeeded, and yet do not fail the run."""
+    for step in journal.of(Step):
+        if step.cause == Cause.STOPPED and step.kind == "run":
+            yield f"the background step `{step.text}` was stopped before it had a result"
+        elif step.cause == Cause.STOPPED:
+            yield f"the steps after `{step.text}` were skipped"
+    errors = {each.id: each.error for each in journal.of(TaskFailed)}
+    for span in journal.faults:
+        if span.fault.id in errors:
+            yield f"`{span.fault.text}` failed ({errors[span.fault.id][:100]})"
 
 
 def _failure(step: Step) -> Violation:

@@ -6,16 +6,16 @@ import contextlib
 import json
 import math
 import shutil
-import signal
 import sys
 import time
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import attrs
 
 from k8slite.grammar.documents import Document
+from k8slite.lab.base.termination import terminating_like_ctrl_c
 from k8slite.lab.checkers.starvation import was_starved
 from k8slite.lab.experiments.comparison.figures import figures_of
 from k8slite.lab.experiments.comparison.page import comparison_page
@@ -102,7 +102,7 @@ class Comparison:
         hint = "" if self.report else "; add --report DIR to get an HTML report"
         say(f"{results.name}: {sizes[0]}, {sizes[1]} of each{hint}")
         self._write(results)  # or one that is killed would seem to have the last one's results
-        with _terminating_like_ctrl_c(), contextlib.ExitStack() as stack:
+        with terminating_like_ctrl_c(), contextlib.ExitStack() as stack:
             series = Series()
             stack.callback(close_with_progress, series)
             try:
@@ -199,12 +199,3 @@ class Comparison:
             if page:
                 print(f"Report: {page.absolute()}")
         sys.stdout.flush()
-
-
-@contextlib.contextmanager
-def _terminating_like_ctrl_c() -> Iterator[None]:
-    before = signal.signal(signal.SIGTERM, signal.default_int_handler)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGTERM, before)

@@ -258,7 +258,9 @@ class Snapshot {
       .slice(0, NODES_MAX)
       .map(({ name, holder }) => [
         el("span", { class: "muted" }, leaseTitle(name)),
-        holder ? this.chip(`lease:${name}`, [], `★ ${holder}`) : muted("nobody"),
+        holder && !this.run.expiries.get(name)?.at(this.time)?.expired
+          ? this.chip(`lease:${name}`, [], `★ ${holder}`)
+          : muted(holder ? `expired (${holder})` : "nobody"),
       ]);
     return (
       rows.length > 0 &&

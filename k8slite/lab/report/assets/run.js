@@ -94,6 +94,7 @@ export class Run {
     this.roles = new Tracks();
     this.samples = new Tracks();
     this.leases = new Tracks();
+    this.expiries = new Tracks();
     this.apps = new Tracks();
     this.appOfLoad = new Map();
     /** By pod, its log lines and events. */
@@ -133,6 +134,8 @@ export class Run {
         return this.#setRole(record);
       case "leaseHeld":
         return this.leases.of(record.lease).states.push({ t: record.t, holder: holderOf(record) });
+      case "leaseExpiry":
+        return this.expiries.of(record.lease).states.push(record);
       case "appState":
         return this.apps
           .of(record.app)

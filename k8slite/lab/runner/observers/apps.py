@@ -14,6 +14,7 @@ import trio
 from k8slite.api import meta
 from k8slite.client.client import Client
 from k8slite.lab.journal import AppState, FaultStarted, JournalWriter, Note
+from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.runner.observers.leadership import Answer, Questioner
 from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.runner.observers.service import ServiceObserver
@@ -204,7 +205,7 @@ class AppObserver:
     async def begin(self, seconds: float) -> None:
         """Wait until the application has pods and, if it elects, one leader. Raises NotReady."""
         if problem := await self.settle(seconds if self._members else 0):
-            raise NotReady(problem)
+            raise NotReady(problem, cause=None if self._members else Cause.BROKEN)
         self._deposed = next(iter(self._leaders()), None)
 
     async def recover(self, seconds: float) -> None:

@@ -15,6 +15,7 @@ from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.journal import JournalWriter, LeaseHeld, Readiness
+from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.runner.observers.pods import PodObserver
 
 __all__ = ["ObjectObserver"]
@@ -47,6 +48,9 @@ class ObjectObserver:
         self._pods = pods
         self._renewed: dict[str, float] = {}
         """When each Lease was last seen to change."""
+        self._expiries: dict[str, float] = {}
+        """When each held Lease runs out, unless it is in `_expired` already."""
+        self._expired: set[str] = set()
         self._skipping: dict[Kind, bool] = {}
         """Whether the changes that are being handled come from a list, which skips some."""
         self.synced = {kind: trio.Event() for kind in (NODES, PODS, LEASES)}
@@ -75,6 +79,10 @@ class ObjectObserver:
                 known[meta.key(obj)] = obj
             handle(old, obj, deleted)
 
+        async def pause() -> None:
+            if kind is KIND["secrets"]:  # a thousand in a row would stall the loads
+                await trio.lowlevel.checkpoint()
+
         while True:
             try:
                 if not version:
@@ -85,6 +93,7 @@ class ObjectObserver:
                         changed(known[key], deleted=True)
                     for obj in page.items:
                         changed(obj, deleted=False)
+                        await pause()
                     self._skipping[kind] = False
                     self.synced[kind].set()
                 with trio.move_on_after(WATCH_SECONDS):
@@ -95,6 +104,7 @@ class ObjectObserver:
                             version = meta.resource_version(obj)
                             if event != "BOOKMARK":
                                 changed(obj, deleted=event == "DELETED")
+                                await pause()
                     await trio.sleep(RETRY_SECONDS)
             except (*REQUEST_ERRORS, trio.TooSlowError) as error:
                 if isinstance(error, ApiError) and error.code == GONE:
@@ -123,7 +133,28 @@ class ObjectObserver:
             ready = Readiness(t, kind, meta.key(obj), "ready", reason, place)
             self._journal.write(ready._replace(state="unready") if reason else ready)
 
+    def note_expired_leases(self) -> None:
+        """Record the Leases that have run out since the last call."""
+        now = self._journal.now()
+        for key in [key for key, t in self._expiries.items() if t < now]:
+            del self._expiries[key]
+            self._expired.add(key)
+            self._journal.write(LeaseExpiry(now, key, True))
+
+    def _note_renewal(self, lease: Obj, *, is_new: bool, deleted: bool) -> None:
+        key, spec, t = meta.key(lease), lease.get("spec") or {}, self._journal.now()
+        if key in self._expired:
+            self._expired.remove(key)
+            self._journal.write(LeaseExpiry(t, key, False))
+        self._expiries.pop(key, None)
+        if spec.get("holderIdentity") and spec.get("leaseDurationSeconds") and not deleted:
+            if is_new and spec.get("renewTime"):
+                t = self._pods.time_of(spec["renewTime"])
+            self._expiries[key] = t + spec["leaseDurationSeconds"]
+
     def _lease(self, old: Obj | None, lease: Obj, deleted: bool) -> None:
+        if deleted or old is None or old.get("spec") != lease.get("spec"):
+            self._note_renewal(lease, is_new=old is None, deleted=deleted)
         key, t, skipping = meta.key(lease), self._journal.now(), self._skipping[LEASES]
         silence, self._renewed[key] = t - self._renewed.get(key, t), t
         holder, transitions = _term(lease)

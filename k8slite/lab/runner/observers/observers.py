@@ -139,7 +139,7 @@ class Observers:
 
         Raises Invalid for a condition on objects that cannot exist, and WorldError.
         """
-        with trio.move_on_after(SETTLE_SECONDS):
+        with trio.move_on_after(SURVEY_SECONDS):
             for synced in list(self._objects.synced.values()):
                 await synced.wait()
         if scenario is not None:
@@ -275,6 +275,7 @@ class Observers:
         while True:
             await trio.sleep(stretched(STATUS_SECONDS))
             await self._sample()
+            self._objects.note_expired_leases()
 
     async def _keep_hearing(self, collect: Callable[[], list[Report]]) -> None:
         try:

@@ -156,10 +156,12 @@ class ProcessWorld:
             "PATH": f"{os.environ.get('PATH', os.defpath)}:{Path(sys.executable).parent}",
         }
 
-    async def run_command(self, command: Command, directory: str) -> CommandResult:
+    async def run_command(
+        self, command: Command, directory: str, stop: trio.Event | None = None
+    ) -> CommandResult:
         began = self.host.now()
         try:
-            return await run_command(command, directory, self._environment())
+            return await run_command(command, directory, self._environment(), stop)
         finally:
             self.command_times.append((began, self.host.now()))
 

@@ -131,7 +131,9 @@ class SimWorld:
         self._services[namespace, name, port] = connect
         return connect
 
-    async def run_command(self, command: Command, directory: str) -> CommandResult:
+    async def run_command(
+        self, command: Command, directory: str, stop: trio.Event | None = None
+    ) -> CommandResult:
         raise WorldError(NOT_SIMULATED)
 
 

@@ -40,8 +40,9 @@ class World:
     async def faults(self, since, evidence):
         return []
 
-    async def run_command(self, command, directory):
-        await trio.sleep(len(command))
+    async def run_command(self, command, directory, stop=None):
+        with trio.move_on_after(len(command)):
+            await (trio.Event() if stop is None else stop).wait()
         if command == "bug":
             raise RuntimeError
         return CommandResult(int(command == "false"), "first\nlast\n")
@@ -94,6 +95,14 @@ async def test_parallel_waits_for_its_longest_branch(world, autojump_clock):
 async def test_a_command_in_the_background_ends_with_the_steps(world, autojump_clock):
     events = await world.run({"run": {"command": "x" * 99, "background": True}}, pause(1))
     assert (events, world.errors) == ([(0, "+node-1"), (0, "-node-1")], [])
+
+
+@pytest.mark.parametrize("last", ["1s", {"until": "healthy", "timeout": "1s", "orStop": True}])
+async def test_a_background_command_that_fails_when_it_is_stopped_counts(
+    last, world, autojump_clock
+):
+    await world.run({"run": {"command": "false", "background": True}}, {"wait": last})
+    assert (world.errors, trio.current_time()) == (["exit code 1: last"], 1)
 
 
 async def test_a_wait_ends_when_its_condition_holds(world, autojump_clock):
