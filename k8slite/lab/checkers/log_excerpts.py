@@ -8,6 +8,7 @@ from operator import itemgetter
 from typing import Final
 
 from k8slite.lab.checkers.crashes import STOP_SIGNALS, log_of
+from k8slite.lab.checkers.diagnosis.restarts import PROBE_KILL
 from k8slite.lab.checkers.fatal_errors import fatal_lines
 from k8slite.lab.journal import Journal, LogLine, PodEvent
 from k8slite.lab.journal.cluster_records import ContainerExit
@@ -36,10 +37,22 @@ def log_excerpt(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
         (each for each in died if each.t >= t - SECONDS_BEFORE), died[-1] if died else None
     )
     words = _last_words(journal, crash) if crash else []
+    kills = _probe_kills(journal, t) if subject is Subject.APPLICATION else []
+    words = [*kills, *words[len(kills) - LINES :]]
     # A crash long before may be unrelated, so the lines of the violation's time fill the rest.
     is_near = crash is not None and crash.t >= t - SECONDS_BEFORE
     others = [] if is_near else [line for line in _lines(journal, t, subject) if line not in words]
     return sorted([*words, *_nearest(others, t, LINES - len(words))], key=itemgetter(0))
+
+
+def _probe_kills(journal: Journal, t: float) -> list[LogLine]:
+    """The Events of the nearest kill for a failed probe, which a busy log would displace."""
+    events = sorted(journal.of(PodEvent), key=lambda each: abs(each.t - t))
+    for kill in events:
+        if match := PROBE_KILL.match(kill.text):
+            why = [e for e in events if e.pod == kill.pod and e.text.lower().startswith(match[2])]
+            return [LogLine(e.t, e.pod, f"{e.reason}: {e.text}") for e in (*why[:1], kill)]
+    return []
 
 
 def _crashes(journal: Journal) -> list[ContainerExit]:

@@ -17,7 +17,15 @@ from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.journal import Health, Journal, ProcessorTime, Step
 from k8slite.lab.journal.causes import cause_of
 from k8slite.lab.journal.fault_records import NeverServed
-from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject, seconds
+from k8slite.lab.journal.verdict import (
+    Cause,
+    Check,
+    Measurement,
+    Result,
+    Subject,
+    Violation,
+    seconds,
+)
 
 __all__ = ["unless_starved", "was_starved"]
 
@@ -60,7 +68,8 @@ def unless_starved(check: Check, journal: Journal) -> Check:
             is_mistake |= any(cause_of(step) is Cause.BROKEN for step in journal.of(Step))
         cause = None if is_mistake else _notable(journal, 0.0, journal.duration)
     elif check.result is Result.FAIL and check.violation is not None:
-        cause = _cause(check, check.violation.t, journal)
+        is_explained = _fails_at_any_speed(check, check.violation)
+        cause = None if is_explained else _cause(check, check.violation.t, journal)
     else:
         cause = None
     if cause is None:
@@ -72,6 +81,17 @@ def unless_starved(check: Check, journal: Journal) -> Check:
 def was_starved(journal: Journal) -> bool:
     """Whether the run lacked CPUs for more than a moment."""
     return _notable(journal, 0.0, journal.duration) is not None
+
+
+def _fails_at_any_speed(check: Check, violation: Violation) -> bool:
+    """Whether a cause that has nothing to do with speed is enough to fail the check."""
+    counts = [each.requests for each in violation.diagnoses if not each.depends_on_speed]
+    if not counts:
+        return False
+    share = max(counts) / len(violation.requests) if violation.requests else 1.0
+    missed = (each for each in check.measurements if not each.holds and each.unit != "count")
+    # Whatever has caused an outage, a busy machine makes it longer.
+    return all(each.unit == "share" and share * each.value > (each.limit or 0) for each in missed)
 
 
 def _cause(check: Check, t: float, journal: Journal) -> Starvation | None:

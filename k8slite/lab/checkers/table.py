@@ -29,6 +29,7 @@ from k8slite.lab.checkers.limits.failover import FailoverTime
 from k8slite.lab.checkers.limits.latency import Latency
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.limits.recovery import Recovery
+from k8slite.lab.checkers.limits.restarts import Restarts
 from k8slite.lab.checkers.limits.two_leaders import TwoLeaders
 from k8slite.lab.checkers.limits.write_gap import WriteGap
 from k8slite.lab.checkers.operators.oracles import Oracles
@@ -71,6 +72,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         TwoLeaders,
         Latency,
         Errors,
+        Restarts,
         Outage,
         ObjectState,
         HttpProbe,

@@ -14,6 +14,8 @@ from k8slite.lab.base.user_code import error_text, place_of
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.crashes import crashes
+from k8slite.lab.checkers.diagnosis.explaining import diagnosed
+from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.checkers.leniencies import leniencies
@@ -59,7 +61,8 @@ def _judge(journal: Journal) -> Verdict:
     began = not run.always or journal.phase("steps") is not None
     saw_data, caveats = False, []
     for checker in checkers:
-        made = [unless_starved(check, journal) for check in _checks_of(checker, journal)]
+        made = [diagnosed(check, journal) for check in _checks_of(checker, journal)]
+        made = [unless_starved(check, journal) for check in made]
         made = [unless_injector_failed(check, checker, journal) for check in made]
         if doubt and not checker.safety:
             made = [_doubted(check, doubt, cause) for check in made]
@@ -81,6 +84,9 @@ def _judge(journal: Journal) -> Verdict:
     if all(c.result is Result.PASS and c.subject is Subject.RUN for c in answers):
         checks.append(_unjudged("checks", "nothing was checked"))
     checks = [_in_context(journal, check) for check in _named_apart(checks)]
+    quoted = {e.pod for e in journal.derived(crashes) if any(e.text in c.text for c in checks)}
+    restarts = (each for each in journal.derived(unrequested_restarts) if each.pod not in quoted)
+    caveats += [each.text for each in causes_of(restarts)]
     caveats += _unchecked(journal, saw_data) if run.always and began else ()
     if limit := run.about.get(MACHINE_LIMIT):
         caveats.append(str(limit))
@@ -227,4 +233,4 @@ def _in_context(journal: Journal, check: Check) -> Check:
     recent = [e for e in steps[-1:] if t - e.end < FAULT_LINGERS]
     faults = [*faults, *running] or [f"the step `{e.text}`, ended at {e.end:.2f}s" for e in recent]
     logs = log_excerpt(journal, t, check.subject)
-    return evolve(check, violation=evolve(check.violation, faults=faults, logs=logs))
+    return evolve(check, violation=evolve(check.violation, faults=faults, logs=logs, requests=()))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from operator import itemgetter
 from typing import Final, NamedTuple
 
@@ -22,10 +22,12 @@ from k8slite.grammar.fields import (
     unknown,
 )
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import FaultSpan, Journal, Op
+from k8slite.lab.journal import FaultSpan, Journal, Op, Readiness
 
 LEAD_SECONDS: Final = 1.0
 """How long before the first step the windows begin. Earlier, the cluster may still be settling."""
+PROPAGATION_SECONDS: Final = 3.0
+"""How long the proxies get to stop sending requests to a pod that is no longer ready."""
 
 
 @frozen(kw_only=True)
@@ -44,7 +46,7 @@ class Span:
 
 
 Window = str | Span
-_WORDS: Final = choice("before", "during", "after", "always")
+_WORDS: Final = choice("before", "during", "after", "always", "noticed")
 _SPAN: Final = record(Span)
 WINDOW: Final = Type(
     lambda value: (_SPAN if isinstance(value, Mapping) else _WORDS).read(value),
@@ -52,7 +54,7 @@ WINDOW: Final = Type(
     lambda window: window if isinstance(window, str) else _SPAN.write(window),
 )
 WINDOW_HELP: Final = (
-    "before, during or after the faults, always, {fault: NAME} or {from: 2s, to: 8s}"
+    "before, during or after the faults, always, noticed, {fault: NAME} or {from: 2s, to: 8s}"
 )
 
 
@@ -83,6 +85,8 @@ def intervals(journal: Journal, window: Window, *, strict: bool = False) -> list
     begin = journal.phase("steps")
     if begin is None:
         return []
+    if window == "noticed":
+        return merged(_noticed(journal))
     spans = [_lasting(journal, fault, strict) for fault in journal.faults]
     recovery = _recovery(journal)
     first = min((span.start for span in spans), default=begin)
@@ -100,6 +104,19 @@ def intervals(journal: Journal, window: Window, *, strict: bool = False) -> list
         return merged(span for f, span in named if window.fault in (f.fault.name, f.fault.kind))
     stop = math.inf if window.stop is None else begin + window.stop
     return merged([Interval(begin + window.start, stop)])
+
+
+def _noticed(journal: Journal) -> Iterator[Interval]:
+    """Yield the rest of each fault after Kubernetes has taken its pods out of their Services."""
+    for fault in journal.faults:
+        stop, aims = _lasting(journal, fault, True).stop, fault.fault.aims
+        hit = [e for e in journal.of(Readiness) if e.kind == "pod" and {e.name, e.place} & aims]
+        before = {each.name: each.state for each in hit if each.t <= fault.start}
+        lost = {
+            e.name: e.t for e in reversed(hit) if fault.start < e.t < stop and e.state != "ready"
+        }
+        if times := [t for pod, t in lost.items() if before.get(pod) == "ready"]:
+            yield Interval(max(times) + PROPAGATION_SECONDS, stop)
 
 
 def _recovery(journal: Journal) -> float:
@@ -149,6 +166,8 @@ def due_in(ops: Sequence[Op], parts: Iterable[Interval]) -> list[Op]:
 
 def window_text(window: Window) -> str:
     """A window as the end of a sentence, such as " during the faults"; "" for the whole run."""
+    if window == "noticed":
+        return " after Kubernetes noticed the fault"
     if isinstance(window, str):
         return "" if window == "always" else f" {window} the faults"
     if window.fault:

@@ -9,6 +9,7 @@ from typing import Any, Final
 from k8slite.lab import journal as r
 from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.journal.failovers import failovers
+from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.journal.verdict import Check, Failover
 from k8slite.lab.report.calls import Lanes
 from k8slite.lab.report.requests import Requests
@@ -105,6 +106,8 @@ def _still_true(records: Iterable[r.Record]) -> list[r.Record]:
                 last.pop((record.kind, record.name), None)
             case r.Readiness():
                 last[record.kind, record.name] = record
+            case ServiceEndpoints():
+                last[ServiceEndpoints, record.service] = record
             case r.Health():
                 last[r.Health] = record
             case r.FaultStarted():

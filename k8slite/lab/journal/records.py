@@ -53,6 +53,14 @@ from k8slite.lab.journal.operator_records import (
     OperatorRequest,
 )
 from k8slite.lab.journal.realism_records import ApiClients, ClusterSettings, VolumeMoved
+from k8slite.lab.journal.service_records import (
+    ContainerRestarted,
+    DrainBlocked,
+    PodStopped,
+    PodTerminating,
+    ServiceEndpoints,
+    Unschedulable,
+)
 
 VERSION: Final = 1
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
@@ -430,4 +438,10 @@ Record = (
     | StepStarted
     | TaskFailed
     | LeaseExpiry
+    | ServiceEndpoints
+    | PodTerminating
+    | PodStopped
+    | ContainerRestarted
+    | Unschedulable
+    | DrainBlocked
 )

@@ -2,9 +2,72 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Sequence
+from typing import Final, NamedTuple
 
 REFUSED: Final = "Connection refused"
 LOST: Final = "connection lost"
 STATUS: Final = "status "
 """The errors of the `http` load. `STATUS` is followed by the status code."""
+
+
+class ServiceEndpoints(NamedTuple):
+    """A Service was first seen, or its ready endpoints changed. Names are NAMESPACE/NAME."""
+
+    t: float
+    service: str
+    ready: int
+    pods: Sequence[str] = ()
+    """The ready pods. A very large Service lists none."""
+    unprobed: Sequence[str] = ()
+    """The ready pods that have no readiness or startup probe that connects to a port."""
+
+
+class PodTerminating(NamedTuple):
+    """A pod was deleted or evicted, and its grace period has begun."""
+
+    t: float
+    pod: str
+    pre_stop: bool = False
+    """Whether it has a preStop hook."""
+    evicted: bool = False
+    budgets: Sequence[str] = ()
+    """The PodDisruptionBudgets that cover it."""
+
+
+class PodStopped(NamedTuple):
+    """The containers of a terminating pod have ended. `code` is their highest exit code."""
+
+    t: float
+    pod: str
+    code: int = 0
+
+
+class ContainerRestarted(NamedTuple):
+    """A container has started again, after an exit with this code and reason."""
+
+    t: float
+    pod: str
+    container: str
+    code: int = 0
+    reason: str = ""
+
+
+class Unschedulable(NamedTuple):
+    """The scheduler has found no node for a pod."""
+
+    t: float
+    pod: str
+    text: str
+    siblings: Sequence[str] = ()
+    """The latest pods of the same workload, including those that it replaces."""
+
+
+class DrainBlocked(NamedTuple):
+    """A drain has failed while a budget allowed no eviction of this pod on the cordoned node."""
+
+    t: float
+    pod: str
+    budget: str
+    healthy: int = 0
+    required: int = 0

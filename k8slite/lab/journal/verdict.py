@@ -7,11 +7,13 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import Any, Final, Literal, NamedTuple
 
-from attrs import frozen
+from attrs import field, frozen
 
 from k8slite.lab.journal.anomaly import Anomaly
 from k8slite.lab.journal.cluster_records import LogLine
+from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.leniency import Leniency
+from k8slite.lab.journal.records import Op
 from raftkv.base.version import VERSION
 
 __all__ = [
@@ -174,6 +176,12 @@ class Violation:
     """Its kind, which becomes the cause of the check that it fails."""
     anomaly: Anomaly | None = None
     """The transactions that prove it, if it is about isolation."""
+    requests: Sequence[Op] = field(default=(), eq=False, repr=False)
+    """The requests that failed or were too slow. `judge` turns them into `diagnoses`."""
+    pods: Sequence[str] = ()
+    """The pods that it is about, as NAMESPACE/NAME."""
+    diagnoses: Sequence[Diagnosis] = ()
+    """Its causes, the most important first. Empty unless the journal has evidence for any."""
 
 
 class Mark(NamedTuple):
@@ -303,7 +311,12 @@ class Verdict:
     def headline(self) -> str:
         """The reason together with its subject and the caveats."""
         if (check := self.decisive) is not None:
-            return "; ".join([f"{self.reason} (a check of {check.subject.words})", *self.caveats])
+            found = [each.text for each in check.violation.diagnoses] if check.violation else []
+            causes = [f"cause: {text}" for text in found if text not in check.text]
+            caveats = [each for each in self.caveats if each not in found]
+            return "; ".join(
+                [f"{self.reason} (a check of {check.subject.words})", *causes, *caveats]
+            )
         passed = {each.subject for each in self.checks if each.result is Result.PASS}
         subjects = " and ".join(each.words for each in Subject if each in passed - {Subject.RUN})
         summary = f"{self.reason} for {subjects or Subject.RUN.words}"
@@ -364,6 +377,7 @@ def _check_json(check: Check) -> dict[str, Any]:
             "faults": list(violation.faults),
             "logs": [line._asdict() for line in violation.logs],
             "repeat": violation.repeat,
+            "diagnoses": [each.to_json() for each in violation.diagnoses],
             "anomaly": violation.anomaly and violation.anomaly.to_json(),
         },
     }

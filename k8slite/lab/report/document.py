@@ -157,6 +157,10 @@ def _violation(journal: Journal, check: Check, violation: Violation, *, is_first
         "section",
         tag("h2", title),
         tag("p", violation.text),
+        [
+            tag("p", tag("strong", f"Cause: {each.text}. "), each.fix and f"Usual fix: {each.fix}.")
+            for each in violation.diagnoses
+        ],
         when,
         code("\n".join(violation.details)) if violation.details else None,
         logs if violation.logs else None,

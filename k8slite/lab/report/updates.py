@@ -10,6 +10,7 @@ from k8slite.lab import journal as records
 from k8slite.lab.journal import Journal, LogLine, Member, Record
 from k8slite.lab.journal.causes import up_to_date
 from k8slite.lab.journal.component_records import LeaseExpiry
+from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.journal.verdict import Failover, Verdict
 from k8slite.lab.report.calls import Lanes
 from k8slite.lab.report.requests import Requests
@@ -30,6 +31,7 @@ DRAWN: Final[tuple[type[Record], ...]] = (
     records.LoadStarted,
     records.Member,
     records.Readiness,
+    ServiceEndpoints,
     records.PodEvent,
     records.Health,
     records.ProcessorTime,

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from k8slite.grammar.fields import Invalid, at, unknown
 from k8slite.lab import checkers as judging
 from k8slite.lab.checkers.limits.failover import FailoverTime
+from k8slite.lab.checkers.limits.restarts import Restarts
 from k8slite.lab.checkers.limits.two_leaders import ONE_HOLDER, TwoLeaders
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import targets_of
@@ -106,6 +107,9 @@ def _check_apps(scenario: Scenario) -> None:
         if isinstance(entry, FailoverTime) and "/" not in entry.of and entry.of not in RESERVED:
             with at("expect", index, entry.kind, "of"):
                 check(entry.of, True, RESERVED)
+        if isinstance(entry, Restarts) and entry.of:
+            with at("expect", index, entry.kind, "of"):
+                check(entry.of, False)
         if isinstance(entry, TwoLeaders):
             with at("expect", index, entry.kind, "of"):
                 check(entry.of, True)

@@ -41,9 +41,9 @@ RESERVED: Final = ("raft", "scheduler", "controller-manager")
 SELECTIONS: Final = ("app", "leader", "follower", "followers")
 OF_LEADER: Final = SELECTIONS[1:]
 """The selections that need a rule for finding the leader."""
-OTHER_SELECTIONS: Final = ("any", "minority", "majority", "hit")
+OTHER_SELECTIONS: Final = ("any", "minority", "majority", "hit", "node-of", "zone-of")
 """A minority includes the leader, and a majority leaves it out. `hit` names a step instead of an
-application, and stands for the pods that it has hit."""
+application, and stands for the pods that it has hit. The last two stand for nodes."""
 RANKED: Final = "ranked"
 """The selection of all pods of an application: the leader first, and the others shuffled."""
 _WAYS: Final = ("exec", "label", "lease", "http")

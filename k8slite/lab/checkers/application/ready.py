@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.checkers.crashes import Crash, crashes
-from k8slite.lab.journal import Journal, WorkloadState
+from k8slite.lab.checkers.crashes import crashes
+from k8slite.lab.journal import Journal, Readiness, WorkloadState
 from k8slite.lab.journal.causes import cause_of
 from k8slite.lab.journal.fault_records import NeverServed
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
@@ -44,9 +44,11 @@ class ApplicationReady(Checker):
             first, latest = (bad or history)[0], (bad or history)[-1]
             text = f"{name} {how} {waited} after healing: {latest.problem}"
             cause = cause_of(latest)
-            if crash := _crash_of(journal, name):
+            pattern = _pod_pattern(name)
+            pods = sorted({e.name for e in journal.of(Readiness) if pattern.fullmatch(e.name)})
+            for crash in [e for e in journal.derived(crashes) if pattern.fullmatch(e.pod)][:1]:
                 text, cause = f"{text}; {crash.text}", Cause.BROKEN
-            found.append(Violation(first.t, text, [HINT], cause=cause))
+            found.append(Violation(first.t, text, [HINT], cause=cause, pods=pods))
         if histories:
             ready = sum(history[-1].state == "ready" for history in histories.values())
             measured = [Measurement("ready", ready, limit=len(histories), at_least=True)]
@@ -63,10 +65,9 @@ def _never_served(journal: Journal, record: NeverServed) -> Violation:
     return Violation(record.end, text)
 
 
-def _crash_of(journal: Journal, workload: str) -> Crash | None:
-    """The crash of a pod that is named after a workload, such as `deployment/web in shop`."""
+def _pod_pattern(workload: str) -> re.Pattern[str]:
+    """Match the pods that are named after a workload, such as `deployment/web in shop`."""
     label, _, namespace = workload.partition(" in ")
     kind, _, name = label.partition("/")
     suffix = {"pod": "", "statefulset": r"-\d+", "deployment": r"-\w+-\w{5}"}.get(kind, "-.+")
-    pattern = re.escape(f"{namespace or 'default'}/{name}") + suffix
-    return next((e for e in journal.derived(crashes) if re.fullmatch(pattern, e.pod)), None)
+    return re.compile(re.escape(f"{namespace or 'default'}/{name}") + suffix)

@@ -91,7 +91,9 @@ class Serving(Checker):
         if cause is None and _failed_after_stop(journal, load, after):
             doubt = f"it had recovered, but its very last requests failed: {explanation}"
             return self.conclude("", (), measured, doubt)
-        violation = Violation(ops[first].end, text, [op_text(ops[first])], cause=cause)
+        violation = Violation(
+            ops[first].end, text, [op_text(ops[first])], cause=cause, requests=failed
+        )
         check = self.conclude("", [violation], measured)
         if not journal.completed or any(each.problems for each in journal.of(Health)[-1:]):
             why = f"{text}; but the cluster itself had not recovered"

@@ -21,7 +21,7 @@ from k8slite.lab.checkers.windows import (
     intervals,
     window_text,
 )
-from k8slite.lab.journal import Journal, Probe
+from k8slite.lab.journal import Journal, Op, Probe
 from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
 
 STALL_SECONDS: Final = 1.0
@@ -104,8 +104,15 @@ class Condition(Expectation):
             )
         if wrong[-1].seen != wrong[0].seen:
             details += f"The last probe, at {wrong[-1].t:.3f}s: {wrong[-1].seen}".splitlines()
-        check = self.conclude("", [Violation(wrong[0].t, f"{what}: {first}", details)], measured)
+        violation = Violation(
+            wrong[0].t, f"{what}: {first}", details, requests=self._requests(wrong)
+        )
+        check = self.conclude("", [violation], measured)
         return evolve(check, timed=all(each.seen.startswith(NO_ANSWER) for each in wrong))
+
+    def _requests(self, probes: Sequence[Probe]) -> Sequence[Op]:
+        """The failed probes as requests to a Service, if that is what they are."""
+        return ()
 
     def _missed_faults(self, journal: Journal, probes: Sequence[Probe]) -> bool:
         """Whether the window has a fault, and all probes came before the first."""

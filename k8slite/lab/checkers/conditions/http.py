@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+from collections.abc import Sequence
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -11,6 +12,7 @@ from attrs import frozen
 
 from k8slite.grammar.fields import TEXT, Invalid, Type, integer, matching, option, shown
 from k8slite.lab.checkers.conditions.condition import Condition
+from k8slite.lab.journal import Op, Probe
 
 
 def _read_url(value: Any) -> str:
@@ -55,6 +57,14 @@ class HttpProbe(Condition):
             raise Invalid("needs either a service or a url")
         if self.url and self.path != "/":
             raise Invalid("put the path in the url", "path")
+
+    def _requests(self, probes: Sequence[Probe]) -> Sequence[Op]:
+        name = self.service.partition(":")[0]
+        service = name if "/" in name else f"default/{name}"
+        return [
+            Op(each.t, each.began or each.t, each.t, service, "request", "fail", error=each.seen)
+            for each in (probes if name else ())
+        ]
 
     @property
     def sees_data(self) -> bool:

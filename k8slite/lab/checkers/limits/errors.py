@@ -27,5 +27,7 @@ class Errors(Limit):
         )
         text, found = f"{len(failed):,} of {len(ops):,} requests of {where} failed", []
         if measured and not measured[0].holds:
-            found.append(Violation(failed[0].end, text, [op_text(op) for op in failed[:3]]))
+            found.append(
+                Violation(failed[0].end, text, [op_text(op) for op in failed[:3]], requests=failed)
+            )
         return self.conclude(text, found, measured, too_few(ops, where))

@@ -64,7 +64,11 @@ class Latency(Limit):
                 text = (
                     f"{len(slow):,} of {len(ops):,} requests of {where} took over {seconds(most)}"
                 )
-                found.append(Violation(slow[0].t + most, text, [op_text(op) for op in slow[:3]]))
+                found.append(
+                    Violation(
+                        slow[0].t + most, text, [op_text(op) for op in slow[:3]], requests=slow
+                    )
+                )
         if ops and all(op.outcome != "ok" for op in ops):
             text = f"no request of {where} succeeded"
             found.append(Violation(ops[0].end, text, [op_text(ops[0])]))

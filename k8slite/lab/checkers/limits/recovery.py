@@ -56,7 +56,9 @@ class Recovery(Limit):
                 text = f"{what} for {seconds(took)} after healing at {calm.start:.2f}s"
                 if not ended:
                     text += ", and was not seen to recover"
-                found.append(Violation(calm.start + self.longest, text))
+                late = due_in(scope.ops, [Interval(calm.start + self.longest, until)])
+                failed = [op for op in late if op.outcome != "ok"]
+                found.append(Violation(calm.start + self.longest, text, requests=failed))
         if not times:
             return self.conclude("", doubt="no complete recovery from a fault was observed")
         took, ended = max(times)

@@ -58,9 +58,8 @@ class WriteGap(Limit):
                 doubt = f"{without}, but the runner held requests back: {HELD_BACK_REMEDY}"
                 continue
             if _waited(writes, gap) > self.longest:
-                found.append(
-                    Violation(gap.start + self.longest, f"{without}, from {gap.start:.2f}s")
-                )
+                text, waiting = f"{without}, from {gap.start:.2f}s", due_in(writes, [gap])
+                found.append(Violation(gap.start + self.longest, text, requests=waiting))
                 is_timed = not self._was_refused(scope, gap)
                 break
             doubt = f"{without}, but too few were due to show a gap; raise the rate"

@@ -4,7 +4,7 @@ import { applicationRows } from "./application.js";
 import { BarRow, failoverRows, trackRow } from "./bars.js";
 import { byName, count, moment, some } from "./basics.js";
 import { LatencyRow, RateRow } from "./charts.js";
-import { leaseTitle } from "./names.js";
+import { leaseTitle, podName } from "./names.js";
 import { Row } from "./row.js";
 import { SILENT } from "./run.js";
 import { StarvationRow } from "./starvation.js";
@@ -13,6 +13,7 @@ import { faultTitle, isPause } from "./story.js";
 const GROUP_GAP = 10;
 const LANES_MAX = 8;
 const LEASES_MAX = 16;
+const SERVICES_MAX = 16;
 /** Above so many, nodes or pods share a row that counts them. */
 const OWN_ROWS_MAX = 8;
 
@@ -219,6 +220,24 @@ function readinessRows(run, label, tracks) {
   });
 }
 
+/** Show the ready endpoints of the Services. Of many, those that changed most are shown. */
+function serviceRows(run) {
+  const tracks = run.services.sorted;
+  if (tracks.length > SERVICES_MAX)
+    tracks.sort((a, b) => b.states.length - a.states.length).length = SERVICES_MAX;
+  return tracks.map((track) => {
+    const look = ({ ready, pods }) => ({
+      style: ready ? "tint" : "stripes",
+      colour: ready ? "pass" : "fail",
+      labels: [ready ? `${ready} ready` : "no ready endpoint", `${ready}`],
+      lines: [`Ready endpoints of ${track.name}: ${ready}`, some(pods.map(podName))],
+    });
+    return trackRow(run, `Service ${podName(track.name)}`, track, look, {
+      hint: `The ready endpoints of the Service ${track.name}.`,
+    });
+  });
+}
+
 function healthRows(run) {
   const look = ({ problems }) =>
     problems.length
@@ -247,6 +266,7 @@ export function rowsOf(run) {
       .map((load) => [new LatencyRow(run, load), new RateRow(run, load)]);
   const groups = [
     faultRows(run),
+    serviceRows(run),
     ...run.appNames.flatMap((app) => [...applicationRows(run, app), ...loadRows(app)]),
     [
       ...run.roles.sorted.map((track) => memberRow(run, track)),

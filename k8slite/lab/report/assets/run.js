@@ -101,6 +101,7 @@ export class Run {
     this.podLines = new Tracks();
     this.nodes = new Tracks();
     this.pods = new Tracks();
+    this.services = new Tracks();
     this.components = new Tracks();
     this.health = new Track("health");
     this.processorTimes = [];
@@ -148,6 +149,8 @@ export class Run {
         return this.podLines.of(record.source.split("/", 2).join("/")).states.push(record);
       case "readiness":
         return this[`${record.kind}s`].of(record.name).states.push(record);
+      case "serviceEndpoints":
+        return this.services.of(record.service).states.push({ pods: [], ...record });
       case "health":
         return this.health.states.push({ problems: [], ...record });
       case "processorTime":

@@ -110,6 +110,10 @@ def violation_lines(violation: Violation, width: int | None = None) -> Iterator[
     yield f"First violation, at {violation.t:.3f}s: {printable(violation.text)}"
     details = (line for each in violation.details for line in each.splitlines())
     yield from (f"    {printable(line)[:width]}" for line in details)
+    for diagnosis in violation.diagnoses:
+        yield f"  Cause: {printable(diagnosis.text)}"
+        if diagnosis.fix:
+            yield f"    Usual fix: {printable(diagnosis.fix)}"
     if violation.faults:
         yield "  Faults:"
         yield from (f"    {printable(line)[:width]}" for line in violation.faults)

@@ -9,13 +9,14 @@ from typing import Final, Literal
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import KIND, LEASES, NODES, PODS, Kind
+from k8slite.api.kinds import ENDPOINT_SLICES, KIND, LEASES, NODES, PODS, Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.journal import JournalWriter, LeaseHeld, Readiness
 from k8slite.lab.journal.component_records import LeaseExpiry
+from k8slite.lab.runner.observers.availability import SLICES, ZONE, AvailabilityObserver
 from k8slite.lab.runner.observers.pods import PodObserver
 
 __all__ = ["ObjectObserver"]
@@ -28,7 +29,7 @@ LIST_SECONDS: Final = 30.0
 GONE: Final = 410
 ACCOUNT_TOKEN: Final = "kubernetes.io/service-account-token"
 """The type of the Secrets that are not hidden, as they also hold their namespace's name."""
-ZONE: Final = "topology.kubernetes.io/zone"
+BUDGETS: Final = KIND["poddisruptionbudgets.policy"]
 ELECTIONS: Final = {
     "labels": "!apiserver.kubernetes.io/identity",
     "fields": "metadata.namespace!=kube-node-lease",
@@ -53,12 +54,21 @@ class ObjectObserver:
         self._expired: set[str] = set()
         self._skipping: dict[Kind, bool] = {}
         """Whether the changes that are being handled come from a list, which skips some."""
-        self.synced = {kind: trio.Event() for kind in (NODES, PODS, LEASES)}
+        self.availability = AvailabilityObserver(journal, pods)
+        self.synced = {
+            kind: trio.Event() for kind in (NODES, PODS, LEASES, ENDPOINT_SLICES, BUDGETS)
+        }
 
     def start(self, nursery: trio.Nursery) -> None:
         nursery.start_soon(self._follow, NODES, self._node, {})
         nursery.start_soon(self._follow, PODS, self._pod, {})
         nursery.start_soon(self._follow, LEASES, self._lease, ELECTIONS)
+        nursery.start_soon(self._follow, BUDGETS, self.availability.saw_budget, {})
+        nursery.start_soon(self._follow_endpoints)
+
+    async def _follow_endpoints(self) -> None:
+        await self.synced[PODS].wait()  # their records tell which pods have probes
+        await self._follow(ENDPOINT_SLICES, self.availability.saw_slice, SLICES)
 
     async def learn_secrets(self) -> None:
         """Watch all Secrets, including any that commands create, so the journal redacts them."""
@@ -112,10 +122,12 @@ class ObjectObserver:
                 await trio.sleep(RETRY_SECONDS)
 
     def _node(self, old: Obj | None, node: Obj, deleted: bool) -> None:
+        self.availability.saw_node(old, node, deleted)
         self._readiness("node", _node_state, old, node, deleted)
 
     def _pod(self, old: Obj | None, pod: Obj, deleted: bool) -> None:
         self._pods.saw_pod(old, pod, deleted)
+        self.availability.saw_pod(old, pod, deleted)
         self._readiness("pod", _pod_state, old, pod, deleted)
 
     def _readiness(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import re
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
@@ -49,7 +50,7 @@ from k8slite.lab.scenario.steps import (
 )
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.apps import App, AppPods
-from k8slite.lab.targets.notation import Target
+from k8slite.lab.targets.notation import Target, parse_target
 from k8slite.lab.world import CannotInject, Report, World, WorldError
 from raftkv.base.nursery import open_background
 from raftkv.base.starvation import stretched
@@ -132,7 +133,15 @@ class Observers:
             if any(target.app == name and target.which != "app" for target in targets):
                 await self.apps[name].wait_for_leader()
         # Nothing runs in between, so a leader and its followers are those of one moment.
-        return [self.apps[target.app].resolve(target) for target in targets]
+        return [self._resolve(target) for target in targets]
+
+    def _resolve(self, target: AppPods) -> Target:
+        app, is_zone = self.apps[target.app], target.which == "zone-of"
+        if not is_zone and target.which != "node-of":
+            return app.resolve(target)
+        if not (nodes := self._objects.availability.nodes_to_hit(app.pods, whole_zone=is_zone)):
+            raise CannotInject(f"there is no {target}: none of its pods is on a node")
+        return parse_target([n if re.fullmatch(r"node-\d+", n) else f"host:{n}" for n in nodes])
 
     async def begin(self, scenario: Scenario | None = None) -> None:
         """Record the state before the first step, and go on probing the conditions.
@@ -235,6 +244,7 @@ class Observers:
         self._prober.saw_record(record)
         self._pods.saw_record(record)
         self._realism.saw_record(record)
+        self._objects.availability.saw_record(record)
         for app in self.apps.values():
             app.service.saw_record(record)
             if isinstance(record, FaultStarted):

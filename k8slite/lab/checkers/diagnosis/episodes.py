@@ -1,0 +1,87 @@
+"""The history of a Service, and the periods in which something was wrong with it. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from typing import Final, NamedTuple
+
+from k8slite.lab.journal import Journal, Op, Readiness
+from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.service_records import ServiceEndpoints, Unschedulable
+
+LAG_SECONDS: Final = 1.5
+"""How long a change usually takes to reach the API from a kubelet, or a proxy from the API."""
+
+
+class Episode(NamedTuple):
+    """A period that accounts for failed requests. Without diagnoses, it only rules out others."""
+
+    start: float
+    stop: float
+    diagnoses: Sequence[Diagnosis] = ()
+    symptom: Callable[[Op], bool] = lambda op: True
+    """Whether a request failed in a way that this episode can cause."""
+
+    def covers(self, op: Op) -> bool:
+        return self.start <= op.sent <= self.stop
+
+
+class ServiceHistory(NamedTuple):
+    """The endpoints of one Service over time."""
+
+    name: str
+    states: Sequence[ServiceEndpoints]
+
+    @property
+    def pods(self) -> set[str]:
+        return {pod for each in self.states for pod in each.pods}
+
+    def at(self, t: float) -> ServiceEndpoints:
+        earlier = (each for each in reversed(self.states) if each.t <= t)
+        return next(earlier, ServiceEndpoints(t, self.name, 0))
+
+    def removal_of(self, pod: str, t: float) -> float:
+        """When the pod was first seen outside of the ready endpoints from `t` on, or infinity."""
+        later = (e.t for e in self.states if e.t >= t and pod not in e.pods)
+        return next(later, float("inf")) if pod in self.at(t).pods else t
+
+
+def services_of(journal: Journal) -> dict[str, ServiceHistory]:
+    states: dict[str, list[ServiceEndpoints]] = {}
+    for each in journal.of(ServiceEndpoints):
+        states.setdefault(each.service, []).append(each)
+    return {name: ServiceHistory(name, same) for name, same in states.items()}
+
+
+def _readiness(journal: Journal) -> dict[str, list[Readiness]]:
+    found: dict[str, list[Readiness]] = {}
+    for each in journal.of(Readiness):
+        found.setdefault(each.name, []).append(each)
+    return found
+
+
+def state_at(journal: Journal, name: str, t: float) -> Readiness:
+    """The state of a pod or node at a time."""
+    earlier = (e for e in reversed(journal.derived(_readiness).get(name, ())) if e.t <= t)
+    return next(earlier, Readiness(t, "pod", name, "gone"))
+
+
+def was_ready_between(journal: Journal, pod: str, start: float, stop: float) -> bool:
+    states = journal.derived(_readiness).get(pod, ())
+    return any(each.state == "ready" and start < each.t < stop for each in states)
+
+
+def unschedulable(journal: Journal, pods: Collection[str], t: float) -> list[Diagnosis]:
+    """Diagnose the first of these pods, or of their replacements, that had no node at `t`."""
+    for each in journal.of(Unschedulable):
+        state = state_at(journal, each.pod, t)
+        is_related = any(pod in pods for pod in (each.pod, *each.siblings))
+        if each.t <= t and is_related and state.state != "gone" and not state.place:
+            text = f"{short(each.pod)} could not be scheduled ({each.text.rstrip('.')})"
+            fix = "keep spare capacity, or relax the constraint that the scheduler names"
+            return [Diagnosis("unschedulable", text, fix)]
+    return []
+
+
+def short(key: str) -> str:
+    return key.rpartition("/")[2]

@@ -1,0 +1,179 @@
+"""Adds the causes that the journal shows to a failed check. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from attrs import evolve
+
+from k8slite.lab.checkers.diagnosis.episodes import (
+    LAG_SECONDS,
+    Episode,
+    ServiceHistory,
+    services_of,
+    short,
+    state_at,
+    unschedulable,
+)
+from k8slite.lab.checkers.diagnosis.outages import outages
+from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
+from k8slite.lab.checkers.diagnosis.turnover import PROBE, turnover
+from k8slite.lab.journal import Journal, LoadStarted, Op, Step
+from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.failovers import STOPS
+from k8slite.lab.journal.service_records import REFUSED, STATUS, DrainBlocked
+from k8slite.lab.journal.verdict import Check, Subject, Violation
+
+SHARE_MIN: Final = 0.15
+"""The share of the offending requests that a cause must explain to be named."""
+CONTRAST: Final = 3.0
+"""How much more often than at calm times requests must fail in an episode, to rule out chance."""
+RECONNECT_SECONDS: Final = 10.0
+DIAGNOSES_MAX: Final = 3
+
+
+def diagnosed(check: Check, journal: Journal) -> Check:
+    """Return the check with the causes of its violation, or else with what happened meanwhile."""
+    violation = check.violation
+    if violation is None or check.subject is Subject.CONTROL_PLANE or violation.diagnoses:
+        return check
+    if violation.requests:
+        found = _of_requests(journal, violation.requests)
+    elif violation.pods:
+        restarts = (e for e in journal.derived(unrequested_restarts) if e.pod in violation.pods)
+        found = [*unschedulable(journal, violation.pods, journal.duration), *causes_of(restarts)]
+    else:
+        found = list(_of_drain(journal, violation.t))
+    details = violation.details
+    if not found and (check.subject is Subject.RUN or check.cause is None):
+        details = [*details, *_meanwhile(journal, violation)][: len(details) + DIAGNOSES_MAX]
+    return evolve(
+        check, violation=evolve(violation, details=details, diagnoses=found[:DIAGNOSES_MAX])
+    )
+
+
+def _of_drain(journal: Journal, t: float) -> Iterator[Diagnosis]:
+    for each in [each for each in journal.of(DrainBlocked) if each.t == t][:1]:
+        text = (
+            f"the PodDisruptionBudget {each.budget} blocked the drain: it requires {each.required} "
+            f"healthy pods, and there were {each.healthy}"
+        )
+        # Our own drain has uncordoned the node by the time that it fails.
+        pending = unschedulable(journal, [each.pod], t - LAG_SECONDS)
+        fix = "" if pending else "let the budget allow one disruption, or add a replica"
+        yield from (Diagnosis("drainBlocked", text, fix), *pending)
+
+
+def _meanwhile(journal: Journal, violation: Violation) -> Iterator[str]:
+    """Describe the outages at the time of a violation, which nothing ties to them."""
+    steps = (each.t for each in journal.of(Step) if each.error and each.end == violation.t)
+    start = next(steps, violation.t)
+    for service in journal.derived(services_of).values():
+        for episode in outages(journal, service):
+            if episode.start <= violation.t and episode.stop >= start:
+                yield from (f"At the same time, {each.text}." for each in episode.diagnoses)
+
+
+def _of_requests(journal: Journal, offending: Sequence[Op]) -> list[Diagnosis]:
+    """Attribute each request to the first episode that fits it, and rank the causes."""
+    load, bad = offending[0].load, set(offending)
+    ops = journal.ops.get(load, offending)
+    bad.update(op for op in ops if op.outcome != "ok")
+    episodes = list(_episodes(journal, load, ops, bad))
+    calm = _rate([op for op in ops if not any(each.covers(op) for each in episodes)], bad)
+    first, counts, left = dict[str, Diagnosis](), Counter[str](), set(offending)
+    for episode in episodes:
+        own = {op for op in left if episode.covers(op) and episode.symptom(op)}
+        if not own:
+            continue
+        left -= own
+        if _rate(list(filter(episode.covers, ops)), bad) >= min(CONTRAST * calm, (1 + calm) / 2):
+            for each in episode.diagnoses:
+                first.setdefault(each.cause, each)
+                counts[each.cause] += len(own)
+    named = ((cause, n) for cause, n in counts.most_common() if n >= SHARE_MIN * len(offending))
+    return [evolve(first[cause], requests=count) for cause, count in named]
+
+
+def _rate(ops: Sequence[Op], bad: set[Op]) -> float:
+    return sum(op in bad for op in ops) / max(len(ops), 1)
+
+
+def _episodes(journal: Journal, load: str, ops: Sequence[Op], bad: set[Op]) -> Iterator[Episode]:
+    """Yield all that may explain the failures of a load, the most direct explanation first."""
+    services = journal.derived(services_of)
+    names = {each.load: each.options.get("service", "") for each in journal.of(LoadStarted)}
+    own = services.get(names.get(load, load))  # a probe is named after its Service
+    if own:
+        yield from outages(journal, own)
+        yield from _restarts(journal, own)
+        yield from _unnoticed_faults(journal, own)
+    elif any(each.load == load and each.app for each in journal.of(LoadStarted)):
+        return  # an application's clients connect to its pods, and not to a Service
+    for other in services.values() if load in names else ():
+        if not own or own.pods.isdisjoint(other.pods):
+            yield from _of_dependency(journal, other, ops, bad)
+    for span in journal.faults:
+        places = {
+            e for pod in journal.hit_pods for e in (pod, state_at(journal, pod, span.start).place)
+        }
+        hits_pods = span.fault.aims & places or any(each.pods for each in span.evidence)
+        if span.fault.kind != "maintenance" and hits_pods:
+            yield Episode(span.start, max(span.end, span.start + 2 * LAG_SECONDS))
+    if own:
+        yield from turnover(journal, own, [op for op in ops if op in bad])
+
+
+def _restarts(journal: Journal, service: ServiceHistory) -> Iterator[Episode]:
+    pods = service.pods
+    for t, pod, diagnosis in journal.derived(unrequested_restarts):
+        if pod in pods:
+            # During a back-off, the pod has left the endpoints long before it restarts.
+            served = max((e.t for e in service.states if pod in e.pods and e.t < t - 1), default=t)
+            ended = min(t, service.removal_of(pod, served))
+            yield Episode(ended - LAG_SECONDS, ended + 2 * LAG_SECONDS, [diagnosis], _is_unanswered)
+
+
+def _is_unanswered(op: Op) -> bool:
+    return not op.error.startswith(STATUS)
+
+
+def _unnoticed_faults(journal: Journal, service: ServiceHistory) -> Iterator[Episode]:
+    """Yield the periods in which a pod was stopped by a fault, and was still an endpoint."""
+    for span in (each for each in journal.faults if each.fault.kind in STOPS):
+        state = service.at(span.start)
+        for pod in state.pods:
+            node = state_at(journal, pod, span.start).place
+            if {pod, node}.isdisjoint(span.fault.targets):
+                continue
+            text = f"{short(pod)} was down, but got requests until Kubernetes noticed"
+            found = Diagnosis("notNoticed", text, "retry in the client, with a timeout", True)
+            if span.fault.kind == "pause" and pod in state.unprobed and node not in span.fault.aims:
+                text = f"{short(pod)} stayed in the Service while it was frozen"
+                found = Diagnosis("notNoticed", text, PROBE, True)
+            stop = min(span.end, service.removal_of(pod, span.start)) + LAG_SECONDS
+            yield Episode(span.start, stop, [found], _is_unanswered)
+
+
+def _of_dependency(
+    journal: Journal, other: ServiceHistory, ops: Sequence[Op], bad: set[Op]
+) -> Iterator[Episode]:
+    """Yield the outages of another Service during which most requests failed, and not before."""
+    for episode in outages(journal, other):
+        core = episode._replace(start=episode.start + LAG_SECONDS, stop=episode.stop - LAG_SECONDS)
+        before = [op for op in ops if 0 < episode.start - op.sent < RECONNECT_SECONDS]
+        if not _rate(before, bad) < 0.5 < _rate(list(filter(core.covers, ops)), bad):
+            continue
+        yield episode._replace(symptom=_was_accepted)
+        after = [op for op in ops if op.sent > episode.stop + RECONNECT_SECONDS]
+        if other.states[-1].ready and _rate(after, bad) > 0.9:
+            text = f"requests began to fail with the outage of {other.name}, and did not recover with it"
+            fix = "reconnect after errors, and set timeouts on connections to dependencies"
+            found = Diagnosis("noReconnect", text, fix)
+            yield Episode(episode.stop, journal.duration, [found], _was_accepted)
+
+
+def _was_accepted(op: Op) -> bool:
+    return op.error != REFUSED

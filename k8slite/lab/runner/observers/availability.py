@@ -1,0 +1,158 @@
+"""Records the endpoints of Services, and the events in pods' lives that can explain an outage."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, deque
+from collections.abc import Collection
+from typing import Final
+
+from k8slite.api import meta
+from k8slite.api.meta import Obj
+from k8slite.api.selectors import from_object
+from k8slite.lab.journal import JournalWriter, Record, Step
+from k8slite.lab.journal import service_records as r
+from k8slite.lab.objects.states import why_unschedulable
+from k8slite.lab.runner.observers.pods import PodObserver, containers_of
+from k8slite.lab.targets.system_pods import why_no_target
+
+SERVICE_NAME: Final = "kubernetes.io/service-name"
+SLICES: Final = {"labels": f"{SERVICE_NAME} notin (kubernetes,kube-dns),{SERVICE_NAME}"}
+ZONE: Final = "topology.kubernetes.io/zone"
+NAMED_MAX: Final = 100
+SIBLINGS_MAX: Final = 20
+
+
+class AvailabilityObserver:
+    """Turns the changes of EndpointSlices, budgets, nodes and pods into records."""
+
+    def __init__(self, journal: JournalWriter, pods: PodObserver) -> None:
+        self._journal, self._pods = journal, pods
+        self._slices: dict[str, dict[str, set[str]]] = {}
+        """The ready pods, by Service and by slice."""
+        self._ready: dict[str, list[str]] = {}
+        self._budgets: dict[str, Obj] = {}
+        self._cordoned: dict[str, float] = {}
+        """When each node was last cordoned."""
+        self._zones: dict[str, str] = {}
+        self._siblings: dict[str, deque[str]] = {}
+
+    def saw_slice(self, old: Obj | None, obj: Obj, deleted: bool) -> None:
+        namespace = meta.namespace(obj)
+        service = f"{namespace}/{meta.labels(obj).get(SERVICE_NAME)}"
+        slices = self._slices.setdefault(service, {})
+        slices[meta.name(obj)] = {
+            f"{namespace}/{each.get('targetRef', {}).get('name') or each['addresses'][0]}"
+            for each in obj.get("endpoints") or ()
+            if each.get("conditions", {}).get("ready") is not False
+        }
+        if deleted:
+            del slices[meta.name(obj)]
+        ready = sorted(set[str]().union(*slices.values()))
+        if ready != self._ready.get(service):
+            self._ready[service], named = ready, ready if len(ready) <= NAMED_MAX else []
+            known = self._pods.pods
+            unprobed = [key for key in named if key in known and not _is_probed(known[key])]
+            now = self._journal.now()
+            self._journal.write(r.ServiceEndpoints(now, service, len(ready), named, unprobed))
+
+    def saw_budget(self, old: Obj | None, budget: Obj, deleted: bool) -> None:
+        self._budgets[meta.key(budget)] = budget
+        if deleted:
+            del self._budgets[meta.key(budget)]
+
+    def saw_node(self, old: Obj | None, node: Obj, deleted: bool) -> None:
+        self._zones[meta.name(node)] = meta.labels(node).get(ZONE, "")
+        if deleted:
+            del self._zones[meta.name(node)]
+        if _is_cordoned(node) and not (old and _is_cordoned(old)):
+            self._cordoned[meta.name(node)] = self._journal.now()
+
+    def saw_pod(self, old: Obj | None, pod: Obj, deleted: bool) -> None:
+        if why_no_target(pod):
+            return
+        key, t, write = meta.key(pod), self._journal.now(), self._journal.write
+        old = old if old and meta.uid(old) == meta.uid(pod) else None
+        siblings = self._siblings.setdefault(_workload_of(pod), deque(maxlen=SIBLINGS_MAX))
+        if (text := why_unschedulable(pod)) and not (old and why_unschedulable(old)):
+            write(r.Unschedulable(t, key, text.partition(" preemption:")[0], tuple(siblings)))
+        if old is None:
+            siblings.append(key)
+            return
+        if meta.deleting(pod) and not meta.deleting(old):
+            hooks = (each.get("lifecycle", {}).get("preStop") for each in pod["spec"]["containers"])
+            reason = (meta.get_condition(pod, "DisruptionTarget") or {}).get("reason")
+            budgets = [meta.name(each) for each in self._budgets_of(pod)]
+            write(r.PodTerminating(t, key, any(hooks), reason == "EvictionByEvictionAPI", budgets))
+        if meta.deleting(pod) and _runs(old) and not _runs(pod):
+            ends = (each.get("state", {}).get("terminated", {}) for each in containers_of(pod))
+            write(r.PodStopped(t, key, max((each.get("exitCode", 0) for each in ends), default=0)))
+        before = {each["name"]: each.get("restartCount", 0) for each in containers_of(old)}
+        for each in containers_of(pod):
+            if each.get("restartCount", 0) > before.get(each["name"], 0):
+                ended = each.get("lastState", {}).get("terminated", {})
+                how = ended.get("exitCode", 0), ended.get("reason", "")
+                write(r.ContainerRestarted(t, key, each["name"], *how))
+
+    def saw_record(self, record: Record) -> None:
+        """After a failed drain, ours or kubectl's, record the budgets that stood in its way."""
+        if type(record) is not Step or not record.error:
+            return
+        if not re.search("drain|evict", f"{record.text} {record.error}"):
+            return
+        nodes = {node for node, t in self._cordoned.items() if t >= record.t}
+        for key, pod in self._pods.pods.items():
+            is_left = pod["spec"].get("nodeName") in nodes and not meta.deleting(pod)
+            for budget in self._budgets_of(pod) if is_left else ():
+                status = budget.get("status") or {}
+                if not status.get("disruptionsAllowed"):
+                    counts = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
+                    self._journal.write(r.DrainBlocked(record.end, key, meta.name(budget), *counts))
+
+    def nodes_to_hit(self, pods: Collection[str], *, whole_zone: bool) -> list[str]:
+        """Choose the node or zone with most of these pods, and return its nodes.
+
+        It avoids the only place of another Service, whose outage would hide what the pods do.
+        """
+        places = {node: zone if whole_zone else node for node, zone in self._zones.items()}
+
+        def places_of(keys: Collection[str]) -> Counter[str]:
+            known = (self._pods.pods[key] for key in sorted(keys) if key in self._pods.pods)
+            nodes = (pod["spec"].get("nodeName") for pod in known if not meta.deleting(pod))
+            return Counter(places[node] for node in nodes if node in places)
+
+        own, others = places_of(pods), [set(places_of(each)) for each in self._ready.values()]
+        chosen = min(own, key=lambda each: (others.count({each}), -own[each], each), default=None)
+        return [node for node, place in places.items() if place == chosen]
+
+    def _budgets_of(self, pod: Obj) -> list[Obj]:
+        return [
+            each
+            for each in self._budgets.values()
+            if meta.namespace(each) == meta.namespace(pod)
+            and from_object(each.get("spec", {}).get("selector")).matches(meta.labels(pod))
+        ]
+
+
+def _is_cordoned(node: Obj) -> bool:
+    return bool(node.get("spec", {}).get("unschedulable"))
+
+
+def _runs(pod: Obj) -> bool:
+    return any("running" in each.get("state", {}) for each in containers_of(pod))
+
+
+def _is_probed(pod: Obj) -> bool:
+    return any(
+        way in container.get(probe, ())
+        for container in pod["spec"]["containers"]
+        for probe in ("readinessProbe", "startupProbe")
+        for way in ("httpGet", "tcpSocket", "grpc")
+    )
+
+
+def _workload_of(pod: Obj) -> str:
+    """Return a key that the pods of a workload share, also across a Deployment's revisions."""
+    stem = pod["metadata"].get("generateName") or meta.name(pod)
+    revision = meta.labels(pod).get("pod-template-hash", "")
+    return f"{meta.namespace(pod)}/{stem.removesuffix(f'{revision}-')}"
