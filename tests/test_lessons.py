@@ -141,6 +141,16 @@ def test_first_application(terminal):
     follow("first-application.md", terminal)
 
 
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.root
+@pytest.mark.tool("runc")
+@pytest.mark.campaign
+def test_first_service(terminal):
+    follow("first-service.md", terminal)
+
+
 @pytest.mark.long
 @pytest.mark.slow
 def test_first_quorum(terminal):

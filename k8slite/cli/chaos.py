@@ -11,7 +11,7 @@ from k8slite.cluster.health.reasons import fault_words
 __all__ = ["add_commands", "fault_words"]
 
 GROUPS: Final = {
-    "run chaos tests": "run scenarios search operator",
+    "run chaos tests": "service run scenarios search operator",
     "process faults": "kill pause restart power-loss",
     "network faults": "partition delay drop bandwidth reset fail-dns",
     "disk faults": "slow-disk hang-disk fill lose-disk corrupt io-error",
@@ -21,6 +21,7 @@ GROUPS: Final = {
 }
 EPILOG: Final = """\
 examples:
+  k8slite chaos service web -f web.yaml        test a web service's availability
   k8slite chaos run leader-kill --report out   test a temporary cluster
   k8slite chaos run leader-kill --simulate     the same test, in virtual time
 
@@ -50,12 +51,14 @@ def add_commands(commands: Any, *, called: bool = True) -> None:
         chaos_report,
         chaos_run,
         chaos_search,
+        chaos_service,
         fault_matrix,
     )
 
     parser.description = "Run chaos tests, or inject faults into a running cluster."
     parser.epilog = EPILOG
     actions = parser.add_subparsers(metavar="ACTION", required=True)
+    chaos_service.add_commands(actions)
     chaos_run.add_commands(actions)
     chaos_search.add_commands(actions)
     chaos_report.add_commands(actions)

@@ -66,7 +66,7 @@ class _Job:
 
 
 @contextlib.contextmanager
-def _as_usage_problem(passwords: Passwords, remark: str = "") -> Iterator[None]:
+def as_usage_problem(passwords: Passwords, remark: str = "") -> Iterator[None]:
     try:
         yield
     except (BadFile, NoSuchCluster) as error:
@@ -145,10 +145,10 @@ class Batch:
         variants = []
         settings = {**self.settings, **varied}
         remark = f"\nThis is with {label_of(varied)}." if varied else ""
-        with _as_usage_problem(Passwords(settings), remark):
+        with as_usage_problem(Passwords(settings), remark):
             scenarios = read_scenarios(file, settings=settings)
         for scenario, document in scenarios:
-            with _as_usage_problem(passwords_of(scenario), remark), document.located():
+            with as_usage_problem(passwords_of(scenario), remark), document.located():
                 experiment = plan(scenario, file, simulate=self.simulate, **flags)
             variants.append(Variant(self._labels(varied, scenario), experiment, document))
         return variants
@@ -169,7 +169,7 @@ class Batch:
         """Run one scenario, turning an internal error into a result so that the rest still run."""
         passwords = passwords_of(*(each.experiment.scenario for each in job.variants))
         try:
-            with _as_usage_problem(passwords), job.document.located():
+            with as_usage_problem(passwords), job.document.located():
                 if self._compares:
                     return self._compare(job)
                 return self._sweep(job, self.seeds) if self.seeds else self._run_one(job)

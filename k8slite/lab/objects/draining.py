@@ -26,7 +26,7 @@ class DrainStuck(Exception):
 
 
 def is_drained(pod: PodInfo) -> bool:
-    """Whether a drain evicts this pod. It spares DaemonSets, and pods that nothing would replace."""
+    """Whether a drain evicts this pod. It spares DaemonSet pods, mirror pods and bare pods."""
     return pod.is_active and _controller(pod).get("kind") not in (None, "DaemonSet", "Node")
 
 

@@ -169,7 +169,7 @@ def _of_dependency(
         yield episode._replace(symptom=_was_accepted)
         after = [op for op in ops if op.sent > episode.stop + RECONNECT_SECONDS]
         if other.states[-1].ready and _rate(after, bad) > 0.9:
-            text = f"requests began to fail with the outage of {other.name}, and did not recover with it"
+            text = f"requests kept failing after the outage of {other.name} had ended"
             fix = "reconnect after errors, and set timeouts on connections to dependencies"
             found = Diagnosis("noReconnect", text, fix)
             yield Episode(episode.stop, journal.duration, [found], _was_accepted)

@@ -54,7 +54,7 @@ def unrequested_restarts(journal: Journal) -> list[Restart]:
             text = f"{name} was restarted because it ran out of memory (OOMKilled)"
             why = Diagnosis("oomKilled", text, "raise its memory limit, or make it use less")
         elif any(
-            e.start <= each.t and since < e.end - 1 or since < e.start <= each.t
+            e.start <= each.t and since < max(e.start, e.end - 1)
             for e in _killers(journal, each.pod)
         ):
             continue

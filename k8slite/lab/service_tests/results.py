@@ -1,0 +1,164 @@
+"""Shows the results of the service tests as a table, as JSON and as a page."""
+
+from __future__ import annotations
+
+import itertools
+import textwrap
+from collections.abc import Sequence
+from typing import Any, Final
+
+import attrs
+
+from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
+from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.leniency import leniency_caveat
+from k8slite.lab.journal.verdict import GRAVEST_FIRST, Check, Result, Subject, Verdict
+from k8slite.lab.report.results.summary import COLOURS, printable
+from k8slite.lab.service_tests.scenarios import QUESTIONS, ServiceTest
+from raftkv.base.cli.colour import colour
+from raftkv.base.cli.table import format_table
+from raftkv.base.page import Child, badge, banner, command, page, section, table, tag
+from raftkv.base.version import VERSION
+
+INTERRUPTED: Final = 130
+TEXT_WIDTH_MIN: Final = 40
+
+
+@attrs.frozen
+class Row:
+    """The result of one test."""
+
+    test: ServiceTest
+    verdict: Verdict
+    result: Result
+    report: str | None = None
+    """The path of its report.html, relative to that of the suite."""
+
+    @classmethod
+    def not_run(cls, test: ServiceTest, result: Result, why: str) -> Row:
+        check = Check("run", result, why, group="run", subject=Subject.RUN)
+        return cls(test, Verdict(test.name, [check]), result)
+
+    @property
+    def finding(self) -> str:
+        """What was measured, or why the test has no result."""
+        checks = self.verdict.checks
+        check = self.verdict.decisive or next((e for e in checks if e.group == "expect"), checks[0])
+        text = check.text.replace("requests of http", "requests")
+        if self.result is Result.PASS and self.test.kind == "dependency":
+            has_failed = self.verdict.check("serving/http").remark
+            text = "it recovered" if has_failed else "no request failed"
+            return f"{text}, and no container restarted"
+        return (
+            f"{text} (a check of {check.subject.words})"
+            if check.subject is Subject.CONTROL_PLANE
+            else text
+        )
+
+    @property
+    def diagnoses(self) -> list[Diagnosis]:
+        first: dict[str, Diagnosis] = {}
+        for check in sorted(self.verdict.checks, key=lambda e: e is not self.verdict.decisive):
+            for each in check.violation.diagnoses if check.violation else ():
+                first.setdefault(each.cause, each)
+        return list(first.values())
+
+    @property
+    def notes(self) -> list[str]:
+        """The caveats that nothing else in the table says. These tests are not about data."""
+        told = {
+            DATA_UNCHECKED,
+            leniency_caveat(self.verdict.leniencies),
+            *(e.text for e in self.diagnoses),
+        }
+        return [each for each in self.verdict.caveats if each not in told]
+
+    def to_json(self) -> dict[str, Any]:
+        return {
+            "name": self.test.name,
+            "question": QUESTIONS[self.test.kind],
+            "result": self.result.value,
+            "reason": self.finding,
+            "diagnoses": [each.to_json() for each in self.diagnoses],
+            "report": self.report,
+            "verdict": self.verdict.to_json() if self.verdict.duration else None,
+        }
+
+
+@attrs.frozen
+class Results:
+    """The results of all tests of a Service."""
+
+    service: str
+    command: str
+    rows: Sequence[Row]
+    is_interrupted: bool = False
+
+    @property
+    def result(self) -> Result:
+        results = {row.result for row in self.rows}
+        return next((each for each in GRAVEST_FIRST if each in results), Result.INCONCLUSIVE)
+
+    @property
+    def exit_code(self) -> int:
+        return INTERRUPTED if self.is_interrupted else self.result.exit_code
+
+    @property
+    def headline(self) -> str:
+        passed = [row for row in self.rows if row.result is Result.PASS]
+        skipped = sum(row.result is Result.SKIPPED for row in self.rows)
+        if skipped == len(self.rows):
+            return "no test applies"
+        text = f"{len(passed)} of {len(self.rows) - skipped} tests passed"
+        text += f" ({skipped} skipped)" if skipped else ""
+        caveat = leniency_caveat(each for row in passed for each in row.verdict.leniencies)
+        return f"{text}, but {caveat}" if caveat else text
+
+    def to_json(self) -> dict[str, Any]:
+        return {
+            "service": self.service,
+            "result": self.result.value,
+            "exitCode": self.exit_code,
+            "headline": self.headline,
+            "command": self.command,
+            "tests": [row.to_json() for row in self.rows],
+            "k8slite": VERSION,
+        }
+
+    def as_text(self, width: int) -> str:
+        """Format the table and the last line, wrapping the findings to fit `width`."""
+        used = max(len(row.test.name) + len("   inconclusive   ") for row in self.rows)
+        wrapper = textwrap.TextWrapper(
+            max(TEXT_WIDTH_MIN, width - used), subsequent_indent="  ", break_on_hyphens=False
+        )
+        cells: list[tuple[str, ...]] = []
+        for row in self.rows:
+            texts = [row.finding]
+            for each in row.diagnoses:
+                texts += [f"cause: {each.text}", each.fix and f"fix: {each.fix}"]
+            texts += [f"note: {each}" for each in row.notes]
+            lines = [line for text in texts for line in wrapper.wrap(printable(text))]
+            cells += itertools.zip_longest([row.test.name], [row.result.value], lines, fillvalue="")
+        shown = format_table(("TEST", "RESULT", "FINDING"), cells, colours={1: COLOURS})
+        word = colour(self.result.upper(), COLOURS[self.result])
+        return f"{shown}\n{word} {self.service}: {self.headline}"
+
+    def as_page(self) -> str:
+        def cells(row: Row) -> list[Child]:
+            name = tag("strong", row.test.name)
+            question = tag("div", QUESTIONS[row.test.kind], class_="muted")
+            return [
+                [tag("a", name, href=row.report) if row.report else name, question],
+                badge(row.result.value),
+                [row.finding, *(tag("div", each, class_="muted") for each in row.notes)],
+                [tag("div", each.text) for each in row.diagnoses],
+                [tag("div", each.fix) for each in row.diagnoses],
+            ]
+
+        listed = table(("Test", "Result", "Finding", "Cause", "Usual fix"), map(cells, self.rows))
+        return page(
+            f"{self.result.value}: {self.service}",
+            banner(self.result.value, self.service, tag("strong", f"{self.headline}.")),
+            section("Tests", listed, note="Each test links to its timeline.", anchor="tests"),
+            section("Repeat these tests", command(self.command), anchor="repeat"),
+        )

@@ -1,0 +1,170 @@
+"""Reads what is behind a Service, waits until it serves, and undoes the rollout of its pods."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from k8slite.api import meta
+from k8slite.api.kinds import KIND, NODES, PODS, SERVICES, Kind
+from k8slite.api.meta import Obj
+from k8slite.client.client import Client
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.cluster.timings import Timings
+from k8slite.grammar.fields import Invalid, unknown
+from k8slite.lab.journal import JournalWriter
+from k8slite.lab.journal.service_records import STATUS
+from k8slite.lab.objects.replacement import RESTARTED_AT, NotReplaceable, Replacer
+from k8slite.lab.objects.states import why_not_ready, why_not_started
+from k8slite.lab.runner.observers.availability import ZONE
+from k8slite.lab.service_tests.scenarios import APP, Backends, Deployed
+from k8slite.lab.targets.apps import App
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.system_pods import why_no_target
+from k8slite.lab.workloads.http import HttpLoad
+from k8slite.lab.workloads.loads import open_clients
+from k8slite.lab.workloads.workload import Failed, NotReady, NotSent
+from k8slite.lab.world import World, WorldError
+
+POLL_SECONDS: Final = 0.5
+READY_SECONDS: Final = 60.0
+RESTORE_SECONDS: Final = 120.0
+ATTEMPTS: Final = 6
+"""How often the Service may reject a request before the request is taken to be wrong."""
+REPLICA_SETS: Final = KIND["replicasets.apps"]
+
+
+@attrs.define
+class Survey:
+    """Looks at the Service of a load. It remembers the workloads as `read` found them."""
+
+    load: HttpLoad
+    dependencies: Sequence[str]
+    timings: Timings
+    _workloads: list[tuple[Kind, Obj]] = attrs.Factory(list)
+    _replica_sets: set[str] = attrs.Factory(set)
+
+    @property
+    def _service(self) -> str:
+        return "/".join(self.load.address[:2])
+
+    async def wait_until_serving(self, world: World) -> None:
+        """Wait for ready pods and good responses. Raises NotReady, and Invalid for a wrong flag."""
+        problem, rejections = "the API does not answer", 0
+        async with world.open_api(2) as client:
+            with trio.move_on_after(READY_SECONDS):
+                while rejections < ATTEMPTS:
+                    with contextlib.suppress(*REQUEST_ERRORS):
+                        problem, error = _why_unready(*await self._backends(client)), ""
+                        if not problem and not (error := await self._try_requests(world)):
+                            return
+                        problem = (
+                            problem or f"{self.load.method} {self.load.path} fails with {error}"
+                        )
+                        rejections += error.startswith(STATUS) and error < f"{STATUS}500"
+                    await trio.sleep(POLL_SECONDS)
+                raise Invalid(f"{problem} before any fault: set --path, --header or --status")
+        raise NotReady(f"{self._service} does not work before the fault: {problem}")
+
+    async def _try_requests(self, world: World) -> str:
+        async with open_clients([self.load], world, JournalWriter(None, trio.current_time)) as made:
+            try:
+                await made[0].prepare()
+            except (Failed, NotSent, trio.TooSlowError) as error:
+                return str(error) or "a timeout"
+        return ""
+
+    async def _backends(self, client: Client) -> list[Backends]:
+        services, found = {meta.key(each): each for each in (await client.list(SERVICES)).items}, []
+        for key in (self._service, *self.dependencies):
+            if key not in services:
+                raise Invalid(unknown("Service", key, services))
+            selector = ",".join(map("=".join, services[key]["spec"].get("selector", {}).items()))
+            if key == self._service and not selector:
+                raise Invalid(f"the Service {key} has no selector, so it has no pods to test")
+            namespace = meta.namespace(services[key])
+            pods = (await client.list(PODS, namespace, labels=selector)).items if selector else []
+            real = PodInfo.of(e for e in pods if not meta.deleting(e) and not why_no_target(e))
+            found.append(Backends(key, selector, [pod for pod in real if not pod.has_ended]))
+        return found
+
+    async def read(self, world: World) -> Deployed:
+        """Describe the Service and its surroundings. Raises WorldError."""
+        try:
+            async with world.open_api(2) as client:
+                own, *others = await self._backends(client)
+                nodes = (
+                    e
+                    for e in (await client.list(NODES)).items
+                    if not e["spec"].get("unschedulable")
+                )
+                return Deployed(
+                    own=own,
+                    dependencies=others,
+                    zones={meta.name(each): meta.labels(each).get(ZONE, "") for each in nodes},
+                    timings=self.timings,
+                    why_no_rollout=await self._note_workloads(own, client),
+                )
+        except REQUEST_ERRORS as error:
+            raise WorldError(f"the Service {self._service} cannot be read: {error}") from error
+
+    async def _note_workloads(self, own: Backends, client: Client) -> str:
+        """Remember the workloads that a rollout changes. Returns why there can be none, or ""."""
+        replacer = Replacer(App(name=APP, pods=own.selection), client, lambda pod: None)
+        try:
+            names = dict.fromkeys([await replacer.workload_of(pod) for pod in own.pods])
+        except NotReplaceable as error:
+            return str(error)
+        self._workloads = [(k, await client.get(k, name, own.namespace)) for k, name in names]
+        self._replica_sets = set(
+            map(meta.uid, (await client.list(REPLICA_SETS, own.namespace)).items)
+        )
+        return ""
+
+    async def undo_rollout(self, world: World) -> None:
+        """Return the workloads to their first pod templates. Raises WorldError."""
+        async with world.open_api(2) as client:
+            with trio.move_on_after(RESTORE_SECONDS):
+                while True:
+                    with contextlib.suppress(*REQUEST_ERRORS):
+                        done = [await self._undo(*each, client) for each in self._workloads]
+                        if all(done):
+                            return
+                    await trio.sleep(POLL_SECONDS)
+        raise WorldError(
+            f"the pods of {self._service} have not rolled back yet: see `kubectl get pods`"
+        )
+
+    async def _undo(self, kind: Kind, first: Obj, client: Client) -> bool:
+        """Take the next step of one workload's rollback, and return whether it is complete."""
+        place = meta.name(first), meta.namespace(first)
+        now = await client.get(kind, *place)
+        if _stamp(now) != _stamp(first):
+            template = {"metadata": {"annotations": {RESTARTED_AT: _stamp(first)}}}
+            await client.patch(kind, *place, {"spec": {"template": template}})
+            return False
+        status = now.get("status", {})
+        if why_not_ready(now) or status.get("updatedReplicas") != status.get("replicas"):
+            return False
+        for each in (await client.list(REPLICA_SETS, place[1])).items:
+            owners = [owner["uid"] for owner in each["metadata"].get("ownerReferences", ())]
+            is_new = meta.uid(first) in owners and meta.uid(each) not in self._replica_sets
+            if is_new and _stamp(each) != _stamp(first):
+                await client.delete(REPLICA_SETS, meta.name(each), place[1])
+        return True
+
+
+def _stamp(workload: Obj) -> str | None:
+    notes: dict[str, str] = workload["spec"]["template"]["metadata"].get("annotations") or {}
+    return notes.get(RESTARTED_AT)
+
+
+def _why_unready(own: Backends, *others: Backends) -> str:
+    for pod in (pod for each in (own, *others) for pod in each.pods):
+        if not meta.condition_is(pod.obj, "Ready"):
+            return f"{pod.name} is not ready ({why_not_started(pod.obj) or 'see its log'})"
+    return "" if own.pods else f"no pod matches its selector {own.selector}"

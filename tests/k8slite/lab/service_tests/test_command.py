@@ -1,0 +1,91 @@
+"""The flags, the skipped tests and the outputs of `k8slite chaos service`."""
+
+import json
+import signal
+import subprocess
+from pathlib import Path
+
+import attrs
+import pytest
+
+from k8slite.cli.chaos_service import TESTS
+from k8slite.cli.main import main
+from k8slite.lab.journal.verdict import Result
+from k8slite.lab.scenario.files import read_scenario
+from k8slite.lab.service_tests.results import Results, Row
+from k8slite.lab.service_tests.scenarios import QUESTIONS, Backends, ServiceTest, plan_tests
+from k8slite.lab.service_tests.suite import Suite
+from tests.k8slite.lab.checkers.test_diagnoses import rollout, verdict_of
+from tests.k8slite.lab.service_tests.test_simulated import DEPLOYED, POD
+from tests.test_lessons import terminal  # noqa: F401
+
+EXAMPLES = Path(__file__).parents[4] / "examples/service"
+SHOP = str(EXAMPLES / "naive/shop.yaml")
+
+
+@pytest.mark.parametrize(
+    ("flags", "words"),
+    [
+        (["shop"], "with -f"),
+        (["shop", "-f", SHOP, "--name", "a"], "cannot be combined"),
+        (["shop", "-f", "missing.yaml"], "there is no file"),
+        (["shpo", "-f", SHOP], "did you mean 'default/shop'"),
+        (["shop", "-f", SHOP, "--depends-on", "db"], "unknown Service 'default/db'"),
+        (["shop", "-f", SHOP, "--path", "x"], "--path: must be"),
+        (["a/b/c", "-f", SHOP], "the Service: must be"),
+    ],
+)
+def test_a_mistake_is_refused_before_a_cluster_starts(flags, words, capsys):
+    assert main(["chaos", "service", *flags]) == 2
+    assert words in capsys.readouterr().err
+
+
+def test_a_test_that_cannot_apply_says_why_and_is_no_pass():
+    small = attrs.evolve(DEPLOYED, zones={"node-1": "a"}, why_no_rollout="it is paused")
+    crash, *others = plan_tests(small, {}, TESTS)
+    assert (tuple(QUESTIONS), crash.skipped) == (TESTS, "")
+    hints = ["--nodes", "--zones", "--depends-on", "--nodes", "paused"]
+    assert all(hint in test.skipped for hint, test in zip(hints, others, strict=True))
+    assert (
+        Results("", "", [Row.not_run(e, Result.SKIPPED, e.skipped) for e in others]).exit_code == 3
+    )
+
+
+def test_every_output_has_the_cause_and_the_fix():
+    row = Row(ServiceTest("rollout", "rollout"), verdict_of(rollout(5.5), 5, 6), Result.FAIL)
+    results = Results("default/web", "", [row])
+    for text in (results.as_text(200), results.as_page(), json.dumps(results.to_json())):
+        assert ("while it was terminating" in text, "preStop sleep" in text) == (True, True)
+
+
+def test_saved_tests_are_valid_scenarios_without_credentials(tmp_path, monkeypatch):
+    monkeypatch.chdir(EXAMPLES)
+    load = {"service": "shop", "headers": {"X-Key": "hunter22"}}
+    database = Backends("default/db", "app=db", [attrs.evolve(POD, name="db")])
+    tests = list(plan_tests(attrs.evolve(DEPLOYED, dependencies=[database]), load, TESTS))
+    Suite(service="", load=load, kinds=TESTS, files=["naive/shop.yaml"])._save(tests, tmp_path)
+    assert len(files := list(tmp_path.iterdir())) == len(TESTS)
+    assert all(read_scenario(e).setup and "hunter22" not in e.read_text() for e in files)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.root
+@pytest.mark.tool("runc")
+@pytest.mark.tool("kubectl")
+@pytest.mark.campaign
+def test_ctrl_c_leaves_a_running_cluster_as_it_was(terminal):  # noqa: F811
+    terminal.run("k8slite up --detach --control-planes 1 --nodes 3 --zones 3")
+    terminal.run("export KUBECONFIG=~/.local/share/k8slite/local/kubeconfig")
+    terminal.run(f"kubectl apply -k {EXAMPLES / 'fixed'} && kubectl rollout status deploy/shop")
+    state = "kubectl get deploy,rs,nodes -o jsonpath={.items[*].spec}"
+    before = terminal.run(state)
+    assert "shop" in before
+    for test, sign in (("drain", "unschedulable"), ("rollout", "restartedAt")):
+        command = ["k8slite", "chaos", "service", "shop", "--name", "local", "--only", test]
+        with subprocess.Popen(command, env=terminal.environment) as process:
+            while sign not in terminal.run(f"sleep 1; {state}"):
+                assert process.poll() is None
+            process.send_signal(signal.SIGINT)
+        assert (process.returncode, terminal.run(state)) == (130, before)

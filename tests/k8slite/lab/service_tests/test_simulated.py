@@ -1,0 +1,93 @@
+"""The service tests on simulated clusters: each mistake is named, and a good service passes."""
+
+import io
+
+import pytest
+
+from k8slite.cluster.timings import FAST
+from k8slite.lab.checkers import judge
+from k8slite.lab.journal import read_journal
+from k8slite.lab.scenario.format import scenario_from
+from k8slite.lab.service_tests.results import Row
+from k8slite.lab.service_tests.scenarios import Backends, Deployed, plan_tests
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.worlds.simulation import simulate
+
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+
+LABELS = {"app": "web"}
+OWNED = {"ownerReferences": [{"controller": True, "kind": "ReplicaSet"}]}
+POD = PodInfo("default", "web", "node-1", obj={"metadata": OWNED, "spec": {"containers": []}})
+DEPLOYED = Deployed(
+    own=Backends("default/web", "app=web", [POD]),
+    zones={"node-1": "a", "node-2": "b"},
+    timings=FAST,
+)
+ON_NODE = {"nodeSelector": {"kubernetes.io/hostname": "node-1"}}
+IN_ZONE = {"nodeSelector": {"topology.kubernetes.io/zone": "local-a"}}
+
+
+def manifests(replicas=2, available=None, **spec):
+    def named(version, kind, **spec):
+        return {"apiVersion": version, "kind": kind, "metadata": {"name": "web"}, "spec": spec}
+
+    container = {"name": "c", "image": "x", "lifecycle": {"preStop": {"sleep": {"seconds": 2}}}}
+    container["readinessProbe"] = {
+        "tcpSocket": {"port": 80},
+        "initialDelaySeconds": 3,
+        "periodSeconds": 1,
+    }
+    template = {"metadata": {"labels": LABELS}, "spec": {"containers": [container], **spec}}
+    selector = {"matchLabels": LABELS}
+    budget = named("policy/v1", "PodDisruptionBudget", selector=selector, minAvailable=available)
+    return [
+        named("v1", "Service", selector=LABELS, ports=[{"port": 80}]),
+        named("apps/v1", "Deployment", replicas=replicas, selector=selector, template=template),
+        *([] if available is None else [budget]),
+    ]
+
+
+def run(kind, setup):
+    (test,) = plan_tests(DEPLOYED, {"service": "web", "rate": 5, "timeout": "1s"}, [kind])
+    spec = {**test.spec, "setup": setup, "cluster": {"controlPlanes": 1, "nodes": 3, "zones": 2}}
+    uncordoned = {
+        "name": "uncordoned",
+        "ref": "nodes",
+        "jsonPath": ".spec.unschedulable",
+        "equals": False,
+    }
+    spec["expect"] = [*spec["expect"], {"object": uncordoned}]
+    file = io.BytesIO()
+    simulate(
+        scenario_from({"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": spec}), 0, file
+    )
+    verdict = judge(read_journal(file.getvalue().splitlines(keepends=True)))
+    assert verdict.check("uncordoned").result == "pass"
+    return Row(test, verdict, verdict.result)
+
+
+@pytest.mark.sampled(2)
+@pytest.mark.parametrize("kind", ["drain", "crash", "node", "zone", "rollout"])
+def test_a_well_built_service_passes(kind):
+    row = run(kind, manifests(available=1))
+    assert (row.result, row.notes) == ("pass", []), row.verdict.headline
+
+
+@pytest.mark.sampled(3)
+@pytest.mark.parametrize(
+    ("kind", "mistake", "causes"),
+    [
+        ("node", ON_NODE, ["sameNode", "unschedulable"]),
+        ("zone", IN_ZONE, ["sameZone", "unschedulable"]),
+        ("drain", {"replicas": 1}, ["noBudget"]),
+        ("drain", {"replicas": 1, "available": 0}, ["weakBudget"]),
+        ("drain", {"available": 2}, ["drainBlocked"]),
+        ("crash", {"replicas": 1}, ["singleReplica"]),
+        ("drain", {"available": 1, **ON_NODE}, ["drainBlocked", "unschedulable"]),
+    ],
+)
+def test_a_mistake_fails_with_its_cause(kind, mistake, causes):
+    row = run(kind, manifests(**mistake))
+    assert (row.result, [each.cause for each in row.diagnoses]) == ("fail", causes), (
+        row.verdict.headline
+    )
