@@ -37,6 +37,8 @@ class Backends:
     service: str
     selector: str = ""
     pods: Sequence[PodInfo] = ()
+    has_ended_pods: bool = False
+    """Whether the selector also matches pods that have ended, such as those of a Job."""
 
     @property
     def namespace(self) -> str:
@@ -132,13 +134,8 @@ def _steps_and_checks(
         return [kill(f"{kind}-of:{APP}", detection + measured)], [noticed]
     if kind == "dependency":
         pods = {"ref": "pods", "namespace": own.namespace, "selector": own.selector}
-        ready = {
-            "name": "ready",
-            **pods,
-            "condition": "Ready",
-            "count": len(own.pods),
-            "within": "2m",
-        }
+        count = {"count": len(own.pods)} if own.has_ended_pods else {}
+        ready = {"name": "ready", **pods, "condition": "Ready", **count, "within": "2m"}
         outage = kill(f"pods:{victim.selection}", _outage_seconds(own.pods))
         return [outage], [{"restarts": {"of": APP, "max": 0}}, {"object": ready}]
     task = {"task": "drain", "appOnly": True} if kind == "drain" else {"task": "rolling-restart"}

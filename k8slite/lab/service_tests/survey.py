@@ -89,7 +89,8 @@ class Survey:
             namespace = meta.namespace(services[key])
             pods = (await client.list(PODS, namespace, labels=selector)).items if selector else []
             real = PodInfo.of(e for e in pods if not meta.deleting(e) and not why_no_target(e))
-            found.append(Backends(key, selector, [pod for pod in real if not pod.has_ended]))
+            alive = [pod for pod in real if not pod.has_ended]
+            found.append(Backends(key, selector, alive, alive != real))
         return found
 
     async def read(self, world: World) -> Deployed:
@@ -97,11 +98,7 @@ class Survey:
         try:
             async with world.open_api(2) as client:
                 own, *others = await self._backends(client)
-                nodes = (
-                    e
-                    for e in (await client.list(NODES)).items
-                    if not e["spec"].get("unschedulable")
-                )
+                nodes = [e for e in (await client.list(NODES)).items if _is_usable(e, own)]
                 return Deployed(
                     own=own,
                     dependencies=others,
@@ -156,6 +153,12 @@ class Survey:
             if is_new and _stamp(each) != _stamp(first):
                 await client.delete(REPLICA_SETS, meta.name(each), place[1])
         return True
+
+
+def _is_usable(node: Obj, own: Backends) -> bool:
+    """Whether the Service's pods run on a node, or no taint keeps pods away from it."""
+    effects = {each["effect"] for each in node["spec"].get("taints") or ()} - {"PreferNoSchedule"}
+    return not effects or any(pod.node == meta.name(node) for pod in own.pods)
 
 
 def _stamp(workload: Obj) -> str | None:

@@ -62,7 +62,7 @@ class HttpProbe(Condition):
         name = self.service.partition(":")[0]
         service = name if "/" in name else f"default/{name}"
         return [
-            Op(each.t, each.began or each.t, each.t, service, "request", "fail", error=each.seen)
+            Op(each.began or each.t, each.t, each.t, service, "request", "fail", error=each.seen)
             for each in (probes if name else ())
         ]
 

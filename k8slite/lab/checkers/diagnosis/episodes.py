@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
+from k8slite.lab.checkers.windows import Interval
 from k8slite.lab.journal import Journal, Op, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import ServiceEndpoints, Unschedulable
@@ -22,8 +23,9 @@ class Episode(NamedTuple):
     symptom: Callable[[Op], bool] = lambda op: True
     """Whether a request failed in a way that this episode can cause."""
 
-    def covers(self, op: Op) -> bool:
-        return self.start <= op.sent <= self.stop
+    @property
+    def interval(self) -> Interval:
+        return Interval(self.start, self.stop + 1e-6)
 
 
 class ServiceHistory(NamedTuple):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -20,6 +21,7 @@ from k8slite.lab.checkers.diagnosis.episodes import (
 from k8slite.lab.checkers.diagnosis.outages import outages
 from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
 from k8slite.lab.checkers.diagnosis.turnover import PROBE, turnover
+from k8slite.lab.checkers.windows import Interval, due_in, merged, without
 from k8slite.lab.journal import Journal, LoadStarted, Op, Step
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.failovers import STOPS
@@ -82,14 +84,16 @@ def _of_requests(journal: Journal, offending: Sequence[Op]) -> list[Diagnosis]:
     ops = journal.ops.get(load, offending)
     bad.update(op for op in ops if op.outcome != "ok")
     episodes = list(_episodes(journal, load, ops, bad))
-    calm = _rate([op for op in ops if not any(each.covers(op) for each in episodes)], bad)
+    troubled = merged(each.interval for each in episodes)
+    calm = _rate(due_in(ops, without([Interval(0.0, math.inf)], troubled)), bad)
     first, counts, left = dict[str, Diagnosis](), Counter[str](), set(offending)
     for episode in episodes:
-        own = {op for op in left if episode.covers(op) and episode.symptom(op)}
+        during = due_in(ops, [episode.interval])
+        own = {op for op in during if op in left and episode.symptom(op)}
         if not own:
             continue
         left -= own
-        if _rate(list(filter(episode.covers, ops)), bad) >= min(CONTRAST * calm, (1 + calm) / 2):
+        if _rate(during, bad) >= min(CONTRAST * calm, (1 + calm) / 2):
             for each in episode.diagnoses:
                 first.setdefault(each.cause, each)
                 counts[each.cause] += len(own)
@@ -162,12 +166,12 @@ def _of_dependency(
 ) -> Iterator[Episode]:
     """Yield the outages of another Service during which most requests failed, and not before."""
     for episode in outages(journal, other):
-        core = episode._replace(start=episode.start + LAG_SECONDS, stop=episode.stop - LAG_SECONDS)
-        before = [op for op in ops if 0 < episode.start - op.sent < RECONNECT_SECONDS]
-        if not _rate(before, bad) < 0.5 < _rate(list(filter(core.covers, ops)), bad):
+        during = due_in(ops, [Interval(episode.start + LAG_SECONDS, episode.stop - LAG_SECONDS)])
+        before = due_in(ops, [Interval(episode.start - RECONNECT_SECONDS, episode.start)])
+        if not _rate(before, bad) < 0.5 < _rate(during, bad):
             continue
         yield episode._replace(symptom=_was_accepted)
-        after = [op for op in ops if op.sent > episode.stop + RECONNECT_SECONDS]
+        after = due_in(ops, [Interval(episode.stop + RECONNECT_SECONDS, math.inf)])
         if other.states[-1].ready and _rate(after, bad) > 0.9:
             text = f"requests kept failing after the outage of {other.name} had ended"
             fix = "reconnect after errors, and set timeouts on connections to dependencies"

@@ -16,7 +16,7 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     was_ready_between,
 )
 from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
-from k8slite.lab.journal import FaultSpan, Journal, PodEvent
+from k8slite.lab.journal import FaultSpan, Journal, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.failovers import STOPS
 from k8slite.lab.journal.service_records import PodTerminating, Unschedulable
@@ -79,7 +79,11 @@ def _all_in_one_place(
         return Diagnosis(
             "sameNode", f"{text} on {min(nodes)}, which was lost", SPREAD.format("node")
         )
-    if len(zones) == 1 and min(zones):
+    other_zones = {each.place for each in journal.of(Readiness) if each.kind == "node"} - {
+        "",
+        *zones,
+    }
+    if len(zones) == 1 and min(zones) and other_zones:
         text += f" in the zone {min(zones)}, whose nodes were lost"
         return Diagnosis("sameZone", text, SPREAD.format("zone"))
     return None

@@ -32,7 +32,7 @@ FINISH: Final = "on SIGTERM, finish open requests and close connections within t
 
 def turnover(journal: Journal, service: ServiceHistory, failed: Sequence[Op]) -> list[Episode]:
     """List the episodes of the Service's terminating and starting pods, the most certain first."""
-    starts = list(_starts(journal, service, [op.sent for op in failed if _is_refused(op)]))
+    starts = list(_starts(journal, service, [op.t for op in failed if _is_refused(op)]))
     ends = [e for e in journal.of(PodTerminating) if e.pod in service.at(e.t - SKEW_SECONDS).pods]
     return [*(each for end in ends for each in _ending(journal, service, end, starts)), *starts]
 

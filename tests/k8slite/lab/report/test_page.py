@@ -6,7 +6,9 @@ import pytest
 
 from k8slite.lab import journal as r
 from k8slite.lab.checkers import judge
+from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.journal.sample import sample_records
+from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.report import write_report
 from tests.browser import open_browser
 
@@ -233,3 +235,11 @@ def test_the_report_opens_with_the_application_and_its_lost_writes(browser, show
     assert "lost" not in column(2, 100, 140)
     assert "add 80 -> ok, at db-0: lost" in column(4.005, 250, 310)
     assert "db-0 and db-1 are leaders of db at the same time" in browser.text("#event-list")
+
+
+def test_endpoints_have_a_row_and_an_expired_lease_has_no_star(browser, show):
+    lease = [r.LeaseHeld(0.0, "default/lock", "gone", 1), LeaseExpiry(0.0, "default/lock", True)]
+    show([*sample_records(), ServiceEndpoints(0.0, "default/web", 0), *lease])
+    assert "expired (gone)" in browser.text("#cluster-view")
+    tips = (hover(browser, 600, y) for y in range(30, 130, 10))
+    assert any("Ready endpoints of default/web: 0" in each for each in tips)
