@@ -27,6 +27,8 @@ APP: Final = "service"
 MEASURED_SECONDS: Final = 7.0
 OUTAGE_SECONDS: Final = (15.0, 120.0)
 """The shortest and the longest outage of a dependency."""
+STRAY_ERRORS: Final = "5%"
+"""After a node loss, conntrack still sends a few of the pods' own connections to dead pods."""
 NO_ERRORS: Final = {"load": "http", "max": "0%"}
 
 
@@ -129,9 +131,10 @@ def _steps_and_checks(
         restart = {"errors": {"name": "restart", **NO_ERRORS, "window": "after"}}
         return [kill(f"any:{APP}", timings.container_poll + measured)], [noticed, restart]
     if kind in ("node", "zone"):
+        serves = {"errors": {**noticed["errors"], "max": STRAY_ERRORS}}
         # The controller sees the last heartbeat up to a period late, and the silence as well.
         detection = timings.node_grace + 2 * timings.node_monitor
-        return [kill(f"{kind}-of:{APP}", detection + measured)], [noticed]
+        return [kill(f"{kind}-of:{APP}", detection + measured)], [serves]
     if kind == "dependency":
         pods = {"ref": "pods", "namespace": own.namespace, "selector": own.selector}
         count = {"count": len(own.pods)} if own.has_ended_pods else {}
@@ -148,7 +151,7 @@ def _outage_seconds(pods: Sequence[PodInfo]) -> float:
     probes = (each.get("livenessProbe") for pod in pods for each in pod.obj["spec"]["containers"])
     needed = (
         each.get("initialDelaySeconds", 0)
-        + (each["failureThreshold"] + 1) * max(each["periodSeconds"], each["timeoutSeconds"])
+        + (each["failureThreshold"] + 1) * (each["periodSeconds"] + each["timeoutSeconds"])
         for each in probes
         if each
     )

@@ -38,6 +38,7 @@ from k8slite.lab.world import (
 )
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
 from k8slite.lab.worlds.processes.node_sockets import NodeSockets, open_node_sockets
+from k8slite.lab.worlds.processes.source_ports import connect_from_fresh_port
 from k8slite.lab.worlds.services import service_address
 from raftkv import client as store
 from raftkv.base.host import Address, Tls
@@ -199,7 +200,7 @@ class ProcessWorld:
             hit = {name for each in self._active.values() for name in each.targets}
             usable = [node for node in nodes if node not in hit] or nodes
             node = nodes.index(usable[next(turns) % len(usable)])
-            return await open_brief_stream(sockets.take(node, family), address)
+            return await connect_from_fresh_port(lambda: sockets.take(node, family), address)
 
         return connect
 

@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
+from k8slite.lab.worlds.processes.source_ports import connect_from_fresh_port
 from raftkv.base.host import Address
 from raftkv.base.linux.host import TcpNet
 
@@ -40,3 +41,16 @@ async def test_a_connection_without_an_answer_waits_until_it_is_cancelled():
         with socket.create_connection(full.getsockname()), trio.move_on_after(0.05) as scope:
             await open_brief_stream(sock, Address(*full.getsockname()))
         assert (scope.cancelled_caught, sock.fileno()) == (True, -1)
+
+
+async def test_the_source_port_of_an_unanswered_connection_is_not_used_again():
+    with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.socket() as first:
+        first.bind(("127.0.0.1", 0))
+        source = first.getsockname()
+        with socket.create_connection(full.getsockname()), trio.move_on_after(0.05):
+            await connect_from_fresh_port(lambda: first, Address(*full.getsockname()))
+    with socket.socket() as same, socket.socket() as other:
+        same.bind(source)
+        with socket.create_server(("127.0.0.1", 0)) as server:
+            await connect_from_fresh_port([other, same].pop, Address(*server.getsockname()))
+            assert (same.fileno(), other.getpeername()) == (-1, server.getsockname())

@@ -1,0 +1,50 @@
+"""Connects to Services from source ports that do not lead to a dead pod.
+
+For two minutes, conntrack remembers the pod that it chose for an unanswered SYN. A connection that
+reuses the source port goes to the same pod, even if that has long left the Service. No service can
+prevent such errors, so the load must not count them against it.
+"""
+
+from __future__ import annotations
+
+import itertools
+import socket
+import time
+from collections.abc import Callable
+from typing import Final
+
+import trio
+
+from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
+from raftkv.base.host import Address
+
+REMEMBERED_SECONDS: Final = 125.0
+ATTEMPTS_MAX: Final = 50
+
+_unanswered: dict[tuple[str, int], float] = {}
+"""Until when to avoid each source IP and port. Like conntrack's entries, it outlasts a run."""
+
+
+async def connect_from_fresh_port(
+    new_socket: Callable[[], socket.socket], address: Address
+) -> trio.abc.Stream:
+    """Open a connection on a socket from `new_socket`. Raises OSError."""
+    for attempt in itertools.count(1):
+        sock = new_socket()
+        sock.setblocking(False)
+        sock.connect_ex(address)  # only this chooses the port without reserving it for all peers
+        source = sock.getsockname()[:2]
+        if (
+            source not in _unanswered
+            or _unanswered[source] < time.monotonic()
+            or attempt == ATTEMPTS_MAX
+        ):
+            break
+        _unanswered[source] = time.monotonic() + REMEMBERED_SECONDS  # our SYN has renewed the entry
+        sock.close()
+    try:
+        return await open_brief_stream(sock, address)
+    except BaseException as error:
+        if source[1] and not isinstance(error, ConnectionRefusedError):
+            _unanswered[source] = time.monotonic() + REMEMBERED_SECONDS
+        raise
