@@ -242,4 +242,4 @@ def test_endpoints_have_a_row_and_an_expired_lease_has_no_star(browser, show):
     show([*sample_records(), ServiceEndpoints(0.0, "default/web", 0), *lease])
     assert "expired (gone)" in browser.text("#cluster-view")
     tips = (hover(browser, 600, y) for y in range(30, 130, 10))
-    assert any("Ready endpoints of default/web: 0" in each for each in tips)
+    assert any("Ready endpoints of default/web: 0" in each for each in tips if each)
