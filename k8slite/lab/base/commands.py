@@ -94,10 +94,13 @@ async def run_command(
                 await process.stdin.aclose()
         size = os.fstat(output.fileno()).st_size
         output.seek(max(0, size - OUTPUT_BYTES_MAX))
+        text = output.read().decode(errors="replace")
+        if size > OUTPUT_BYTES_MAX:  # the second half of a password would not be recognized
+            text = text.partition("\n")[2] or text
         # `kubectl get --watch` and `kubectl logs -f` answer a signal with a silent exit code 1.
         is_kubectl = code == 1 and size == size_at_stop and "kubectl" in command_text(command)
         is_stopped = size_at_stop is not None and (code in STOPPED_CODES or is_kubectl)
-        return CommandResult(code, output.read().decode(errors="replace"), stopped=is_stopped)
+        return CommandResult(code, text, stopped=is_stopped)
 
 
 def _signal_group(process: trio.Process, number: int) -> None:

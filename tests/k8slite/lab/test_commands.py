@@ -53,3 +53,11 @@ def test_sigterm_does_not_interrupt_code_that_trio_protects():
     with pytest.raises(KeyboardInterrupt), terminating_like_ctrl_c():
         trio.run(main)
     assert finished
+
+
+@pytest.mark.slow
+async def test_long_output_is_cut_between_lines(monkeypatch):
+    monkeypatch.setattr(commands, "OUTPUT_BYTES_MAX", 8)
+    assert (
+        await commands.run_command("echo password; echo end", ".", os.environ)
+    ).output == "end\n"
