@@ -172,7 +172,7 @@ def next_lease(
     written = fresh if lease is None else copy(lease)
     spec = written["spec"]
     spec["holderIdentity"] = config.identity
-    spec["leaseDurationSeconds"] = max(1, round(config.lease_seconds))
+    spec["leaseDurationSeconds"] = ceil(config.lease_seconds)  # never less than renew_seconds
     spec["renewTime"] = now
     if decision is not Decision.RENEW:
         spec["acquireTime"] = now
@@ -267,7 +267,7 @@ class _Elector:
         been executed then. So does the period. Slow renewals get a longer one: a fenced write fails
         if the Lease changes while it is under way, so it needs pauses between them.
         """
-        began = renewed_at = trio.current_time()
+        began = renewed_at = self.state.leads_until - self._config.renew_seconds
         while True:
             deadline = renewed_at + self._config.renew_seconds
             took = trio.current_time() - renewed_at
@@ -313,9 +313,9 @@ class _Elector:
                 return True
             except ApiError as error:
                 log.info("lease=%s cannot be read, retrying error=%s", config.name, error)
-        elif lease is not None and self._decide(await self._read(now, "0"), now) is Decision.WAIT:
+        elif lease is not None and self._decide(await self._read("0"), now) is Decision.WAIT:
             return False  # the API server's cache is enough to go on waiting, and needs no quorum
-        lease = await self._read(now)
+        lease = await self._read()
         decision = self._decide(lease, now)
         if decision is Decision.WAIT:
             state.leading = False
@@ -328,7 +328,7 @@ class _Elector:
         await self._write(decision, lease, now)
         return True
 
-    async def _read(self, now: float, version: str | None = None) -> Obj | None:
+    async def _read(self, version: str | None = None) -> Obj | None:
         config = self._config
         try:
             lease = await self._api.get(
@@ -338,7 +338,8 @@ class _Elector:
             if error.code != NOT_FOUND:
                 raise
             return None
-        self.state.observe(lease, now)
+        # The holder may have renewed at any time before the response arrived.
+        self.state.observe(lease, trio.current_time())
         return lease
 
     def _decide(self, lease: Obj | None, now: float) -> Decision:
