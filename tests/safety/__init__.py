@@ -1,0 +1,1 @@
+"""One short test for each safety rule. `make mutants` measures what they miss."""

@@ -1,0 +1,75 @@
+"""A former leader cannot write."""
+
+from unittest.mock import AsyncMock
+
+import pytest
+import trio
+
+from k8slite.api.fencing import LEADERSHIP_LOST, Claim
+from k8slite.api.kinds import CONFIG_MAPS, LEASES
+from k8slite.api.status import ApiError
+from k8slite.apiserver.registry.verbs import commits
+from k8slite.client.client import ClientConfig, open_client
+from k8slite.client.errors import Unreachable
+from k8slite.client.fence import Fenced
+from k8slite.client.leader import LeaderState
+from raftkv.base.linux.host import OsHost
+from tests.k8slite.apiserver.support import ADMIN, open_test_apiserver
+
+SPEC = {"holderIdentity": "b", "leaseTransitions": 2}
+CLAIM = Claim("default", "boss", 2, "b")
+
+
+@pytest.mark.parametrize("verb", ["create", "patch", "delete"])
+async def test_a_takeover_between_the_check_and_the_commit_stops_the_write(verb, monkeypatch):
+    claimed = commits.claimed
+
+    async def check_and_lose(call):
+        conditions = await claimed(call)
+        monkeypatch.undo()
+        await client.patch(LEASES, "boss", "default", {"spec": {"holderIdentity": "c"}})
+        return conditions
+
+    def named(name):
+        return {"metadata": {"name": name, "namespace": "default"}}
+
+    arguments = {
+        "create": [named("late")],
+        "patch": ["kept", "default", {"data": {"a": "b"}}],
+        "delete": ["kept", "default"],
+    }
+    async with open_test_apiserver() as server:
+        config = ClientConfig(endpoints=server.addresses, token=ADMIN)
+        async with open_client(config, OsHost("test")) as client:
+            await client.create(LEASES, named("boss") | {"spec": SPEC})
+            await client.create(CONFIG_MAPS, named("kept"))
+            monkeypatch.setattr(commits, "claimed", check_and_lose)
+            with pytest.raises(ApiError) as refused:
+                await getattr(client.claiming(CLAIM), verb)(CONFIG_MAPS, *arguments[verb])
+            assert (refused.value.code, refused.value.reason) == (409, LEADERSHIP_LOST)
+
+
+def test_a_claim_needs_exactly_the_holder_and_the_term():
+    claims = [Claim("default", "boss", term, holder) for term in (1, 2, 3) for holder in "abc"]
+    assert [each for each in claims if each.holds({"spec": SPEC})] == [CLAIM]
+
+
+@pytest.mark.parametrize("verb", ["create", "update", "patch", "delete", "delete_collection"])
+async def test_no_write_is_sent_after_the_renew_deadline(verb, autojump_clock):
+    api = AsyncMock()
+    write = getattr(Fenced(api, LeaderState(leads_until=5)), verb)
+    await write()
+    for _ in range(2):
+        await trio.sleep(5)
+        with pytest.raises(Unreachable):
+            await write()
+    assert getattr(api, verb).call_count == 1
+
+
+async def test_no_write_is_sent_once_the_server_has_refused_the_claim(autojump_clock):
+    api = AsyncMock()
+    api.create.side_effect = [ApiError(409, why, "") for why in ("Conflict", LEADERSHIP_LOST)]
+    fenced = Fenced(api, LeaderState(leads_until=5))
+    for error in (ApiError, Unreachable, Unreachable):
+        with pytest.raises(error):
+            await fenced.create()
