@@ -23,7 +23,7 @@ from raftkv.base.cli.parser import whole_units
 from raftkv.base.nursery import open_background
 from raftkv.cli.output import UsageError, json_bytes, text, write, write_json
 from raftkv.cli.requests import add_request
-from raftkv.client import KvClient, prefix_end
+from raftkv.client import KeyValue, KvClient, prefix_end
 from raftkv.client.election import Leadership, current_leader, open_candidacy
 from raftkv.errors import AuthError, Compacted
 
@@ -181,21 +181,24 @@ async def _observe(kv: KvClient, arguments: argparse.Namespace, name: bytes) -> 
     """Print the leader at every change, until cancelled."""
     start = name + b"/"
     shown: bytes | None = b""
-    async with kv.watch(start, prefix_end(start)) as watch:
-        while True:
-            leader = await current_leader(kv, name)
-            key = leader.key if leader else None
-            if key != shown:
-                shown = key
-                value = leader.value if leader else b""
-                revision = leader.create_revision if leader else 0
-                if arguments.output == "json":
-                    named = json_bytes(value) if leader else None
-                    write_json({"leader": named, "revision": revision})
-                else:
-                    write(f"{revision}\t{text(value)}" if leader else "no leader")
-                sys.stdout.flush()
-            await watch.__anext__()
+    while True:
+        with contextlib.suppress(Compacted):
+            async with kv.watch(start, prefix_end(start)) as watch:
+                while True:
+                    leader = await current_leader(kv, name)
+                    if (key := leader.key if leader else None) != shown:
+                        shown = key
+                        _print_leader(arguments, leader)
+                    await anext(watch)
+
+
+def _print_leader(arguments: argparse.Namespace, leader: KeyValue | None) -> None:
+    revision = leader.create_revision if leader else 0
+    if arguments.output == "json":
+        write_json({"leader": json_bytes(leader.value) if leader else None, "revision": revision})
+    else:
+        write(f"{revision}\t{text(leader.value)}" if leader else "no leader")
+    sys.stdout.flush()
 
 
 async def _hold(arguments: argparse.Namespace, held: Leadership) -> int:

@@ -21,7 +21,7 @@ import trio
 from raftkv.client.client import KvClient
 from raftkv.client.lease import KeptLease, open_lease
 from raftkv.client.types import KeyValue, compare, get_op, prefix_end, put_op
-from raftkv.errors import LeaseNotFound
+from raftkv.errors import Compacted, LeaseNotFound
 
 __all__ = ["Leadership", "current_leader", "open_candidacy", "open_lock", "wait_first"]
 
@@ -99,7 +99,7 @@ async def wait_first(kv: KvClient, prefix: bytes, revision: int) -> None:
         if not older:
             return
         before = max(older, key=lambda pair: pair.create_revision)
-        async with kv.watch(before.key, start_revision=found.revision + 1, no_put=True) as watch:
-            async for batch in watch:
-                if batch.events:
-                    break
+        deletions = kv.watch(before.key, start_revision=found.revision + 1, no_put=True)
+        with contextlib.suppress(Compacted):  # The next list shows what the watch has missed.
+            async with deletions as watch:
+                await anext(watch)

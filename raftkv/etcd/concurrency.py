@@ -7,6 +7,7 @@ creates `NAME/LEASE`, and the one with the oldest key has won.
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Awaitable, Callable
 from typing import Any, Final, cast
 
 import trio
@@ -19,7 +20,7 @@ from raftkv.base.kv.commands import Compare, Operation, Range
 from raftkv.base.kv.results import Page
 from raftkv.client import prefix_end
 from raftkv.client.election import wait_first
-from raftkv.errors import KvError, LeaseNotFound
+from raftkv.errors import Compacted, KvError, LeaseNotFound
 from raftkv.etcd.member import Member
 from raftkv.etcd.translate import key_value
 
@@ -88,19 +89,27 @@ class Concurrency:
         request = await call.receive()
         if request is None:
             return
-        start, sent = request.name + b"/", None
-        pair, revision = await self._oldest(request.name)
-        client = self._member.client
+        sent = None
+
+        async def send(pair: Any, revision: int) -> None:
+            nonlocal sent
+            if pair is not None and pair != sent:
+                sent = pair
+                await call.send(self._response("LeaderResponse", revision, kv=key_value(pair)))
+
+        while True:
+            with contextlib.suppress(Compacted):
+                await self._follow(request.name, send)
+
+    async def _follow(self, name: bytes, send: Callable[[Any, int], Awaitable[None]]) -> None:
+        """Pass on the current leader, and the leader after each change. Raises Compacted."""
+        start, client = name + b"/", self._member.client
+        pair, revision = await self._oldest(name)
         async with client.watch(start, prefix_end(start), start_revision=revision + 1) as watch:
-            changes = (event.kv.mod_revision async for batch in watch for event in batch.events)
-            async with contextlib.aclosing(changes):
-                while True:
-                    if pair is not None and pair != sent:
-                        sent = pair
-                        await call.send(
-                            self._response("LeaderResponse", revision, kv=key_value(pair))
-                        )
-                    pair, revision = await self._oldest(request.name, await anext(changes))
+            await send(pair, revision)
+            async for batch in watch:
+                for event in batch.events:
+                    await send(*await self._oldest(name, event.kv.mod_revision))
 
     async def _contend(self, name: bytes, lease: int, value: bytes) -> tuple[Any, int]:
         """Wait until our key is the oldest. Returns it as a LeaderKey, and the revision."""
@@ -121,7 +130,8 @@ class Concurrency:
             await wait_first(member.client, name, created)
             (revision,) = await member.read("revision")
         except BaseException:  # The client has gone or given up, and must not block others.
-            with trio.move_on_after(WITHDRAW_SECONDS, shield=True), contextlib.suppress(KvError):
+            seconds = max(WITHDRAW_SECONDS, 2 * member.election_seconds)
+            with trio.move_on_after(seconds, shield=True), contextlib.suppress(KvError):
                 await member.client.delete(key)
             raise
         return MESSAGES["LeaderKey"](name=name, key=key, rev=created, lease=lease), revision
