@@ -34,8 +34,9 @@ __all__ = [
     "tick_election",
 ]
 
-EAGER_TICKS = 2  # between the pre-votes of a member that has just started
-TURN_TICKS = 2  # Members tick up to one tick apart, so this leaves at least one for each campaign.
+EAGER_TICKS = 2
+"""Between the pre-votes of a member that has just started. Late answers count for the next one, so
+this may be shorter than a round trip."""
 
 
 def tick_election(core: Core) -> None:
@@ -59,12 +60,8 @@ def _timeout(core: Core) -> int:
     """
     if core.eager and core.role is Role.PRE_CANDIDATE:
         return EAGER_TICKS
-    if core.config.campaign_in_turn and core.leader and core.id in core.configuration.voters:
-        followers = sorted(set(core.configuration.voters) - {core.leader})
-        turn = (followers.index(core.id) + core.term) % len(followers)
-        ticks = core.config.election_ticks
-        if (delay := 1 + TURN_TICKS * turn) < ticks:
-            return ticks + delay
+    if delay := follower.ticks_until_turn(core):
+        return core.config.election_ticks + delay
     return core.election_timeout
 
 

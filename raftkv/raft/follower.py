@@ -27,6 +27,20 @@ __all__ = [
 
 
 FORGET_TICKS_MAX = 3
+TURN_TICKS_MIN = 2  # Members tick up to one tick apart, so this leaves one for each campaign.
+TURNS = 5
+"""Turns in one election timeout. If that is ten round trips, each campaign gets two."""
+
+
+def ticks_until_turn(core: Core) -> int:
+    """Return how long this follower lets others campaign first, or 0 if it has no turn."""
+    config, voters = core.config, core.configuration.voters
+    if not (config.campaign_in_turn and core.leader and core.id in voters):
+        return 0
+    followers = sorted(set(voters) - {core.leader})
+    turn = (followers.index(core.id) + core.term) % len(followers)
+    delay = 1 + turn * max(TURN_TICKS_MIN, config.election_ticks // TURNS)
+    return delay if delay < config.election_ticks else 0
 
 
 def become_follower(core: Core, term: int, leader: int) -> None:
@@ -44,13 +58,16 @@ def forget_leader(core: Core) -> None:
 
     Otherwise the voters ignore candidates for an election timeout, as the leader's lease is still
     valid for them. This is safe. If the leader is alive, a majority refuses the pre-vote, or its
-    next message arrives before the campaign. The time is random to avoid split votes.
+    next message arrives before the campaign. Turns, or a random time, avoid split votes.
     """
     if core.role is Role.FOLLOWER and core.leader:
         core.election_reason = f"the connection from leader {core.leader} was closed"
+        if core.config.campaign_in_turn:
+            delay = ticks_until_turn(core) or core.election_timeout
+        else:
+            delay = core.rng.randint(1, FORGET_TICKS_MAX)
         core.leader = 0
-        soon = core.election_timeout - core.rng.randint(1, FORGET_TICKS_MAX)
-        core.election_elapsed = max(core.election_elapsed, soon)
+        core.election_elapsed = max(core.election_elapsed, core.election_timeout - delay)
 
 
 def _heard(core: Core, leader: int) -> None:
