@@ -97,6 +97,12 @@ class Outbox:
         self._packed = True
         self._packed_bytes += len(message)
 
+    def keep_alive(self) -> None:
+        """Send a frame without messages, unless something else is being sent."""
+        if self.idle:
+            self._rest = encode([])
+            self._wakeup.set()
+
     def _notify(self) -> None:
         if self._flusher is not None:
             self._flusher.mark(self)

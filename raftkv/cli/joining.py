@@ -39,6 +39,7 @@ FILE: Final = "joined"
 VERSION: Final = 1
 JOIN_SECONDS: Final = 30.0
 ASK_SECONDS: Final = 5.0
+"""No round trip is known yet. This allows for connecting and asking at one second each."""
 PAUSE_SECONDS: Final = 0.2
 
 

@@ -33,8 +33,10 @@ from raftkv.errors import KvError
 from raftkv.outbox import Outbox
 from raftkv.wire.framing import FrameReader, ProtocolError
 from raftkv.wire.protocol import (
+    BOOKMARK_PUSH,
     CANCELED,
     EVENTS,
+    HANDOVER_PUSH,
     LEADER_PUSH,
     MAX_FRAME_FROM_MEMBER,
     PROGRESS_PUSH,
@@ -66,11 +68,13 @@ ANSWER_SHARE = 0.2
 ALARM_TOLERANCE = 0.02
 """The share by which that time may be off. Moving a trio deadline for each response is slow."""
 LOOK_AGAIN_SECONDS = 0.2
+"""A polling interval, which limits no request and so suits any network."""
 SILENCE_SECONDS = 6.0
 """Silence after which the connection is closed in any case."""
 HELLO = 1
 """The id of the first request."""
 CONNECT_SECONDS = 5.0
+"""Like the two silence limits above, this is only the default of an option of `open_client`."""
 SUBMITTED_MAX = 8_192
 UNANSWERED = "it was closed without an answer; is this a member, and do both sides use TLS or none?"
 
@@ -104,6 +108,7 @@ class PushTarget(Protocol):
 
     def happened(self, batch: WatchBatch) -> None: ...
     def progressed(self, revision: int) -> None: ...
+    def bookmarked(self, revision: int) -> None: ...
     def canceled(self, error: KvError) -> None: ...
     def connection_lost(self) -> None: ...
 
@@ -144,6 +149,12 @@ class Connection:
         self.closed = trio.Event()
         self.announced_term = 0
         """The term of the last leader that the member has announced; 0 before the first."""
+        self.handover_until = -inf
+        """Until when the member, as the leader, expects to announce a planned successor."""
+        self.round_trip = 0.0
+        """The seconds that the first `hello`, or the latest `ping`, has taken."""
+        self.on_traffic: Callable[[float], None] = _discard
+        """Called with the time when data arrives, and when a request ends an idle period."""
         self._can_announce = False
         self._on_announcement: Callable[[Connection, Announcement], None] | None = None
         self._stream = stream
@@ -155,7 +166,7 @@ class Connection:
         self._requests = 0
         self._token: str | None = None  # the last one that was sent
         self._watch_numbers = 0
-        self._heard_at = trio.current_time()
+        self._heard_at = self._opened_at = trio.current_time()
         self._quiet_seconds = self._idle_seconds = QUIET_SECONDS
         self._silent = Alarm()  # rings when the connection is silent for too long
         self._is_idle = False  # no response is due
@@ -210,12 +221,28 @@ class Connection:
         """Send a request and ignore its response."""
         self._request(request)
 
+    def ping(self) -> None:
+        """Measure the round trip. Without a response, the connection is given up as silent."""
+        sent_at = trio.current_time()
+
+        def answered(result: object) -> None:
+            if not isinstance(result, ConnectionLost):
+                self._measured(sent_at)
+
+        self.submit(("hello", VERSION), answered)
+
+    def _measured(self, sent_at: float) -> None:
+        # A longer time means that a process was stalled, and says nothing about the network.
+        if (seconds := self._heard_at - sent_at) < 2 * self._quiet_seconds:
+            self.round_trip = seconds
+
     def _request(self, request: tuple[Any, ...]) -> int:
         """Queue a request. Returns its id."""
         if self._is_idle:
             self._is_idle, quiet = False, stretched(self._quiet_seconds)
             due = max(self._heard_at + quiet, trio.current_time() + ANSWER_SHARE * quiet)
             self._silent.set(min(self._silent.at, due))
+            self.on_traffic(trio.current_time())
         self._requests += 1
         self._outbox.add([self._requests, *request])
         return self._requests
@@ -344,6 +371,7 @@ class Connection:
         due = self._heard_at + stretched(seconds)
         if abs(due - self._silent.at) > ALARM_TOLERANCE * seconds:
             self._silent.set(due)
+        self.on_traffic(self._heard_at)
         return True
 
     def _take(self, messages: list[Any]) -> None:
@@ -358,6 +386,7 @@ class Connection:
                     self._submitted.pop(number)(message[1])
                 elif number == HELLO and not is_error(message[1]):
                     self.member = message[1][1]
+                    self._measured(self._opened_at)
                     self._can_announce = WATCH_LEADER in message[1][5:]
             elif len(message) >= 4:
                 self._pushed(message)
@@ -376,6 +405,11 @@ class Connection:
         elif kind == PROGRESS_PUSH:
             for watch in watches:
                 watch.progressed(content)
+        elif kind == BOOKMARK_PUSH:
+            for watch in watches:
+                watch.bookmarked(content)
+        elif kind == HANDOVER_PUSH:
+            self.handover_until = self._heard_at + content
         elif kind == CANCELED:
             error = error_of(content)
             for watch in watches:
@@ -401,7 +435,7 @@ class Connection:
                 stretched(usual_silence),
             )
             self.post("hello", VERSION)
-            await trio.sleep(quiet_seconds)
+            await trio.sleep(max(quiet_seconds, 2 * self.round_trip))
             if self._heard_at >= asked_at:
                 continue
             # Counted from now, so that a process that was itself stalled first reads what has come.
@@ -428,4 +462,4 @@ class Connection:
 
 
 def _discard(result: object) -> None:
-    """Ignore the response to a request that was recalled."""
+    """Ignore a value, such as the response to a request that was recalled."""

@@ -42,7 +42,7 @@ class KeptLease:
     async def keep(self, kv: KvClient) -> None:
         """Renew the lease every third of its TTL, until it is lost."""
         while not self.lost.is_set():
-            await trio.sleep(self.ttl / 3)
+            await trio.sleep_until(self._valid_until - 2 * self.ttl / 3)
             with trio.move_on_at(self._valid_until):
                 asked_at = trio.current_time()
                 try:
@@ -69,7 +69,7 @@ async def open_lease(kv: KvClient, ttl: int) -> AsyncIterator[KeptLease]:
     except BaseExceptionGroup as group:
         raise only_error(group) from None
     finally:
-        with trio.move_on_after(1) as farewell:
+        with trio.move_on_after(2 * kv.ask_seconds()) as farewell:
             farewell.shield = True
             try:
                 await kv.lease_revoke(lease.id)

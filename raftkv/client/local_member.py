@@ -51,6 +51,9 @@ async def open_local_client(
 
 
 class _LeaderWatch(Watch):
+    def bookmarked(self, revision: int) -> None:
+        """Ignore bookmarks, which etcd does not send."""
+
     def canceled(self, error: KvError) -> None:
         """End the watch if the member has no leader, so that the watch cache is rebuilt.
 

@@ -32,8 +32,11 @@ OTHER_STORE: Final = (
     "new client"
 )
 SUCCESSION_SECONDS: Final = 3.0
-"""For how long the original must be without a leader, if any of its members answers."""
+"""For how long the original must be without a leader, if any of its members answers.
+
+The client does not know the election timeout, so this is three times the default one."""
 LOOK_AGAIN_SECONDS: Final = 0.2
+"""A polling interval, which limits no request and so suits any network."""
 
 
 class NotOurs(OSError):

@@ -42,21 +42,30 @@ from raftkv.wire.protocol import VERSION, is_error
 log = logging.getLogger(__name__)
 
 PAUSE_SECONDS = 0.05
-"""Average pause between two attempts."""
+"""Average pause between two attempts. It only limits their rate, so it suits any network."""
 ASK_SECONDS = 0.5
-"""How long to wait for a member's answer when asking for a new leader."""
+"""How long a member may take to answer a question, in addition to `ASK_ROUND_TRIPS`."""
+ASK_ROUND_TRIPS = 5
+"""One each for TCP, `hello` and the question, and up to two for TLS."""
+KEEPALIVE_SECONDS = 10.0
+"""How often a client in use pings its connections. This depends on firewalls, not on distance."""
 AVOID_SECONDS = 2.0
-"""For this time after a failed connection, hints to this leader are ignored."""
+"""For this time after a failed connection, hints to this leader are ignored.
+
+An announcement ends it early, so it does not depend on how long an election takes."""
 SUBSCRIBE_SECONDS = 0.05
 """The delay before a client connects to all its endpoints, which a one-off command never needs."""
 HEAD_START_SECONDS = 0.2
-"""The further delay if no endpoint has answered yet, since the first answer decides the store."""
+"""The further delay if no endpoint has answered yet, since the first answer decides the store.
+
+No round trip is known yet. If it is too short, a nearer endpoint answers first, and nothing fails.
+"""
 RECONNECT_SECONDS = 0.5
 """The shortest time between two attempts to subscribe to the announcements of one endpoint."""
 RECONNECT_SECONDS_MAX = 8.0
 """The longest such time, for an endpoint that has never accepted a connection."""
 CONFIRM_SECONDS = 0.05
-"""The time in which a deposed leader must announce its successor to keep the client's watches."""
+"""A deposed leader keeps the watches if it announces its successor within this and a round trip."""
 
 UNREACHABLE = (OSError, trio.BrokenResourceError, trio.TooSlowError, ConnectionLost)
 
@@ -93,6 +102,7 @@ class MemberSelector:
         self._announced = (0, 0)  # recognition epoch and term of the newest announcement
         self._announced_leader = 0
         self._interruptible: dict[trio.CancelScope, None] = {}
+        self._ping_at = trio.current_time() + KEEPALIVE_SECONDS
         self._uses = 0  # how often a connection was asked for
         self._unused = trio.lowlevel.ParkingLot()
         self.shared: Shared | None = None
@@ -144,6 +154,11 @@ class MemberSelector:
         """Sleep for a short, random time between two attempts, or until a leader is announced."""
         with self._until_announcement():
             await trio.sleep(stretched(PAUSE_SECONDS) * self._rng.uniform(0.5, 1.5))
+
+    def ask_seconds(self) -> float:
+        """Return how long to wait for a member's answer, including the time to connect."""
+        slowest = max((each.round_trip for each in self._connections.values()), default=0.0)
+        return stretched(ASK_SECONDS) + ASK_ROUND_TRIPS * slowest
 
     def avoid(self, connection: Connection) -> None:
         """Try this member last from now on."""
@@ -236,6 +251,19 @@ class MemberSelector:
         if self._unused:
             self._unused.unpark_all()
 
+    def _keep_alive(self, now: float) -> None:
+        """Ping all connections if that is due, so that a failover finds none of them dead.
+
+        Traffic triggers this instead of a timer, so an unused client never wakes up.
+        """
+        if now < self._ping_at or not self._uses:
+            return
+        self._ping_at = now + KEEPALIVE_SECONDS
+        self._note_use()  # A client that only watches also needs its subscriptions.
+        for connection in self._connections.values():
+            if connection.takes_more:
+                connection.ping()
+
     async def _stay_subscribed(self, address: Address) -> None:
         await trio.sleep(stretched(SUBSCRIBE_SECONDS))
         if not self.recognition.is_bound:
@@ -294,7 +322,8 @@ class MemberSelector:
 
         After a planned handover they stay, since a watch that moves may find its history compacted.
         """
-        await trio.sleep(stretched(CONFIRM_SECONDS))
+        await trio.sleep(stretched(CONFIRM_SECONDS) + deposed.round_trip)
+        await trio.sleep_until(deposed.handover_until)
         if deposed.announced_term < term:
             self.avoid(deposed)
             deposed.recall(Recipient.ANY_MEMBER)
@@ -321,7 +350,7 @@ class MemberSelector:
         """Return, for each reachable member of this client's store, whether it knows a leader."""
         answers = []
         for address in dict.fromkeys([*self.endpoints, *self._connections]):
-            with trio.move_on_after(stretched(ASK_SECONDS)), contextlib.suppress(*UNREACHABLE):
+            with trio.move_on_after(self.ask_seconds()), contextlib.suppress(*UNREACHABLE):
                 answers.append(bool(await (await self._connect_checked(address)).call("leader")))
         return answers
 
@@ -359,6 +388,7 @@ class MemberSelector:
         connection = await Connection.connect(
             self._net, address, self._tls, self._connect_seconds, self.shared
         )
+        connection.on_traffic = self._keep_alive
         checks = (self._has_new_leader, self._is_stalled)
         self._nursery.start_soon(connection.run, checks, *self._limits)
         return connection
@@ -374,7 +404,7 @@ class MemberSelector:
             return False
         began = trio.current_time()
         try:
-            with trio.move_on_after(stretched(ASK_SECONDS)), contextlib.suppress(*UNREACHABLE):
+            with trio.move_on_after(self.ask_seconds()), contextlib.suppress(*UNREACHABLE):
                 fresh = await self._open(address)
                 await fresh.call("hello", VERSION)
                 still_silent = silent.silent_seconds() >= trio.current_time() - began
@@ -395,7 +425,7 @@ class MemberSelector:
         for address in self.endpoints:
             if address == silent.address:
                 continue
-            with trio.move_on_after(stretched(ASK_SECONDS)), contextlib.suppress(*UNREACHABLE):
+            with trio.move_on_after(self.ask_seconds()), contextlib.suppress(*UNREACHABLE):
                 other = await self._connect_checked(address)
                 rows = await other.call("members", False)
                 if is_error(rows):  # It needs a user. Older members know only that request.

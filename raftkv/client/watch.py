@@ -19,7 +19,7 @@ from raftkv.client.connection import Connection, ConnectionLost, Recipient
 from raftkv.client.router import Router
 from raftkv.client.types import WatchBatch
 from raftkv.errors import Compacted, KvError, LeaderChanged, NotApplied
-from raftkv.wire.protocol import is_error, raise_error
+from raftkv.wire.protocol import BOOKMARKS, is_error, raise_error
 
 __all__ = ["Watch"]
 
@@ -37,7 +37,7 @@ class Watch:
         self._client = client
         self._key = key
         self._end = end
-        self._options = options
+        self._options = options | BOOKMARKS
         self._next = start_revision  # 0: from now on; replaced by the server's revision
         self._connection: Connection | None = None
         self._id = 0
@@ -138,6 +138,10 @@ class Watch:
         self._progress_wanted = False
         self._next = max(self._next, revision + 1)
         self._put(WatchBatch(revision, []))
+
+    def bookmarked(self, revision: int) -> None:
+        """Skip revisions without events, so that compacting them cannot end this watch."""
+        self._next = max(self._next, revision + 1)
 
     def canceled(self, error: KvError) -> None:
         """Record the error with which the server has ended the watch."""

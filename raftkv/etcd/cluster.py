@@ -152,7 +152,7 @@ class Cluster:
         )
 
     async def _ask(self, id_: int) -> None:
-        with trio.move_on_after(ASK_SECONDS):
+        with trio.move_on_after(max(ASK_SECONDS, self._member.election_seconds / 2)):
             try:
                 self._statuses[id_] = await self._member.client.status(address_of_member(id_))
             except (*UNREACHABLE, KvError) as error:

@@ -55,6 +55,7 @@ __all__ = ["LOCAL", "LocalMember", "Member", "MemberNet", "Session"]
 REQUEST_SECONDS: Final = 5.0
 """Time limit of a request in addition to two election timeouts; the same as in etcd."""
 POLL_SECONDS: Final = 0.02
+"""A polling interval, which limits no request and so suits any network."""
 APPLY_SECONDS: Final = 0.001
 """Interval of checking whether this member has caught up."""
 WAITING_BYTES_MAX: Final = 256 * 1024 * 1024

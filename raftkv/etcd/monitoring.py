@@ -87,7 +87,7 @@ class Monitoring:
 
     async def _read_problem(self) -> str:
         """Why a linearizable read fails; empty if it works."""
-        with trio.move_on_after(READ_SECONDS):
+        with trio.move_on_after(max(READ_SECONDS, self._member.election_seconds)):
             try:
                 await self._member.read("revision")
             except (KvError, GrpcError) as error:

@@ -13,7 +13,7 @@ from raftkv.mvcc.commands import FROM_KEY, Event
 __all__ = ["STEP", "LargeRevision", "Steps", "finish"]
 
 STEP = thresholds.Thresholds().step_keys
-"""The default number of keys or events in one step."""
+"""The default number of keys or events in one step. To change it, set `thresholds.current`."""
 
 T = TypeVar("T")
 Steps: TypeAlias = Generator[None, None, T]

@@ -62,13 +62,18 @@ class Administration:
                 session.fail(request_id, refusal)
                 return
             try:
-                self.replica.node.transfer_leadership(to)
+                self._transfer(to)
             except RaftError as error:
                 session.fail(request_id, InvalidRequest(f"leadership can't be moved: {error}"))
             else:
                 session.reply(request_id, [])
 
         self.replica.inbox.call(transfer)
+
+    def _transfer(self, to: int) -> None:
+        self.replica.node.transfer_leadership(to)
+        # The successor has one election timeout to catch up, and one to win.
+        self.replica.announcements.handing_over(2 * self.config.election_seconds)
 
     async def hand_over(self) -> None:
         """Transfer leadership to the member that is furthest ahead, and wait a while for that."""
@@ -79,7 +84,7 @@ class Administration:
 
         def transfer() -> None:
             with contextlib.suppress(RaftError):
-                node.transfer_leadership(successor)
+                self._transfer(successor)
 
         with trio.move_on_after(HANDOVER_ELECTIONS * self.config.election_seconds):
             while replica.is_leader:

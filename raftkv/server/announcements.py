@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftkv.outbox import Outbox
-from raftkv.wire.protocol import LEADER_PUSH
+from raftkv.wire.protocol import HANDOVER_PUSH, LEADER_PUSH
 
 
 class Announcements:
@@ -26,6 +26,12 @@ class Announcements:
         self._current = (term, leader, client_address) if leader else None
         for outbox in self._subscribers:
             self._send(outbox)
+
+    def handing_over(self, seconds: float) -> None:
+        """Tell clients that the next election is planned, so that their watches can stay."""
+        for outbox in self._subscribers:
+            if not outbox.crowded:
+                outbox.add([0, 0, HANDOVER_PUSH, seconds])
 
     def _send(self, outbox: Outbox) -> None:
         if self._current is not None and not outbox.crowded:

@@ -137,7 +137,7 @@ class Applier:
         self._pending.covered(index)
 
     def _apply(self, entries: list[Entry]) -> Steps[None]:
-        machine = self.machine
+        machine, compacted = self.machine, self.machine.store.compact_revision
         for entry in entries:
             assert entry.index == self.index + 1
             batch = self._pending.take(entry.index, entry.term)
@@ -156,6 +156,8 @@ class Applier:
             self._reporter.applied(entry, machine)
         self.entries += len(entries)
         self._tell_watches()
+        if machine.store.compact_revision > compacted:
+            self._watches.compacted(machine.store.compact_revision)
 
     def _apply_commands(
         self, commands: list[Command], proposals: list[Proposal] | None, index: int

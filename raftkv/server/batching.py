@@ -8,7 +8,8 @@ because the clients answered first also send their next requests first. Therefor
   several entries are then in flight);
 - otherwise, if more clients were active recently, wait for most of them, at most `IDLE_SECONDS`.
 
-A single client never waits, as only one request is expected.
+A single client never waits, as only one request is expected. These times weigh CPU cost against
+latency. Nothing fails when they pass, so they need not grow with the round trip.
 
 While the leader has to wait for a CPU, both limits are longer. The clients are then late as
 well, and the time in which it gathers is not lost: they get the CPU instead.

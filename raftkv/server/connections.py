@@ -67,7 +67,9 @@ DIRECT_SESSIONS_MAX = 32_768
 EVENT_BYTES = 64
 """What an event takes besides its key and values."""
 HELLO_SECONDS = 10.0
+"""No round trip is known yet. This allows for a TLS handshake at two seconds each."""
 FAREWELL_SECONDS = 1.0
+"""For handing the last response to the kernel, which needs no round trip."""
 ACCOUNTS = ("authenticate", *CHANGES)
 MEMBER_CHANGES = ("member_add", "member_remove", "member_promote", "member_update")
 CHECKED_LATER = frozenset(

@@ -26,6 +26,7 @@ __all__ = ["Integrity", "require_log"]
 log = logging.getLogger(__name__)
 
 CHECK_SECONDS = 1.0
+"""Between two looks at the local disk, so the network does not matter."""
 
 
 def require_log(disk: Disk) -> None:

@@ -31,6 +31,8 @@ __all__ = [
     "receive_greeting",
 ]
 
+KEEPALIVE_SECONDS = 10.0
+"""This depends on the idle timeouts of firewalls, not on distance."""
 log = logging.getLogger(__name__)
 
 GREETING_BYTES_MAX: Final = 1024 * 1024
@@ -83,6 +85,7 @@ class Peer:
     told_address: str = ""  # its peer address, as it announced it
     incarnation: int = 0  # 0: unknown until it has connected to us
     outbox: Outbox = attrs.field(factory=lambda: Outbox(manual=True))
+    kept_alive_at: float = attrs.field(default=0.0, init=False)
     connected: bool = False
     connected_at: float = 0.0
     heard_at: float = 0.0
@@ -141,6 +144,17 @@ class Peer:
         if self.offer is not None:
             self.offer.over.set()
         self.offer = offer
+
+    def keep_alive(self, now: float) -> None:
+        """Send an empty frame on an idle stream.
+
+        Followers talk to each other only in elections. By then a firewall may have forgotten their
+        streams, or the peer's host may have rebooted without closing them.
+        """
+        used_at = max(self.spoke_at, self.connected_at, self.kept_alive_at)
+        if self.connected and now - used_at >= KEEPALIVE_SECONDS:
+            self.kept_alive_at = now
+            self.outbox.keep_alive()
 
     def disconnect(self) -> None:
         """Close the Raft streams. Request streams stay, so it can learn of its own removal."""

@@ -57,7 +57,7 @@ log = logging.getLogger(__name__)
 
 OUTBOX_MAX = 4_096
 BACKOFF_MIN_SECONDS = 0.02
-BACKOFF_MAX_SECONDS = 1.0
+BACKOFF_MAX_SECONDS = 1.0  # These limit the rate of attempts, not how long one may take.
 CONNECT_SECONDS = 5.0
 REQUEST_STREAMS_MAX = 4
 """Of one peer. It needs one, and a second while it replaces one that has stalled."""
@@ -188,9 +188,10 @@ class Peers:
             peer.outbox.flush()
 
     def check(self) -> None:
-        """Close connections on which the peer is silent although we keep sending."""
+        """Keep idle streams alive, and close those whose peer ignores what we keep sending."""
         now, limit = trio.current_time(), stretched(self._silence_seconds)
         for peer in self.peers.values():
+            peer.keep_alive(now)
             since = peer.unanswered_since
             if not peer.connected or since is None or peer.sending is None:
                 continue
@@ -335,7 +336,7 @@ class Peers:
     async def _serve_one(self, stream: trio.abc.Stream, first: Greeting | None = None) -> None:
         offer = Offer(stream)
         try:
-            with trio.fail_after(CONNECT_SECONDS):
+            with trio.fail_after(max(CONNECT_SECONDS, self._dialer.connect_seconds)):
                 admitted = await self._admit(stream, first)
             if admitted is not None:
                 await self._serve_purpose(*admitted, offer)
@@ -374,7 +375,7 @@ class Peers:
         elif purpose == REQUESTS:
             await self._receive_requests(peer, stream)
         elif purpose == OFFER:
-            with trio.fail_after(CONNECT_SECONDS):
+            with trio.fail_after(max(CONNECT_SECONDS, self._dialer.connect_seconds)):
                 await receive_greeting(stream)  # The peer has read our answer, and awaits a hello.
             peer.replace_offer(offer)
             peer.called.set()
@@ -449,7 +450,9 @@ class Peers:
             peer.receiving.cancel()  # only the newest stream of a sender is valid
 
         def take(data: bytes | bytearray) -> bool:
-            self._arrived(peer, [from_wire(message) for message in flatten(reader.feed(data))])
+            messages = [from_wire(message) for message in flatten(reader.feed(data))]
+            if messages or reader.pending:  # A keepalive does not show that the peer hears us.
+                self._arrived(peer, messages)
             return self._owner.has_room
 
         with trio.CancelScope() as scope:

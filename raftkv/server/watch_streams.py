@@ -38,6 +38,8 @@ from raftkv.server.steps import finish_steps
 from raftkv.wire.framing import pack, pack_array_header
 from raftkv.wire.protocol import (
     ALL_WATCHES,
+    BOOKMARK_PUSH,
+    BOOKMARKS,
     CANCELED,
     EVENTS,
     NO_DELETE,
@@ -70,6 +72,7 @@ class Stream:
     prev_kv: bool
     wants_progress: bool
     active: bool = False  # got events since the last progress notification was due
+    bookmark: int | None = None  # the last one that was sent; None if the client wants none
 
 
 Pushes = dict[tuple[Session, int, bool], tuple[Sequence[Event], list[Stream]]]
@@ -123,6 +126,8 @@ class WatchStreams:
         stream = Stream(
             watch, session, client_id, bool(options & PREV_KV), bool(options & PROGRESS)
         )
+        if options & BOOKMARKS:
+            stream.bookmark = watch.next_revision - 1
         self._streams[watch.id] = stream
         session.watches[client_id] = watch.id
         session.reply(request_id, [self.hub.revision])
@@ -341,7 +346,24 @@ class WatchStreams:
         for watch_id, stream in self._streams.items():
             if stream.wants_progress and not stream.active and not stream.session.outbox.crowded:
                 self._send_progress(watch_id)
+            if not stream.active:
+                self._send_bookmark(stream)
             stream.active = False
+
+    def compacted(self, revision: int) -> None:
+        """Move watches past a compaction, so that they can still resume at another member."""
+        self._tell()
+        for stream in self._streams.values():
+            if stream.bookmark is not None and stream.bookmark < revision:
+                self._send_bookmark(stream)
+
+    def _send_bookmark(self, stream: Stream) -> None:
+        if stream.bookmark is None or self._is_notifying or stream.session.outbox.crowded:
+            return
+        revision = self.hub.progress((stream.watch.id,))
+        if revision is not None and revision > stream.bookmark:
+            stream.bookmark = revision
+            stream.session.outbox.add([0, stream.client_id, BOOKMARK_PUSH, revision])
 
     def no_leader(self) -> None:
         """End all watches, so that their clients connect to another member."""

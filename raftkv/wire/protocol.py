@@ -71,8 +71,10 @@ up to 1.2 lack "watch_leader". `hello` must be the first request on a connection
 |---|---|
 | `[0, watch id, "events", revision, events]` | all its events up to `revision`, see below |
 | `[0, watch id, "progress", revision]` | every event up to `revision` was sent before this |
+| `[0, watch id, "bookmark", revision]` | like progress, but only for resuming the watch |
 | `[0, watch id, "canceled", error]` | the watch is over |
 | `[0, 0, "leader", [term, member id, client address]]` | that member has won an election |
+| `[0, 0, "handover", seconds]` | this leader expects to announce a successor within that time |
 
 An event is `[type, kv, previous kv or nil]`, type "put" or "delete". The events of one revision are
 never split over two pushes. If several watches of a connection get the same events, an array of
@@ -167,6 +169,8 @@ PREV_KV: Final = 1
 NO_PUT: Final = 2
 NO_DELETE: Final = 4
 PROGRESS: Final = 8
+BOOKMARKS: Final = 16
+"""A watch option that asks for bookmark pushes. Releases up to 1.3 ignore it."""
 
 ALL_WATCHES: Final = -1
 """Watch id in `watch_progress` and its push: all watches of the connection."""
@@ -185,6 +189,8 @@ EVENTS: Final = "events"
 PROGRESS_PUSH: Final = "progress"
 CANCELED: Final = "canceled"
 LEADER_PUSH: Final = "leader"
+HANDOVER_PUSH: Final = "handover"
+BOOKMARK_PUSH: Final = "bookmark"
 
 
 def error_result(error: KvError) -> list[Any]:
