@@ -1,4 +1,4 @@
-"""Compare this checkout with a commit: start-up, idle cost, memory, API, store, runs and images.
+"""Compare this checkout with a commit: start-up, idle cost, API, store, failover and images.
 
 The two take turns in each part, so that other work on the machine affects both. A difference is
 `within noise` unless Welch's test finds it at 95% and it is 3% or more. Among so many figures, one
@@ -16,11 +16,14 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from bench.compare import failovers
 from bench.compare.parts import LONG_PARTS, PARTS
 from bench.compare.ratios import Figure, compared, report, turns
 from bench.compare.trees import copy_checkout, copy_commit
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.bench.command import conclude, names_among
+
+NAMES = [*PARTS, failovers.NAME]
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -29,12 +32,13 @@ def build_parser() -> argparse.ArgumentParser:
     add("commit", metavar="COMMIT", help="a commit, tag or branch of this repository")
     add(
         "--only",
-        type=names_among(PARTS),
-        default=list(PARTS),
+        type=names_among(NAMES),
+        default=NAMES,
         metavar="PART,...",
-        help=",".join(PARTS),
+        help=",".join(NAMES),
     )
     rounds = f"runs of each side (default: 3, and 1 for {' and '.join(LONG_PARTS)})"
+    rounds += f"; for {failovers.NAME}, the number of seeds (default: {failovers.SEEDS})"
     add("--rounds", type=int, metavar="N", help=rounds)
     add("--seconds", type=time_argument, default=1.0, help="length of each load (default: 1)")
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
@@ -50,6 +54,9 @@ async def measure(options: argparse.Namespace, rows: list[dict[str, Any]]) -> di
             copy_checkout(Path(directory, "b")),
         )
         for part in options.only:
+            if part == failovers.NAME:
+                rows += await failovers.compare(trees, options.rounds or failovers.SEEDS)
+                continue
             values: dict[Figure, tuple[list[float], list[float]]] = defaultdict(lambda: ([], []))
             rounds = options.rounds or (1 if part in LONG_PARTS else 3)
             for number, side in enumerate(turns(rounds)):

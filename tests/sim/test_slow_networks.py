@@ -1,0 +1,99 @@
+"""Failovers with long round trips, slow disks, firewalls and compactions, in simulated time."""
+
+import contextlib
+
+import pytest
+import trio
+
+import netsim
+from bench.compare.simulated_failover import Case, fail_over
+from raftkv.client import open_client
+from raftkv.client.election import open_lock
+from raftkv.client.watch import Watch
+from tests.raftkv.thresholds import shrink
+from tests.sim.members import cluster
+
+
+@contextlib.contextmanager
+def distant(world, name, round_trip):
+    others = [each for each in world.host_names() if each != name]
+    with world.delay(name, others, round_trip / 2), world.delay(others, name, round_trip / 2):
+        yield
+
+
+@pytest.fixture
+def no_bookmarks(monkeypatch):
+    monkeypatch.setattr(Watch, "bookmarked", lambda *_: None)
+
+
+@pytest.mark.parametrize("fault", ["kill", "freeze"])
+@pytest.mark.parametrize("seed", range(2))
+def test_distant_followers_elect_at_the_first_attempt_and_clients_see_no_error(fault, seed):
+    case = Case(fault, round_trip=0.3, heartbeat=0.05, election_ticks=60)
+    outcome = netsim.run(seed, fail_over, case).result
+    assert (outcome.split_votes, outcome.errors) == (0, [])
+
+
+@pytest.mark.parametrize("firewall", ["client", "members"])
+def test_idle_connections_are_kept_alive_for_the_next_failover(firewall):
+    outcome = netsim.run(0, fail_over, Case("kill", firewall=firewall)).result
+    assert outcome.outage_seconds < 0.5
+
+
+def test_a_waiting_candidate_survives_a_compacted_watch(no_bookmarks):
+    assert netsim.run(0, fail_over, Case("kill")).result.errors == ["watch: Compacted"]
+
+
+def test_a_watch_stays_with_a_leader_that_hands_over_slowly(no_bookmarks):
+    async def scenario(world):
+        async with cluster(world) as (_, kv), kv.watch(b"quiet") as watch:
+            await kv.put(b"busy", b"")
+            await kv.compact(await kv.put(b"busy", b""))
+            await trio.sleep(1)
+            with distant(world, "m1", 0.2), world.slow_disk("m1", 0.4):
+                await kv.move_leader(2)
+                await trio.sleep(3)
+            assert await kv.put(b"quiet", b"") == (await anext(watch)).revision
+
+    netsim.run(0, scenario)
+
+
+def test_a_quiet_watch_survives_a_compaction_that_its_member_has_missed():
+    async def scenario(world):
+        async with cluster(world) as (_, kv), kv.watch(b"quiet") as watch:
+            await kv.put(b"busy", b"")
+            old = await kv.put(b"busy", b"")
+            await trio.sleep(11)
+            world.crash("m1")
+            await kv.compact(old)
+            assert await kv.put(b"quiet", b"") == (await anext(watch)).revision
+
+    netsim.run(0, scenario)
+
+
+def test_a_bookmark_never_skips_an_event(monkeypatch):
+    shrink(monkeypatch, few_watches=0)
+
+    async def scenario(world):
+        async with cluster(world) as (_, kv), kv.watch(b"k") as watch:
+            await kv.compact(await kv.put(b"busy", b""))
+            await trio.sleep(0.1)
+            world.crash("m1")
+            revision = await kv.put(b"k", b"")
+            with trio.fail_after(10):
+                assert (await anext(watch)).revision == revision
+
+    netsim.run(0, scenario)
+
+
+def test_a_distant_holder_has_released_its_lock_when_the_block_ends():
+    async def scenario(world):
+        async with cluster(world) as (members, near):
+            host = world.host("far")
+            with world.delay("far", members.names, 1.2):
+                async with open_client(members.endpoints, host.net, rng=host.rng) as kv:
+                    async with open_lock(kv, b"job", ttl=60) as held:
+                        pass
+                    assert not await near.get(held.key)
+
+    netsim.run(0, scenario)
