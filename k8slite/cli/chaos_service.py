@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import re
 import sys
 from pathlib import Path
 from typing import Any, Final
@@ -11,6 +10,7 @@ from typing import Any, Final
 from k8slite.cli.chaos_run import whole_number
 from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError, print_json
+from raftkv.base.cli.parser import seconds
 
 TESTS: Final = ("crash", "node", "zone", "dependency", "drain", "rollout")
 DESCRIPTION: Final = """\
@@ -103,7 +103,8 @@ def add_commands(actions: Any) -> None:
     add("--status", metavar="CODE", type=int, action="append", help=words)
     add("--keep-alive", action="store_true", help="reuse connections")
     add("--rate", metavar="N", type=float, help="requests per second (default: 20)")
-    add("--timeout", metavar="TIME", help="how long to wait for each response (default: 5s)")
+    words = "how long to wait for each response (default: 5s)"
+    add("--timeout", metavar="TIME", type=seconds, help=words)
     words = "write report.html and junit.xml to this directory, and a subdirectory for each test"
     add("--report", metavar="DIR", type=Path, help=words)
     add(
@@ -134,9 +135,11 @@ def _check(arguments: argparse.Namespace) -> None:
 
 def _load(arguments: argparse.Namespace) -> dict[str, Any]:
     """Translate the flags into the options of an `http` load."""
+    from k8slite.grammar.fields import duration_text
+
     load = {key: getattr(arguments, key) for key in ("service", *LOAD_FLAGS)}
-    if re.fullmatch(r"[\d.]+", arguments.timeout or ""):
-        load["timeout"] += "s"
+    if arguments.timeout is not None:
+        load["timeout"] = duration_text(arguments.timeout)
     load |= {
         "headers": dict(arguments.header or ()) or None,
         "keepAlive": arguments.keep_alive or None,

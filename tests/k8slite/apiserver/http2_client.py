@@ -130,7 +130,7 @@ class Translator(trio.abc.ReceiveStream):
         if reply.status:
             self._is_chunked = b"content-length" not in dict(reply.headers)
             lines = [
-                b"HTTP/1.1 %d %b" % (reply.status, REASONS[reply.status]),
+                b"HTTP/1.1 %d %b" % (reply.status, REASONS.get(reply.status, b"Status")),
                 *map(b": ".join, reply.headers),
             ]
             lines += [b"transfer-encoding: chunked"] * self._is_chunked

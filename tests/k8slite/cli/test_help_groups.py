@@ -13,7 +13,7 @@ def subcommands(parser):
     return next(a.choices for a in parser._actions if isinstance(a, argparse._SubParsersAction))
 
 
-@pytest.mark.parametrize(("name", "first"), [("", "demo"), ("chaos", "run")])
+@pytest.mark.parametrize(("name", "first"), [("", "demo"), ("chaos", "service")])
 def test_help_lists_each_command_once_and_has_valid_examples(name, first):
     program = command.parser("chaos")
     parser = subcommands(program)[name] if name else program
