@@ -12,6 +12,8 @@ README = (ROOT / "README.md").read_text()
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 # CI runs `make test` itself, so a dry run is enough here.
 DRY_RUN_OF_TESTS = 'make() { [ "$1" != test ] || set -- --dry-run test; command make "$@"; }\n'
+# The service tests take minutes, and the example fails on purpose. The tutorial's test runs them.
+SERVICE_HELP = 'k8slite() { [ "$2" != service ] || set -- "$@" --help; command k8slite "$@"; }\n'
 
 
 def test_every_code_block_is_one_that_the_test_pastes():
@@ -23,7 +25,7 @@ def test_every_code_block_is_one_that_the_test_pastes():
 @pytest.mark.machine
 @pytest.mark.skipif(not (ROOT / ".venv/.setup").exists(), reason="needs `make setup`")
 def test_the_commands_work_in_a_clean_shell():
-    script = DRY_RUN_OF_TESTS + "".join(block for _, block in BLOCK.findall(README))
+    script = DRY_RUN_OF_TESTS + SERVICE_HELP + "".join(block for _, block in BLOCK.findall(README))
     # The paths of pytest's directories are too long for a cluster's sockets.
     with tempfile.TemporaryDirectory() as home:
         (clone := Path(home, "clone")).mkdir()
