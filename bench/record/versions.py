@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterable
 from typing import Final
 
+from raftkv.base.programs import is_missing
 from raftkv.bench.processes import BenchFailed
 
 ETCD_MIN: Final = (3, 5)
@@ -72,9 +73,9 @@ def _version(program: str) -> str:
 def _output(*command: str) -> str:
     try:
         ran = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
-    except FileNotFoundError:
-        raise BenchFailed(f"{command[0]} is not on the PATH") from None
     except (OSError, subprocess.TimeoutExpired) as error:
+        if isinstance(error, OSError) and is_missing(command[0], error):
+            raise BenchFailed(f"{command[0]} is not on the PATH") from None
         raise BenchFailed(f"cannot run {command[0]}: {error}") from None
     if ran.returncode:
         raise BenchFailed(f"`{' '.join(command)}` failed: {ran.stderr.strip()}")

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 
 import trio
 
+from raftkv.base.programs import drop_forbidden_directories
 from raftkv.base.version import VERSION
 from raftkv.cli import (
     bench,
@@ -96,6 +97,7 @@ def build_parser() -> argparse.ArgumentParser:
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command. Returns the exit code."""
+    drop_forbidden_directories()
     try:
         parser = build_parser()
         completion.answer_if_asked(parser)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from k8slite.cluster.layout import MARK, Layout
+from raftkv.base.programs import drop_forbidden_directories
 
 __all__ = ["UMASK", "add_system_directories", "cluster_environment"]
 
@@ -22,7 +23,11 @@ Other users of the machine are kept out by the mode of the cluster's directories
 
 
 def add_system_directories() -> None:
-    """Append the directories of system programs to this process's PATH, unless it has them."""
+    """Append the directories of system programs to this process's PATH, unless it has them.
+
+    Directories that the user may not search are removed: see `raftkv.base.programs`.
+    """
+    drop_forbidden_directories()
     present = (os.environ.get("PATH") or os.defpath).split(":")
     missing = [each for each in SYSTEM_DIRECTORIES if each not in present]
     os.environ["PATH"] = ":".join([*present, *missing])

@@ -15,6 +15,7 @@ import trio
 
 from k8slite.lab.base.command_field import Command, arguments_of, command_text
 from raftkv.base.nursery import open_background
+from raftkv.base.programs import with_searchable_path
 
 __all__ = ["CommandResult", "run_command"]
 
@@ -76,7 +77,7 @@ async def run_command(
                 stdout=output,
                 stderr=output,
                 cwd=directory,
-                env=dict(environment),
+                env=with_searchable_path(environment),
                 start_new_session=True,
             )
         except OSError as error:

@@ -18,6 +18,7 @@ from typing import IO, Any, Final, NamedTuple
 
 import trio
 
+from raftkv.base.programs import is_missing
 from raftkv.base.version import VERSION
 from raftkv.bench.hosts.agent import SILENCE_SECONDS
 from raftkv.bench.hosts.lines import Lines
@@ -148,7 +149,9 @@ async def open_session(host: Host) -> AsyncIterator[Session]:
                 stderr=errors.fileno(),
                 start_new_session=True,  # Ctrl-C must not end ssh before the host has cleaned up.
             )
-        except FileNotFoundError:
+        except OSError as error:
+            if not is_missing("ssh", error):
+                raise
             raise BenchFailed("--hosts needs ssh: install the OpenSSH client") from None
         session = Session(host, process, errors)
         try:

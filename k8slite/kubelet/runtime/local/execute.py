@@ -14,6 +14,7 @@ import trio
 from k8slite.kubelet.runtime.interface import ExecResult, RuntimeFailure
 from k8slite.kubelet.runtime.local.sessions import kill_session
 from k8slite.kubelet.runtime.shim.tracing import tracer_hook
+from raftkv.base.programs import why_not_started
 
 EXEC_OUTPUT_MAX = 1024 * 1024
 DRAIN_SECONDS = 1.0  # how long to wait if a remaining child keeps the pipes open
@@ -49,7 +50,8 @@ async def start(
             preexec_fn=tracer_hook(how.container) if how.container else None,
         )
     except OSError as error:
-        raise RuntimeFailure(f'exec: "{how.argv[0]}": {error.strerror}') from None
+        reason = why_not_started(argv[0], error, how.env)
+        raise RuntimeFailure(f'exec: "{how.argv[0]}": {reason}') from None
     except ValueError as error:  # a zero byte
         raise RuntimeFailure(f"exec: invalid argument: {error}") from None
 

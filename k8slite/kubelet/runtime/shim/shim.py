@@ -59,6 +59,7 @@ from raftkv.base.linux.syscalls import (
     PR_SET_PDEATHSIG,
     libc,
 )
+from raftkv.base.programs import is_missing
 
 DRAIN_SECONDS = 2.0
 ANNOUNCE_SECONDS = 1.0
@@ -103,13 +104,14 @@ def exec_child(spec: dict[str, Any], streams: tuple[int, int, int], failed: int)
         os.execvpe(spec["argv"][0], spec["argv"], spec["env"])
     except OSError as error:
         name = spec["argv"][0]
-        if doing == "exec" and isinstance(error, FileNotFoundError) and "/" not in name:
+        is_absent = doing == "exec" and is_missing(name, error, spec["env"])
+        if is_absent and "/" not in name:
             text = f'exec: "{name}": executable file not found in $PATH'
         elif doing == "exec":
             text = f'exec: "{name}": {str(error.strerror).lower()}'
         else:
             text = f"{doing}: {error.strerror}"
-        if doing == "exec" and isinstance(error, FileNotFoundError):
+        if is_absent:
             text += spec.get("not_found", "")
         os.write(failed, f"unable to start container process: {text}".encode())
     os._exit(128)

@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple, Self
 from k8slite.lab.clusters.base.start_failures import cause_of, last_error, not_listening
 from k8slite.lab.clusters.base.surroundings import Surroundings
 from raftkv.base.duration import Duration, seconds_of
+from raftkv.base.programs import with_searchable_path
 
 __all__ = ["Command", "Operator", "Request"]
 
@@ -74,7 +75,7 @@ class Operator:
         """The file with its standard output and error. It is deleted with the cluster."""
         self.command = command if isinstance(command, str) else shlex.join(map(str, command))
         self._arguments = _arguments_of(command, environment["PATH"], cwd)
-        self._environment = dict(environment)
+        self._environment = with_searchable_path(environment)
         self._cwd = cwd
         self._process: subprocess.Popen[bytes] | None = None
         self._guard: subprocess.Popen[bytes] | None = None
