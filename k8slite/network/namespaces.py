@@ -18,6 +18,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from raftkv.base.linux.netns import enter
 from raftkv.base.linux.syscalls import (
     CLONE_NEWNET,
     MNT_DETACH,
@@ -85,15 +86,6 @@ def create(name: str) -> str:
             assert not failed, "the way back from a network namespace is lost"
     finally:
         os.close(home)
-
-
-def enter(namespace: str) -> None:
-    """Move the calling thread to the namespace permanently. Raises OSError."""
-    fd = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        checked(libc.setns(fd, CLONE_NEWNET), f"enter {namespace}")
-    finally:
-        os.close(fd)
 
 
 def leave() -> None:

@@ -11,7 +11,6 @@ import ipaddress
 import json
 import os
 import socket
-from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 import attrs
@@ -20,7 +19,7 @@ import trio
 from k8slite.client.sockets import connect
 from raftkv.base.host import Address
 from raftkv.base.linux.host import TcpNet
-from raftkv.base.linux.syscalls import CLONE_NEWNET, checked, libc
+from raftkv.base.linux.netns import HERE, NetnsThread
 
 VARIABLE: Final = "_K8SLITE_NODE_NETWORK"
 LOCALHOST: Final = ("localhost", "127.0.0.1", "::1")
@@ -48,16 +47,7 @@ class NodeNetwork:
 
     def make_socket(self, family: int, kind: int) -> socket.socket:
         """Create a socket in the node's network. Raises OSError."""
-
-        def create() -> socket.socket:
-            if self.netns:
-                with open(self.netns, "rb") as file:
-                    checked(libc.setns(file.fileno(), CLONE_NEWNET), f"enter {self.netns}")
-            return socket.socket(family, kind)
-
-        # In a rootless cluster, a thread that has left the host's network cannot return to it.
-        with ThreadPoolExecutor(1) as thread:
-            return thread.submit(create).result()
+        return NetnsThread(self.netns or HERE).socket(family, kind)
 
 
 def current_node() -> NodeNetwork | None:
