@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from base64 import b64encode
 from collections import deque
+from functools import cache
 from operator import xor
 from typing import NamedTuple
 
 from wsproto.connection import Connection, ConnectionState, ConnectionType
 from wsproto.events import BytesMessage, CloseConnection, Ping, TextMessage
-from wsproto.frame_protocol import XorMaskerSimple
 from wsproto.utilities import LocalProtocolError, RemoteProtocolError
 
 from k8slite.streaming.bytes import ByteStream, HangUp
@@ -59,7 +59,15 @@ def _is_binary_message(header: bytes, length: int) -> bool:
 def _unmask(mask: memoryview, payload: memoryview) -> bytes:
     if len(payload) <= MASK_BYTES:
         return bytes(map(xor, mask, payload))
-    return bytes(XorMaskerSimple(bytes(mask)).process(bytearray(payload)))
+    data = bytearray(payload)
+    for offset, byte in enumerate(mask):  # `translate` is Python's fastest loop over bytes.
+        data[offset::MASK_BYTES] = data[offset::MASK_BYTES].translate(_xor_table(byte))
+    return bytes(data)
+
+
+@cache
+def _xor_table(byte: int) -> bytes:
+    return bytes(each ^ byte for each in range(256))
 
 
 class WebSocket:

@@ -12,12 +12,12 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from hpack import HPACKDecodingError
-from hpack.huffman_table import decode_huffman
-from hpack.table import HeaderTable
+
+from raftkv.base.grpc.hpack_parts import STATIC_TABLE, decode_huffman
 
 TABLE_BYTES_MAX: Final = 4_096
 FIELD_OVERHEAD_BYTES: Final = 32
-STATIC_FIELDS: Final = len(HeaderTable.STATIC_TABLE)
+STATIC_FIELDS: Final = len(STATIC_TABLE)
 CACHED_BLOCKS_MAX: Final = 64
 CACHED_BLOCK_BYTES_MAX: Final = 4_096
 CACHED_STRING_BYTES_MAX: Final = 16
@@ -35,7 +35,7 @@ class HeaderDecoder:
     def __init__(self, header_bytes_max: int, collect: Collect = dict) -> None:
         self._collect = collect
         self._header_bytes_max = header_bytes_max
-        self._table = [_entry(*each) for each in HeaderTable.STATIC_TABLE]  # then the dynamic ones
+        self._table = [_entry(*each) for each in STATIC_TABLE]  # then the dynamic ones
         self._dynamic_bytes = 0
         self._dynamic_bytes_max = TABLE_BYTES_MAX
         self._cache: dict[bytes, Mapping[bytes, bytes]] = {}  # valid until the table changes

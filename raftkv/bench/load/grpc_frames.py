@@ -17,8 +17,9 @@ from collections.abc import Collection, Iterable
 from struct import Struct
 from urllib.parse import unquote
 
-from hpack import Decoder, Encoder, HPACKError
-from hpack.hpack import encode_integer
+from hpack import Decoder, HPACKError
+
+from raftkv.base.grpc.hpack_parts import encode_huffman, encode_integer
 
 __all__ = ["Broken", "Connection"]
 
@@ -227,15 +228,5 @@ def _timeouts() -> list[bytes]:
     return [b"%du" % (DEADLINE_MICROSECONDS - rng.lognormvariate(3, 1)) for _ in range(4096)]
 
 
-@functools.cache
-def _integer(value: int, bits: int) -> bytes:
-    """Encode an HPACK integer with a prefix of `bits` bits, and set the flag above the prefix."""
-    encoded = encode_integer(value, bits)
-    encoded[0] |= 1 << bits
-    return bytes(encoded)
-
-
-@functools.cache
-def _huffman(text: bytes) -> bytes:
-    encoded = Encoder().huffman_coder.encode(text)
-    return _integer(len(encoded), 7) + encoded
+_integer = functools.cache(encode_integer)
+_huffman = functools.cache(encode_huffman)
