@@ -246,10 +246,20 @@ def list_of(item: Type, *, at_least: int = 0) -> Type:
 
 
 def option(
-    kind: Type | None, description: str, default: Any = attrs.NOTHING, *, key: str = ""
+    kind: Type | None,
+    description: str,
+    default: Any = attrs.NOTHING,
+    *,
+    key: str = "",
+    is_criterion: bool = False,
 ) -> Any:
-    """Declare an option's type, help and default. `key` defaults to its name in camel case."""
-    return attrs.field(default=default, metadata={"type": kind, "help": description, "key": key})
+    """Declare an option's type, help and default. `key` defaults to its name in camel case.
+
+    An option that is left empty in a file gets its default, unless it `is_criterion` of a check:
+    `contains: #ok` is empty in YAML, and ignoring it would let the check pass.
+    """
+    metadata = {"type": kind, "help": description, "key": key, "is_criterion": is_criterion}
+    return attrs.field(default=default, metadata=metadata)
 
 
 def key_of(field: Any) -> str:
@@ -281,8 +291,12 @@ def record(cls: type, *, short: str = "", **later: Type) -> Type:
         for key, each in mapping(value).items():
             if key not in fields:
                 raise Invalid(unknown("field", key, fields), key)
-            with at(key):
-                arguments[fields[key].name] = types[key].read(each)
+            try:  # The type is asked first, since some give an empty value a meaning.
+                with at(key):
+                    arguments[fields[key].name] = types[key].read(each)
+            except Invalid:
+                if each is not None or key in required or fields[key].metadata.get("is_criterion"):
+                    raise
         for key in required:
             if fields[key].name not in arguments:
                 raise Invalid(f"{key!r} is missing: {fields[key].metadata['help']}")
@@ -309,6 +323,29 @@ def record(cls: type, *, short: str = "", **later: Type) -> Type:
         "additionalProperties": False,
     }
     return Type(read, {"anyOf": [properties[short], schema]} if short else schema, write)
+
+
+def allowing_empty(schema: Any) -> Any:
+    """Return a JSON Schema that also accepts null for the optional fields of all records in it."""
+    if isinstance(schema, list):
+        return [allowing_empty(each) for each in schema]
+    if not isinstance(schema, Mapping):
+        return schema
+    wider = {key: allowing_empty(each) for key, each in schema.items()}
+    if isinstance(required := wider.get("required"), list) and "properties" in wider:
+        inner = wider["properties"].items()
+        wider["properties"] = {k: each if k in required else _or_null(each) for k, each in inner}
+    return wider
+
+
+def _or_null(schema: dict[str, Any]) -> dict[str, Any]:
+    types = [schema["type"]] if isinstance(schema.get("type"), str) else schema.get("type", [])
+    wider = {
+        "type": list(dict.fromkeys([*types, "null"])),
+        "enum": [*schema.get("enum", ()), None],
+        "anyOf": [*schema.get("anyOf", ()), {"type": "null"}],
+    }
+    return {key: wider.get(key, each) for key, each in schema.items()}
 
 
 def one_of(what: str, kinds: Mapping[str, Type], kind_of: Callable[[Any], str]) -> Type:

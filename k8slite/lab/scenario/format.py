@@ -13,6 +13,7 @@ from k8slite.grammar.fields import (
     TEXT,
     Invalid,
     Type,
+    allowing_empty,
     at,
     key_of,
     list_of,
@@ -128,7 +129,7 @@ def _fault(cls: type[Fault]) -> Type:
         if not isinstance(body, Mapping) or "name" not in body or "apiVersion" in body:
             return s.Inject(plain.read(body))
         with at("name"):
-            name = NAME.read(body["name"])
+            name = "" if body["name"] is None else NAME.read(body["name"])
         return s.Inject(plain.read({k: v for k, v in body.items() if k != "name"}), name)
 
     def write(step: s.Inject) -> Any:
@@ -381,7 +382,7 @@ def json_schema() -> dict[str, Any]:
         "labels": {"type": "object"},
         "annotations": {"type": "object"},
     }
-    spec = allowing_references(_spec(_no_files).schema)
+    spec = allowing_references(allowing_empty(_spec(_no_files).schema))
     extends = {
         "anyOf": [TEXT.schema, list_of(TEXT, at_least=1).schema],
         "description": "a base scenario that supplies every field that is not set here",
@@ -408,5 +409,7 @@ def json_schema() -> dict[str, Any]:
     }
     return {
         **schema,
-        "definitions": {name: allowing_references(each) for name, each in definitions.items()},
+        "definitions": {
+            name: allowing_references(allowing_empty(each)) for name, each in definitions.items()
+        },
     }

@@ -18,8 +18,8 @@ class CommandProbe(Condition):
     kind = "command"
     short = "run"
     run: Command = option(COMMAND, "a shell command, or a list of arguments")
-    exit_code: int = option(integer(0, 255), "the expected exit code", 0)
-    contains: str = option(TEXT, "text that its output must contain", "")
+    exit_code: int = option(integer(0, 255), "the expected exit code", 0, is_criterion=True)
+    contains: str = option(TEXT, "text that its output must contain", "", is_criterion=True)
     every: float = option(POSITIVE_DURATION, "the time between two probes", 2.0)
 
     @property

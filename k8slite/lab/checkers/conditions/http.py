@@ -47,9 +47,9 @@ class HttpProbe(Condition):
     )
     url: str = option(_URL, "a URL, instead of a Service", "")
     status: int | None = option(
-        integer(100, 599), "the expected HTTP status (default: 200 to 399)", None
+        integer(100, 599), "the expected HTTP status (default: 200 to 399)", None, is_criterion=True
     )
-    contains: str = option(TEXT, "text that the body must contain", "")
+    contains: str = option(TEXT, "text that the body must contain", "", is_criterion=True)
 
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()

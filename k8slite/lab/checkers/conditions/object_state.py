@@ -55,14 +55,24 @@ class ObjectState(Condition):
         "as for kubectl: deployment/web, or pods with a selector",
     )
     namespace: str = option(matching(r"[a-z0-9-]+", "a namespace"), "its namespace", "default")
-    selector: str = option(TEXT, "labels, such as app=web", "")
-    condition: str = option(TEXT, "a condition of its status: Available, or Ready=False", "")
-    path: str = option(TEXT, "a JSONPath, such as .status.readyReplicas", "", key="jsonPath")
-    equals: str | None = option(_SCALAR, "the value at jsonPath", None)
-    at_least: int | None = option(integer(0, 10**9), "the minimum value at jsonPath", None)
-    at_most: int | None = option(integer(0, 10**9), "the maximum value at jsonPath", None)
-    count: int | None = option(integer(0, 10**6), "how many objects must be in the state", None)
-    absent: bool = option(BOOLEAN, "require that no such object exists", False)
+    selector: str = option(TEXT, "labels, such as app=web", "", is_criterion=True)
+    condition: str = option(
+        TEXT, "a condition of its status: Available, or Ready=False", "", is_criterion=True
+    )
+    path: str = option(
+        TEXT, "a JSONPath, such as .status.readyReplicas", "", key="jsonPath", is_criterion=True
+    )
+    equals: str | None = option(_SCALAR, "the value at jsonPath", None, is_criterion=True)
+    at_least: int | None = option(
+        integer(0, 10**9), "the minimum value at jsonPath", None, is_criterion=True
+    )
+    at_most: int | None = option(
+        integer(0, 10**9), "the maximum value at jsonPath", None, is_criterion=True
+    )
+    count: int | None = option(
+        integer(0, 10**6), "how many objects must be in the state", None, is_criterion=True
+    )
+    absent: bool = option(BOOLEAN, "require that no such object exists", False, is_criterion=True)
 
     def __attrs_post_init__(self) -> None:
         super().__attrs_post_init__()

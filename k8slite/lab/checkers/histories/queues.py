@@ -73,6 +73,7 @@ class QueueHistory(HistoryChecker):
         choice("exactly-once", AT_LEAST_ONCE),
         "how often the queue may deliver a message (default: exactly-once)",
         "exactly-once",
+        is_criterion=True,
     )
 
     def wrong_value(self, call: Call) -> str:

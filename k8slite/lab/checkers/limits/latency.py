@@ -20,13 +20,23 @@ class Latency(Limit):
     """Limits the latency of requests, counted from when they were due."""
 
     kind = "latency"
-    p50: float | None = option(POSITIVE_DURATION, "the maximum median latency", None)
-    p90: float | None = option(POSITIVE_DURATION, "the maximum 90th percentile latency", None)
-    p95: float | None = option(POSITIVE_DURATION, "the maximum 95th percentile latency", None)
-    p99: float | None = option(POSITIVE_DURATION, "the maximum 99th percentile latency", None)
-    p999: float | None = option(POSITIVE_DURATION, "the maximum 99.9th percentile latency", None)
+    p50: float | None = option(
+        POSITIVE_DURATION, "the maximum median latency", None, is_criterion=True
+    )
+    p90: float | None = option(
+        POSITIVE_DURATION, "the maximum 90th percentile latency", None, is_criterion=True
+    )
+    p95: float | None = option(
+        POSITIVE_DURATION, "the maximum 95th percentile latency", None, is_criterion=True
+    )
+    p99: float | None = option(
+        POSITIVE_DURATION, "the maximum 99th percentile latency", None, is_criterion=True
+    )
+    p999: float | None = option(
+        POSITIVE_DURATION, "the maximum 99.9th percentile latency", None, is_criterion=True
+    )
     longest: float | None = option(
-        POSITIVE_DURATION, "the maximum latency of any request", None, key="max"
+        POSITIVE_DURATION, "the maximum latency of any request", None, key="max", is_criterion=True
     )
 
     def __attrs_post_init__(self) -> None:

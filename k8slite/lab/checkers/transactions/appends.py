@@ -45,7 +45,10 @@ class AppendHistory(HistoryChecker):
     functions = ("txn",)
 
     isolation: str = option(
-        choice(*LEVELS, *SYNONYMS), "the isolation level that must hold", "serializable"
+        choice(*LEVELS, *SYNONYMS),
+        "the isolation level that must hold",
+        "serializable",
+        is_criterion=True,
     )
     final_from: float = attrs.field(default=math.inf, repr=False)
     """From when on reads are final, and must have all acknowledged appends. `for_load` sets it."""

@@ -11,7 +11,7 @@ from k8slite.lab.faults.kinds.processes import Kill
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.scenario.files import read_scenario, read_scenarios, shipped
-from k8slite.lab.scenario.format import json_schema, yaml_of
+from k8slite.lab.scenario.format import API_VERSION, json_schema, yaml_of
 
 HEAD = "apiVersion: k8slite.io/v1\nkind: Scenario\nmetadata: {name: mine}\nspec:\n"
 MESH = """\
@@ -74,6 +74,22 @@ def test_every_part_is_read(file):
     assert (pause.fault.target, pause.fault.seconds) == (kill.fault.target, float("inf"))
     assert isinstance(scenario.steps[-1].fault, ChaosMesh)
     assert scenario.steps[-1] == scenario.steps[-2]
+
+
+SPEC = f"apiVersion: {API_VERSION}\nkind: Scenario\nspec:\n"
+
+
+def test_an_empty_optional_field_is_the_same_as_a_missing_one(file):
+    steps = "  steps:\n  - kill: {target: raft-leader%s}\n"
+    empty = SPEC + steps % ", name: " + "  description:\n  seed:\n  recoveryTimeout:\n  cluster:\n"
+    assert read(file, empty) == read(file, SPEC + steps % "")
+    SCHEMA.validate(yaml.safe_load(empty))
+
+
+@pytest.mark.parametrize("check", ["http: {url: 'http://a', contains: }", "writeGap: {max: }"])
+def test_an_empty_criterion_is_refused_since_the_check_would_be_weaker(file, check):
+    with pytest.raises(BadFile, match="not nothing"):
+        read(file, f"{SPEC}  steps: [wait: 1s]\n  expect:\n  - {check}\n")
 
 
 @pytest.mark.parametrize("name", [*shipped(), None])
