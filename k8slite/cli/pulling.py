@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import contextlib
 import sys
 import time
 from types import TracebackType
 from typing import Final, TextIO
 
-from k8slite.cli.output import CommandFailed
-from k8slite.kubelet.images.credentials import BadCredentials, Credential
-from k8slite.kubelet.images.logins import podman_auth_paths, read_logins
+from k8slite.kubelet.images.credentials import Credential
+from k8slite.kubelet.images.logins import login_sources, read_logins
 from k8slite.kubelet.images.pull import Progress
-from k8slite.kubelet.images.puller import docker_config_path
 from raftkv.base.cli.progress import meter
 
 __all__ = ["Bars", "credentials_for", "credentials_for_others"]
@@ -21,28 +18,17 @@ REDRAW_SECONDS: Final = 0.1
 
 
 def credentials_for(repository: str, username: str, password: str) -> list[Credential]:
-    """Return the given credentials, or else Docker's and Podman's. Raises CommandFailed."""
+    """Return the given credentials, or else Podman's and Docker's."""
     if username:
         return [Credential(username, password)]
-    try:
-        found = read_logins(docker_config_path()).for_registry(repository)
-    except BadCredentials as error:
-        raise CommandFailed(str(error)) from error
-    for path in podman_auth_paths():
-        try:
-            found += read_logins(path).for_registry(repository)
-        except BadCredentials as error:
-            print(f"warning: {error}", file=sys.stderr)
-    return found
+    saved = read_logins(login_sources(), lambda text: print(f"warning: {text}", file=sys.stderr))
+    return [each for logins in saved for each in logins.for_registry(repository)]
 
 
 def credentials_for_others(repository: str) -> list[Credential]:
     """Read the saved credentials for other hosts, which a mirror or redirect may lead to."""
-    found = []
-    for path in (docker_config_path(), *podman_auth_paths()):
-        with contextlib.suppress(BadCredentials):  # with --username, the file need not be usable
-            found += read_logins(path).for_other_hosts(repository)
-    return found
+    saved = read_logins(login_sources(), lambda text: None)  # `credentials_for` has warned.
+    return [each for logins in saved for each in logins.for_other_hosts(repository)]
 
 
 class Bars:

@@ -130,7 +130,7 @@ class KubeletConfig:
     before_start: Callable[[Obj, Sequence[str]], Awaitable[None]] | None = None
     """Awaited with a pod and its addresses before each of its containers starts, for faults."""
     podman_auth: tuple[str, ...] = ()
-    """Podman's `auth.json` files, which are tried after `docker_config`; they may not exist."""
+    """Where Podman looks for logins, in order. `docker_config` is added if it is not listed."""
     node_dns: str = ""
     """The address of a DNS server on this node that forwards to the host's name servers."""
 

@@ -78,7 +78,7 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
     from k8slite.kubelet.config import KubeletConfig, KubeletTimings
     from k8slite.kubelet.eviction_thresholds import HARD, MEMORY, NODE_FS, Threshold
     from k8slite.kubelet.images.garbage import Policy
-    from k8slite.kubelet.images.logins import podman_auth_paths
+    from k8slite.kubelet.images.logins import login_sources
     from k8slite.kubelet.images.puller import docker_config_path
 
     spec, place, number = context.spec, context.place, context.component.number
@@ -98,7 +98,7 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
         node_dns=place.node_address(number),
         provider_id=f"k8slite://{spec.name}/{context.component.node}",
         docker_config=docker_config_path(),
-        podman_auth=podman_auth_paths(),
+        podman_auth=login_sources(),
         static_pod_path=str(root / "manifests"),
         log_files={
             "kubelet.log": context.layout.log(context.component.name),

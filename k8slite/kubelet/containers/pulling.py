@@ -99,19 +99,15 @@ async def _credentials(context: Context, pod: Obj, reference: Reference) -> tupl
         )
         context.event(pod, "Warning", "FailedToRetrieveImagePullSecret", text)
     config, repository = context.config, reference.repository
-    paths = [path for path in (config.docker_config, *config.podman_auth) if path]
+    paths = [path for path in (*config.podman_auth, config.docker_config) if path]
     own = await trio.to_thread.run_sync(_of_node, paths, repository) if paths else []
     return tuple(dict.fromkeys((*keyring.lookup(repository), *keyring.others(repository), *own)))
 
 
 def _of_node(paths: Sequence[str], repository: str) -> list[Credential]:
     """Return the credentials from the node's login files, or from their credential helpers."""
-    found = []
-    for path in paths:
-        try:
-            logins = read_logins(path)
-        except BadCredentials as error:
-            log.warning("%s", error)
-            continue
-        found += [*logins.for_registry(repository), *logins.for_other_hosts(repository)]
-    return found
+    return [
+        credential
+        for logins in read_logins(paths, log.warning)
+        for credential in (*logins.for_registry(repository), *logins.for_other_hosts(repository))
+    ]

@@ -29,19 +29,20 @@ def format_hosts(hosts: Sequence[Host]) -> str:
     lines = [f"server = {_toml(server.root)}"] if server.root else []
     lines += [*_settings(server), "[host]"]  # containerd 1.6 rejects a file without this table
     for mirror in {each.root: each for each in mirrors}.values():
-        capabilities = ["pull", "resolve"] if mirror.resolves else ["pull"]
-        lines += [f"[host.{_toml(mirror.root)}]", f"capabilities = {_toml(capabilities)}"]
-        lines += _settings(mirror)
+        lines += [f"[host.{_toml(mirror.root)}]", *_settings(mirror)]
     return "\n".join([*lines, ""])
 
 
 def _settings(host: Host) -> list[str]:
+    capabilities = ["pull" if host.pulls else "push", *(["resolve"] if host.resolves else [])]
     values: dict[str, object] = {
+        "capabilities": host.root and capabilities,
         "override_path": bool(host.root),
         "skip_verify": host.skip_verify,
         "ca": host.authorities,
         "client": host.certificates,
         "dial_timeout": host.dial_timeout,
+        "dial_addr": host.dial_addr,
     }
     for name, _ in host.headers:
         values[f"header.{_toml(name)}"] = [value for key, value in host.headers if key == name]

@@ -2,7 +2,8 @@
 
 The matching rules are those of Kubernetes' credential provider. A key is a host with optional port
 and path, possibly as a URL; each part of the host may be a pattern (`*.example.com`). All matching
-credentials are tried, the most specific key first.
+credentials are tried, the most specific key first. The path of a pull secret's key is a string
+prefix, as in Kubernetes. That of a saved login matches whole components, as in Podman.
 """
 
 from __future__ import annotations
@@ -36,7 +37,8 @@ class Credential:
 
     `identity_token` is exchanged for an access token at the registry's token server.
     `registry_token` is sent as it is. `only_for` is "" if it is for the image's registry; otherwise
-    the key of another host, which a mirror or a redirect may lead to.
+    the key of another host, which a mirror or a redirect may lead to. `saved_in` is the file or
+    helper on the user's machine that it comes from, or "" if a pod or a command supplied it.
     """
 
     username: str = ""
@@ -44,6 +46,7 @@ class Credential:
     identity_token: str = attrs.field(default="", repr=False)
     registry_token: str = attrs.field(default="", repr=False)
     only_for: str = ""
+    saved_in: str = attrs.field(default="", eq=False, kw_only=True)
 
 
 @attrs.define
@@ -54,7 +57,7 @@ class Keyring:
 
     def add(self, entries: Mapping[str, Credential]) -> None:
         for key, credential in entries.items():
-            self._entries.append((_normal(key), credential))
+            self._entries.append((normal_key(key), credential))
         self._entries.sort(key=lambda entry: entry[0], reverse=True)
 
     def lookup(self, repository: str) -> list[Credential]:
@@ -62,9 +65,7 @@ class Keyring:
         duplicates.
         """
         return list(
-            dict.fromkeys(
-                credential for key, credential in self._entries if _covers(key, repository)
-            )
+            dict.fromkeys(each for key, each in self._entries if _covers(key, each, repository))
         )
 
     def others(self, repository: str) -> list[Credential]:
@@ -74,28 +75,35 @@ class Keyring:
         return [
             attrs.evolve(credential, only_for=key)
             for key, credential in self._entries
-            if key and ("*" in key or not _covers(key, repository))
+            if key and ("*" in key or not _covers(key, credential, repository))
         ]
 
 
-def _normal(key: str) -> str:
+def keyring_of_others(credentials: Iterable[Credential]) -> Keyring:
+    """Return a keyring with those credentials that have an `only_for`."""
+    keyring = Keyring()
+    for each in credentials:
+        if each.only_for:
+            keyring.add({each.only_for: each})
+    return keyring
+
+
+def normal_key(key: str) -> str:
     """Normalize a key: `https://HOST/v1/` becomes HOST, and Docker Hub has one name."""
     bare = key.removeprefix("https://").removeprefix("http://")
     host, slash, path = bare.partition("/")
     if path in ("v1", "v2", "v1/", "v2/") or path.startswith(("v1/", "v2/")):
         slash, path = "", path[3:]
         slash = "/" if path else ""
-    if host in HUB_NAMES:
-        host = HUB
+    host = HUB if host.lower() in HUB_NAMES else host.lower()
     return f"{host}{slash}{path}".rstrip("/")
 
 
-def _covers(key: str, repository: str) -> bool:
+def _covers(key: str, credential: Credential, repository: str) -> bool:
     pattern, _, prefix = key.partition("/")
     domain, _, path = repository.partition("/")
-    if domain in HUB_NAMES:
-        domain = HUB
-    if prefix and path != prefix and not path.startswith(prefix):
+    domain = HUB if domain.lower() in HUB_NAMES else domain.lower()
+    if prefix and not f"{path}/".startswith(f"{prefix}/" if credential.saved_in else prefix):
         return False
     pattern_host, _, pattern_port = pattern.partition(":")
     host, _, port = domain.partition(":")
@@ -118,7 +126,7 @@ def read_secret(secret: Mapping[str, Any]) -> dict[str, Credential]:
         raw = base64.b64decode(data, validate=True)
     except (binascii.Error, ValueError):
         raise BadCredentials(f"{keys[kind]} is not base64") from None
-    return _read_auths(_parse(raw)) if kind == OLD_KIND else read_config(raw)
+    return _read_auths(parse_config(raw)) if kind == OLD_KIND else read_config(raw)
 
 
 def read_config(raw: bytes) -> dict[str, Credential]:
@@ -126,15 +134,13 @@ def read_config(raw: bytes) -> dict[str, Credential]:
 
     Raises BadCredentials.
     """
-    auths = _parse(raw).get("auths", {})
-    if not isinstance(auths, dict):
-        raise BadCredentials("auths must be an object")
-    return _read_auths(auths)
+    return _read_auths(object_in(parse_config(raw), "auths"))
 
 
-def _parse(raw: bytes) -> dict[str, Any]:
+def parse_config(raw: bytes) -> dict[str, Any]:
+    """Parse a config.json, which may be empty. Raises BadCredentials."""
     try:
-        document = orjson.loads(decode_text(raw, "docker's configuration"))
+        document = orjson.loads(decode_text(raw, "docker's configuration").strip() or "{}")
     except ValueError as error:
         raise BadCredentials(f"not JSON: {error}") from None
     if not isinstance(document, dict):
@@ -142,27 +148,39 @@ def _parse(raw: bytes) -> dict[str, Any]:
     return document
 
 
+def field_of(document: Mapping[str, Any], name: str) -> Any:
+    """Return a field or None. Like Go's JSON decoder, this ignores the case of its name."""
+    return next((value for key, value in document.items() if key.lower() == name.lower()), None)
+
+
+def object_in(document: Mapping[str, Any], name: str) -> dict[str, Any]:
+    """Return a field that is an object, null or missing. Raises BadCredentials."""
+    value = field_of(document, name)
+    if not isinstance(value, dict | None):
+        raise BadCredentials(f"{name} must be an object")
+    return value or {}
+
+
 def _read_auths(auths: dict[str, Any]) -> dict[str, Credential]:
-    return dict(_entries(auths))
+    return {key: found for key, entry in auths.items() if (found := read_entry(key, entry))}
 
 
-def _entries(auths: dict[str, Any]) -> Iterable[tuple[str, Credential]]:
-    for key, entry in auths.items():
-        if not isinstance(entry, dict):
-            raise BadCredentials(f"auths of {key} must be an object")
-        texts = {name: entry.get(name) or "" for name in ("username", "password", "auth")}
-        texts |= {name: entry.get(name) or "" for name in ("identitytoken", "registrytoken")}
-        if not all(isinstance(text, str) for text in texts.values()):
-            raise BadCredentials(f"auths of {key} must be strings")
-        username, password = texts["username"], texts["password"]
-        if texts["auth"]:
-            try:
-                pair = base64.b64decode(texts["auth"]).decode()
-            except ValueError:
-                raise BadCredentials(f"auth of {key} is not base64") from None
-            username, colon, password = pair.partition(":")
-            if not colon:
-                raise BadCredentials(f"auth of {key} must be USER:PASSWORD in base64")
-        found = Credential(username, password, texts["identitytoken"], texts["registrytoken"])
-        if found != Credential():
-            yield key, found
+def read_entry(key: str, entry: Any) -> Credential | None:
+    """Return one entry of `auths`, or None if it is empty. Raises BadCredentials."""
+    if not isinstance(entry, dict | None):
+        raise BadCredentials(f"auths of {key} must be an object")
+    names = ("auth", "username", "password", "identitytoken", "registrytoken")
+    texts = [field_of(entry or {}, name) or "" for name in names]
+    if not all(isinstance(text, str) for text in texts):
+        raise BadCredentials(f"auths of {key} must be strings")
+    auth, username, password, *tokens = texts
+    if auth:
+        try:
+            pair = base64.b64decode(auth + "==").decode()  # Kubernetes does not require padding.
+        except ValueError:
+            raise BadCredentials(f"auth of {key} is not base64") from None
+        username, colon, password = pair.rstrip("\0").partition(":")
+        if not colon:
+            raise BadCredentials(f"auth of {key} must be USER:PASSWORD in base64")
+    found = Credential(username, password, *tokens)
+    return None if found == Credential() else found

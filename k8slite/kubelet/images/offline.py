@@ -7,7 +7,7 @@ import os
 from typing import Final
 from urllib.parse import urlsplit
 
-from k8slite.kubelet.images.mirrors import BadHosts, ways_to
+from k8slite.kubelet.images.mirrors import BadHosts, Host, ways_to
 from k8slite.kubelet.images.node_network import current_node
 
 __all__ = ["VARIABLE", "is_loopback", "is_offline", "may_contact"]
@@ -35,12 +35,18 @@ def is_local(host: str) -> bool:
     return is_loopback(host) or (node is not None and node.contains(host))
 
 
-def may_contact(domain: str) -> bool:
-    """Return whether the setting allows the registry itself or one of its mirrors."""
+def may_contact(domain: str, *, uses_dial_addr: bool = True) -> bool:
+    """Return whether the setting allows the registry itself or one of its mirrors.
+
+    `uses_dial_addr` is false for a client that may ignore a host's Unix socket.
+    """
     if not is_offline():
         return True
     try:
-        urls = [(host and host.root) or f"//{domain}" for host in ways_to(domain)]
-        return any(is_local(urlsplit(url).hostname or "") for url in urls)
+        return any(
+            (uses_dial_addr and host.dial_addr)
+            or is_local(urlsplit(host.root or f"//{domain}").hostname or "")
+            for host in (each or Host("") for each in ways_to(domain))
+        )
     except (BadHosts, ValueError):
         return False

@@ -10,7 +10,7 @@ import contextlib
 import fcntl
 import hashlib
 import math
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, Final, NamedTuple, TypeVar
@@ -27,15 +27,14 @@ from k8slite.kubelet.images.archive import (
     platform_rank,
 )
 from k8slite.kubelet.images.cache import BYTES_MAX, BlobCache, Download, lock_file
-from k8slite.kubelet.images.credentials import Credential, Keyring
-from k8slite.kubelet.images.mirrors import BadHosts, Host, ways_to
+from k8slite.kubelet.images.credentials import Credential, keyring_of_others
+from k8slite.kubelet.images.mirrors import FILE, BadHosts, Host, is_mirror, ways_to
 from k8slite.kubelet.images.offline import is_offline
 from k8slite.kubelet.images.reference import Reference
 from k8slite.kubelet.images.registry import (
     MANIFEST_BYTES_MAX,
     Registry,
     RegistryError,
-    is_mirror,
     repository_at,
 )
 from k8slite.kubelet.images.store import ImageStore, StoredImage
@@ -55,6 +54,8 @@ INDEXES_MAX: Final = 4
 PLATFORM_PARTS: Final = ("os", "architecture", "variant")
 DEPENDS_ON_USER: Final = (401, 403, 404, 429)
 """The statuses after which another credential is worth trying."""
+REFUSALS: Final = (400, 401, 403)
+"""The statuses for a wrong login. OAuth 2 answers an expired refresh token with 400."""
 
 
 class Patience(NamedTuple):
@@ -112,68 +113,120 @@ async def pull(
     """Return the image; download it if the registry has another version than the store.
 
     `credentials` are tried in order; if there are none, the request is anonymous. Without a
-    `cache`, one in the store is used. `warn` is called before each pause. Raises PullFailed.
+    `cache`, one in the store is used. `warn` is called before each pause, and if the image was
+    pulled in spite of a stale login. Raises PullFailed.
     """
     cache = cache or BlobCache(store.directory / "cache")
     failed = f'failed to pull and unpack image "{reference}"'
-    errors: list[RegistryError] = []
+    failures = _Failures()
     try:
-        hosts = _registries(reference, credentials, net, patience)
-        for registries in hosts:
-            is_trusted = reference.digest or registries[0].resolves
+        hosts = _hosts(reference, credentials, net, patience)
+        for host in hosts:
+            is_trusted = reference.digest or host.clients[0].resolves
             top = "" if is_trusted else await _ask_trusted(hosts, reference.tag)
             if not (is_trusted or top):
                 continue
-            for registry in registries:
+            for registry in host.to_try():
                 try:
                     attempt = _Pull(store, cache, registry, patience, report, warn)
-                    return await attempt.run(reference, top)
+                    image = await attempt.run(reference, top)
                 except RegistryError as error:
-                    errors.append(error)
-                    if error.status not in DEPENDS_ON_USER:
+                    failures.add(error, registry, is_fallback=registry in host.without_saved)
+                    # Token servers refuse an expired login in many ways, also with 400 or 500.
+                    if error.status not in DEPENDS_ON_USER and not _saved_in(registry):
                         break
+                    continue
+                if failures.refused:
+                    warn(f"warning: the login in {failures.logins} was refused, and is not needed")
+                return image
     except (BadArchive, BadHosts, OSError) as error:
         raise PullFailed(f"{failed}: {error}") from error
-    raise PullFailed(
-        f"{failed}: {'; '.join(dict.fromkeys(map(str, errors)))}",
-        not_found=errors[-1].status == 404,
-        retry_after=min((error.retry_after for error in errors if error.retry_after), default=0.0),
-    )
+    raise failures.summary(failed)
 
 
-async def _ask_trusted(hosts: Sequence[Sequence[Registry]], tag: str) -> str:
+@attrs.define
+class _Failures:
+    """The errors of a pull's attempts, and the files and helpers whose logins were refused."""
+
+    errors: list[RegistryError] = attrs.field(factory=list)
+    refused: set[str] = attrs.field(factory=set)
+
+    @property
+    def logins(self) -> str:
+        return " and ".join(sorted(self.refused))
+
+    def add(self, error: RegistryError, registry: Registry, *, is_fallback: bool) -> None:
+        if error.status in REFUSALS:
+            if is_fallback:  # This says only that the image is private, and would hide a 404.
+                return
+            self.refused |= _saved_in(registry)
+        self.errors.append(error)
+
+    def summary(self, failed: str) -> PullFailed:
+        errors = self.errors
+        if not errors:
+            return PullFailed(
+                f"{failed}: {FILE} has no host with the capabilities pull and resolve"
+            )
+        note = f"; the login in {self.logins} was refused" if self.refused else ""
+        return PullFailed(
+            f"{failed}: {'; '.join(dict.fromkeys(map(str, errors)))}{note}",
+            not_found=errors[-1].status == 404,
+            retry_after=min((each.retry_after for each in errors if each.retry_after), default=0.0),
+        )
+
+
+class _Candidates(NamedTuple):
+    """The clients for one host, with one credential each.
+
+    `without_saved` are those that a real node would use, which lacks the logins saved on the user's
+    machine. So a stale login does not block a public image, but a wrong pull secret does.
+    """
+
+    clients: list[Registry]
+    without_saved: list[Registry]
+
+    def to_try(self) -> Iterator[Registry]:
+        yield from self.clients
+        if any(map(_saved_in, self.clients)):
+            yield from self.without_saved
+
+
+def _saved_in(registry: Registry) -> set[str]:
+    """Return the files and helpers whose logins a client has sent."""
+    return {each.saved_in for each in registry.sent if each.saved_in}
+
+
+async def _ask_trusted(hosts: Sequence[_Candidates], tag: str) -> str:
     """Return the digest of a tag, from the first host that may resolve tags, or "" if none tells
     it.
     """
-    for registry in (each for registries in hosts for each in registries if each.resolves):
+    for registry in (each for host in hosts for each in host.to_try() if each.resolves):
         with contextlib.suppress(RegistryError):  # The pull from that host will report it.
             if digest := await registry.resolve(tag):
                 return digest
     return ""
 
 
-def _registries(
+def _hosts(
     reference: Reference, credentials: Sequence[Credential], net: Net, patience: Patience
-) -> list[list[Registry]]:
-    """Create registry clients, one per credential for each host to try. Raises BadHosts."""
-    own = [each for each in credentials if not each.only_for]
-    keyring = Keyring()
-    for each in credentials:
-        if each.only_for:
-            keyring.add({each.only_for: each})
-    client = partial(
-        Registry, keyring=keyring, offline=is_offline(), contact_seconds=patience.contact_seconds
-    )
+) -> list[_Candidates]:
+    """Create the registry clients for each host to try. Raises BadHosts."""
+    repository, domain = reference.repository, reference.repository.partition("/")[0]
+    client = partial(Registry, offline=is_offline(), contact_seconds=patience.contact_seconds)
 
-    def candidates(host: Host | None) -> Sequence[Credential | None]:
-        if host is None or not host.root:
-            return own or [None]
-        of_host = keyring.lookup(repository_at(host, reference.repository))
-        return [*([] if is_mirror(host) else own), *of_host] or [None]
+    def clients(host: Host, known: Sequence[Credential]) -> list[Registry]:
+        keyring = keyring_of_others(known)
+        own = [] if is_mirror(host, domain) else [each for each in known if not each.only_for]
+        of_host = keyring.lookup(repository_at(host, repository)) if host.root else []
+        tried: Sequence[Credential | None] = [*own, *of_host] or [None]
+        return [client(net, repository, each, host, keyring=keyring) for each in tried]
 
+    supplied = [each for each in credentials if not each.saved_in]
     return [
-        [client(net, reference.repository, credential, host) for credential in candidates(host)]
-        for host in ways_to(reference.repository.partition("/")[0])
+        _Candidates(clients(host, credentials), clients(host, supplied))
+        for host in (each or Host("") for each in ways_to(domain))
+        if host.pulls
     ]
 
 

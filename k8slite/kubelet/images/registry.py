@@ -28,7 +28,7 @@ import orjson
 from k8slite.kubelet.images import advice
 from k8slite.kubelet.images.challenge import parse_challenges
 from k8slite.kubelet.images.credentials import Credential, Keyring
-from k8slite.kubelet.images.mirrors import BadHosts, Host, own_host, with_certificates
+from k8slite.kubelet.images.mirrors import BadHosts, Host, is_mirror, own_host, with_certificates
 from k8slite.kubelet.images.offline import is_local
 from k8slite.kubelet.images.transport import (
     HINT,
@@ -40,6 +40,7 @@ from k8slite.kubelet.images.transport import (
     Transport,
     origin_of,
 )
+from raftkv.base.duration import parse_duration
 from raftkv.base.host import Net
 
 __all__ = ["HINT", "Manifest", "Registry", "RegistryError", "base_url", "retry_after_of"]
@@ -73,16 +74,6 @@ def base_url(domain: str) -> tuple[str, bool]:
     if domain == HUB:
         return HUB_URL, False
     return f"https://{domain}", _is_local(domain)
-
-
-def is_mirror(host: Host) -> bool:
-    """Return whether a host is another server than the registry, whose password it must not get.
-
-    A hosts.toml often lists the registry itself as a `[host]`, just to give it settings.
-    """
-    domain = host.stands_for
-    itself = base_url(domain)[0].removeprefix("https://")
-    return bool(domain) and host.netloc.removesuffix(":443") != itself.removesuffix(":443")
 
 
 def repository_at(host: Host, repository: str) -> str:
@@ -119,12 +110,25 @@ class Registry:
         self._root = self._host.root or f"{default}/v2"
         self._netloc = urlsplit(default if not self._host.root else self._root).netloc
         self._is_local = on_machine and not self._host.root
-        is_withheld = credential and not credential.only_for and is_mirror(self._host)
+        self._mirrored = domain if is_mirror(self._host, domain) else ""
+        self._may_use_http = self._is_local or _may_speak_tls(self._host)
+        if self._may_use_http:
+            self._root = self._root.replace("http://", "https://", 1)
+        is_withheld = credential and not credential.only_for and self._mirrored
         self._credential = None if is_withheld else credential
         self._keyring = keyring or Keyring()
         self._authorizations: dict[str, str] = {}
         self._contexts: dict[str, ssl.SSLContext] = {}
-        self._transport = Transport(net, self._context_for, offline, contact_seconds)
+        self._transport = Transport(
+            net,
+            self._context_for,
+            offline,
+            contact_seconds,
+            dial_seconds=parse_duration(self._host.dial_timeout or "0"),
+            sockets={self._netloc: self._host.dial_addr} if self._host.dial_addr else {},
+        )
+        self.sent: set[Credential] = set()
+        """The credentials that were sent to any server."""
 
     @property
     def resolves(self) -> bool:
@@ -186,15 +190,15 @@ class Registry:
     ) -> AsyncIterator[Response]:
         """The final response for a path of the repository, after redirects and authentication."""
         url = f"{self._root}/{self._path}/{path}"
-        if self._host.stands_for:
-            url += f"?ns={quote(self._host.stands_for)}"
+        if self._mirrored:
+            url += f"?ns={quote(self._mirrored)}"
         async with contextlib.AsyncExitStack() as stack:
             try:
                 response = await stack.enter_async_context(self._follow(method, url, headers))
             except NoTls as error:
                 if not url.startswith("https://"):
                     raise
-                if not self._is_local:
+                if not self._may_use_http:
                     if not isinstance(error, PlainHttp) or error.transient:
                         raise
                     fix = advice.for_plain_http(self._netloc, is_configured=bool(self._host.root))
@@ -210,11 +214,9 @@ class Registry:
         challenged: set[str] = set()
         for _ in range(2 * REDIRECTS_MAX):  # each host may take a second request, with a token
             origin, more = origin_of(url), dict(headers)
-            if origin == origin_of(self._root):
-                more.update(self._host.headers)
             if origin in self._authorizations:
                 more["authorization"] = self._authorizations[origin]
-            async with self._transport.request(method, url, more) as response:
+            async with self._transport.request(method, url, self._headers(url, more)) as response:
                 if target := _redirect_of(response):
                     url = target
                     continue
@@ -226,6 +228,11 @@ class Registry:
                 yield response
                 return
         raise RegistryError(f"{self._netloc}: more than {REDIRECTS_MAX} redirects")
+
+    def _headers(self, url: str, ours: Mapping[str, str]) -> list[tuple[str, str]]:
+        """Add the host's configured headers, if the URL is the host's: they may hold a secret."""
+        configured = self._host.headers if origin_of(url) == origin_of(self._root) else ()
+        return [*(each for each in configured if each[0].lower() not in ours), *ours.items()]
 
     def _context_for(self, netloc: str) -> ssl.SSLContext:
         """Return the TLS context for a host.
@@ -249,6 +256,7 @@ class Registry:
         found = REPOSITORY.search(urlsplit(refusal.url).path)
         path = found[1] if found else self._path
         credential = self._credential_for(refusal.url, path)
+        self.sent |= {credential} - {Credential()}
         challenges = parse_challenges(refusal.headers.get("www-authenticate", ""))
         for challenge in sorted(challenges, key=lambda each: each.scheme != "bearer"):
             if challenge.scheme == "bearer":
@@ -289,7 +297,8 @@ class Registry:
             if credential.username:
                 headers["authorization"] = _basic(credential)
         for _ in range(REDIRECTS_MAX):
-            async with self._transport.request(method, url, headers, form) as response:
+            sent = self._headers(url, headers)
+            async with self._transport.request(method, url, sent, form) as response:
                 target = _redirect_of(response)
                 if not target:
                     return await _read_token(response, registry)
@@ -310,6 +319,13 @@ async def _read_token(response: Response, registry: str) -> str:
     if not isinstance(token, str) or not token:
         raise RegistryError(f"{urlsplit(response.url).netloc} answers without a token")
     return token
+
+
+def _may_speak_tls(host: Host) -> bool:
+    """Return whether an `http://` host has TLS settings, so that containerd tries HTTPS first."""
+    has_settings = bool(host.skip_verify or host.authorities or host.certificates)
+    is_ambiguous = host.root.startswith("http://") and urlsplit(host.root).port not in (None, 80)
+    return has_settings and is_ambiguous
 
 
 def _is_local(netloc: str) -> bool:

@@ -11,7 +11,7 @@ import math
 import os
 import socket
 import ssl
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -101,24 +101,36 @@ class Transport:
 
     `context_for` returns the TLS context for a `HOST[:PORT]`. If `offline` is true, refuse all
     hosts outside this machine. `contact_seconds` is the timeout for a host's first response,
-    including DNS and TLS.
+    including DNS and TLS. `dial_seconds` is the timeout for connecting, or 0 for the default.
+    `sockets` has the Unix socket to use instead of TCP, by `HOST[:PORT]`.
     """
 
     net: Net
     context_for: Callable[[str], ssl.SSLContext]
     offline: bool = False
     contact_seconds: float = math.inf
+    dial_seconds: float = attrs.field(default=0.0, kw_only=True)
+    sockets: Mapping[str, str] = attrs.field(factory=dict, kw_only=True)
     _responded: set[str] = attrs.field(factory=set, init=False)
 
     @contextlib.asynccontextmanager
     async def request(
-        self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
+        self,
+        method: str,
+        url: str,
+        headers: Mapping[str, str] | Sequence[tuple[str, str]],
+        body: bytes | None = None,
     ) -> AsyncIterator[Response]:
         """Send one request, without following redirects. Raises RegistryError."""
         address, parts = _address_of(url), urlsplit(url)
         target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-        fields = [("User-Agent", USER_AGENT), ("Connection", "close"), *headers.items()]
-        if parts.scheme == "http" and (proxy := _proxy_for(address, "http")):
+        given = headers.items() if isinstance(headers, Mapping) else headers
+        fields = [field for field in given if field[0].lower() not in ("host", "connection")]
+        if not any(name.lower() == "user-agent" for name, _ in fields):
+            fields.append(("User-Agent", USER_AGENT))
+        fields.append(("Connection", "close"))
+        is_plain_tcp = parts.scheme == "http" and parts.netloc not in self.sockets
+        if is_plain_tcp and (proxy := _proxy_for(address, "http")):
             # Proxies pass plain requests on by their whole URL, and often refuse to tunnel them.
             target = f"http://{parts.netloc}{target}"
             fields += [("Proxy-Authorization", proxy.authorization)] if proxy.authorization else []
@@ -138,41 +150,47 @@ class Transport:
             yield Response(url, head.status, head.headers, connection)
 
     async def _connect(self, url: str, address: Address, *, is_first: bool) -> Connection:
-        if self.offline and not is_local(address.host):
+        parts = urlsplit(url)
+        if self.offline and not is_local(address.host) and parts.netloc not in self.sockets:
             text = f"{address} is not contacted, because {VARIABLE} is set ({HINT})"
             raise RegistryError(text, unreachable=True)
-        parts = urlsplit(url)
+        seconds = self.dial_seconds if self.dial_seconds > 0 else CONNECT_SECONDS
         try:
-            with trio.fail_after(CONNECT_SECONDS):
-                if parts.scheme == "http":
-                    proxy = _proxy_for(address, "http")
-                    opening = self._open_proxy(proxy) if proxy else self._open_directly(address)
-                    return Connection(await opening, address)
-                context = self.context_for(parts.netloc)
-                stream = await self._open_stream(address)
+            context = self.context_for(parts.netloc) if parts.scheme == "https" else None
+            with trio.fail_after(seconds):
+                stream = await self._dial(url, address)
+            if context is None:
+                return Connection(stream, address)
+            with trio.fail_after(seconds := CONNECT_SECONDS):
                 try:
                     with _client_certificate_check(parts.netloc):
                         return Connection(await _start_tls(stream, context, address), address)
                 except trio.BrokenResourceError as error:
                     raise _handshake_failure(error, url, is_first=is_first) from error
         except trio.TooSlowError:
-            text = f"{address} does not answer within {CONNECT_SECONDS:g} s ({HINT})"
+            text = f"{address} does not answer within {seconds:g} s ({HINT})"
             raise RegistryError(text, transient=not is_first, unreachable=is_first) from None
         except OSError as error:
             hint = HINT
-            if is_loopback(address.host) and current_node() is None:
+            if parts.netloc in self.sockets:
+                hint = f"its dial_addr is {self.sockets[parts.netloc]}"
+            elif is_loopback(address.host) and current_node() is None:
                 hint = f"{advice.for_unpublished(address.port)}; {HINT}"
             text = f"{address} cannot be reached: {error.strerror or error} ({hint})"
             is_unknown = is_first and error.errno == socket.EAI_NONAME
             raise RegistryError(text, transient=not is_unknown, unreachable=is_first) from error
 
-    async def _open_stream(self, address: Address) -> trio.abc.Stream:
-        """Connect to an HTTPS server, through the proxy if there is one. Raises OSError."""
-        proxy = _proxy_for(address, "https")
+    async def _dial(self, url: str, address: Address) -> trio.abc.Stream:
+        """Connect to a URL's server, through its socket or proxy if it has one. Raises OSError."""
+        parts = urlsplit(url)
+        if path := self.sockets.get(parts.netloc, "").removeprefix("unix://"):
+            return await trio.open_unix_socket(f"\0{path[1:]}" if path[0] == "@" else path)
+        proxy = _proxy_for(address, parts.scheme)
         if proxy is None:
             return await self._open_directly(address)
         stream = await self._open_proxy(proxy)
-        await tunnel(stream, address, proxy)
+        if parts.scheme == "https":
+            await tunnel(stream, address, proxy)
         return stream
 
     async def _open_directly(self, address: Address) -> trio.abc.Stream:

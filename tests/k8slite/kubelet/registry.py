@@ -10,6 +10,8 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
+import socket
+import socketserver
 import ssl
 import threading
 from collections.abc import Iterator
@@ -81,6 +83,19 @@ class FakeRegistry:
         return sum(part in line for line in self.asked)
 
 
+def refuse_logins(registry: FakeRegistry, status: int) -> None:
+    """Make a registry public, with a token server that refuses every password."""
+
+    def answer(method, path, headers):
+        if path == "/token":
+            return (status, {}) if method == "POST" or "Authorization" in headers else None
+        if "Authorization" not in headers:
+            return 401, {"WWW-Authenticate": f'Bearer realm="http://{registry.domain}/token"'}
+        return None
+
+    registry.auth, registry.script = "", answer
+
+
 def _descriptor(content: bytes, kind: str) -> dict[str, Any]:
     media = f"application/vnd.docker.{kind}"
     return {"mediaType": media, "digest": digest(content), "size": len(content)}
@@ -97,7 +112,9 @@ def _handler(registry: FakeRegistry) -> type[BaseHTTPRequestHandler]:
             body = self.rfile.read(int(self.headers["Content-Length"])).decode()
             registry.asked.append(f"POST {self.path} {body}")
             fields = parse_qs(body)
-            if fields.get("refresh_token") == [registry.password]:
+            if scripted := registry.script(self.command, self.path, self.headers):
+                self.answer(scripted[0], b"", scripted[1])
+            elif fields.get("refresh_token") == [registry.password]:
                 self.answer(200, json.dumps({"access_token": TOKEN}).encode())
             else:
                 self.refuse(401, "UNAUTHORIZED", "who are you")
@@ -219,15 +236,24 @@ class _Server(ThreadingHTTPServer):
                     pass
 
 
+class _UnixServer(_Server):
+    address_family = socket.AF_UNIX
+    server_bind = socketserver.TCPServer.server_bind  # HTTPServer's own looks up a host name.
+
+
 @contextlib.contextmanager
-def open_registry(tls: ssl.SSLContext | None = None, **how: Any) -> Iterator[FakeRegistry]:
+def open_registry(
+    tls: ssl.SSLContext | None = None, path: str = "", **how: Any
+) -> Iterator[FakeRegistry]:
+    """Serve a registry on a loopback port, or else at the Unix socket `path`."""
     registry = FakeRegistry(**how)
-    server = _Server(("127.0.0.1", 0), _handler(registry))
+    handler = _handler(registry)
+    server = _UnixServer(path, handler) if path else _Server(("127.0.0.1", 0), handler)
     if tls is not None:
         server.tls = tls
         registry.scheme = "https"
     server.daemon_threads = True
-    registry.port = server.server_address[1]
+    registry.port = 0 if path else server.server_address[1]
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.02})
     thread.start()
     try:

@@ -35,7 +35,7 @@ from k8slite.kubelet.runtime.interface import (
 )
 from raftkv.base.linux.host import OsHost
 from tests.k8slite.kubelet.archives import directory, member, tar
-from tests.k8slite.kubelet.registry import open_registry
+from tests.k8slite.kubelet.registry import open_registry, refuse_logins
 from tests.k8slite.kubelet.runtime_bench import open_bench
 
 SANDBOX = SandboxConfig(
@@ -232,6 +232,30 @@ async def test_containerd_pulls(tmp_path: Path) -> None:
             await runtime.unpack_image(image, tmp_path / "root")
             assert (tmp_path / "root/data/x").read_text() == "hi"
             assert await runtime.image_status(image) == pulled  # still in the runtime's store
+
+
+@pytest.mark.root
+@pytest.mark.tool("containerd")
+async def test_containerd_gives_no_password_to_a_mirror_and_ignores_a_stale_login(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("K8SLITE_REGISTRY_CONFIG", str(tmp_path / "certs.d"))
+    with open_registry(auth="basic") as mirror, open_registry(auth="basic") as registry:
+        seen = []
+        mirror.script = lambda method, path, headers: seen.append(headers.get("Authorization"))
+        (tmp_path / "certs.d/_default").mkdir(parents=True)
+        text = f'server = "http://{registry.domain}"\n[host."http://{mirror.domain}"]'
+        (tmp_path / "certs.d/_default/hosts.toml").write_text(text)
+        for name in ("private", "public"):
+            registry.push(name, "1", [tar(member(name, b"hi"))])
+        async with open_bench("cri", tmp_path) as bench:
+            pull = bench.runtime.pull_image
+            await pull(f"{registry.domain}/private:1", [Credential("ann", "secret")])
+            assert set(seen) == {None}
+            refuse_logins(registry, 403)
+            with pytest.raises(RuntimeFailure, match=r"401|403"):
+                await pull(f"{registry.domain}/public:1", [Credential("ann", "old")])
+            await pull(f"{registry.domain}/public:1", [Credential("ann", "old", saved_in="file")])
 
 
 async def test_nobody_at_the_socket(tmp_path: Path, autojump_clock: object) -> None:

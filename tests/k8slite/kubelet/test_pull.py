@@ -13,7 +13,6 @@ from typing import Any
 import pytest
 import trio
 
-from k8slite.cli.output import CommandFailed
 from k8slite.cli.pulling import Bars, credentials_for
 from k8slite.kubelet.images import pull as pulling
 from k8slite.kubelet.images.archive import ARCHITECTURES
@@ -315,7 +314,9 @@ def test_bars_and_lines() -> None:
     ]
 
 
-def test_the_users_own_credentials(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_users_own_credentials(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
     monkeypatch.setenv("DOCKER_CONFIG", str(tmp_path))
     assert credentials_for("quay.io/app", "", "") == []
     assert credentials_for("quay.io/app", "bob", "p") == [Credential("bob", "p")]
@@ -323,8 +324,8 @@ def test_the_users_own_credentials(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     config.write_text(json.dumps({"auths": {"quay.io": auth("ann")}}))
     assert credentials_for("quay.io/app", "", "") == [Credential("ann", "p")]
     config.write_text("{")
-    with pytest.raises(CommandFailed, match=r"config.json cannot be used: not JSON"):
-        credentials_for("quay.io/app", "", "")
+    assert credentials_for("quay.io/app", "", "") == []
+    assert "config.json cannot be used: not JSON" in capsys.readouterr().err
 
 
 HOSTS = """

@@ -17,12 +17,12 @@ import trio
 
 from k8slite.kubelet.images import advice
 from k8slite.kubelet.images.containerd_hosts import write_hosts
-from k8slite.kubelet.images.credentials import Credential, Keyring
+from k8slite.kubelet.images.credentials import Credential, keyring_of_others
 from k8slite.kubelet.images.garbage import Candidate, Plan, Policy, make_plan
-from k8slite.kubelet.images.mirrors import BadHosts, ways_to
+from k8slite.kubelet.images.mirrors import BadHosts, Host, is_mirror, ways_to
 from k8slite.kubelet.images.offline import VARIABLE, is_loopback, may_contact
 from k8slite.kubelet.images.reference import parse_reference
-from k8slite.kubelet.images.registry import HINT, repository_at
+from k8slite.kubelet.images.registry import HINT, base_url, repository_at
 from k8slite.kubelet.images.store import ImageConfig, ImageStore, StoredImage
 from k8slite.kubelet.runtime.cri.client import CriClient
 from k8slite.kubelet.runtime.cri.config import image_of
@@ -130,7 +130,8 @@ class CriImages:
         if self._local(image) is not None:
             return await self.own.pull(image, credentials)
         name = str(parse_reference(image))
-        if not may_contact(domain := name.partition("/")[0]):
+        domain = name.partition("/")[0]
+        if not may_contact(domain, uses_dial_addr=False):  # Older containerd ignores that field.
             raise RuntimeFailure(f"{domain} is not contacted, because {VARIABLE} is set ({HINT})")
         failure: RuntimeFailure | None = None
         try:
@@ -153,7 +154,9 @@ class CriImages:
             failure = RuntimeFailure(f"image {image} was removed while it was pulled")
         host, _, port = domain.rpartition(":")
         hint = f"{advice.for_unpublished(port)}; {HINT}" if is_loopback(host) else HINT
-        raise RuntimeFailure(f"{failure} ({hint})") from None
+        saved = sorted({each.saved_in for each in credentials if not each.only_for} - {""})
+        note = f"; the login in {' and '.join(saved)} was tried" if saved else ""
+        raise RuntimeFailure(f"{failure}{note} ({hint})") from None
 
     async def list(self) -> list[Image]:
         """Return the images of the runtime, and of our store."""
@@ -215,23 +218,29 @@ class CriImages:
 
 
 def _auth_configs(repository: str, credentials: Sequence[Credential]) -> list[Any]:
-    """Return the AuthConfig of each attempt, since CRI takes only one. Raises BadHosts."""
-    keyring = Keyring()
-    for each in credentials:
-        if each.only_for:
-            keyring.add({each.only_for: each})
-    for_mirrors = [
-        _auth_config(credential, host.root)
-        for host in ways_to(repository.partition("/")[0])
-        if host and host.root
-        for credential in keyring.lookup(repository_at(host, repository))
-    ]
-    own = [_auth_config(each) for each in credentials if not each.only_for]
-    return [*for_mirrors, *(own or [None])]
+    """Return the AuthConfig of each attempt, since CRI takes only one. Raises BadHosts.
+
+    Each names its server, or containerd would offer it to every mirror. The last attempt is
+    anonymous, unless the pod has a pull secret for the registry.
+    """
+    domain, keyring = repository.partition("/")[0], keyring_of_others(credentials)
+    own = [each for each in credentials if not each.only_for]
+    hosts, auths = [each or Host("") for each in ways_to(domain)], []
+    for host in hosts:
+        server = host.root or base_url(domain)[0]
+        of_host = keyring.lookup(repository_at(host, repository)) if host.root else []
+        for credential in (*(() if is_mirror(host, domain) else own), *of_host):
+            auth = _auth_config(credential, server)
+            auths += [] if auth in auths else [auth]
+    has_secret = any(not each.saved_in for each in own)
+    uses_registry = not all(is_mirror(host, domain) for host in hosts)
+    return auths if has_secret and uses_registry else [*auths, None]
 
 
-def _auth_config(credential: Credential, server: str = "") -> Any:
-    fields = attrs.asdict(credential, filter=attrs.filters.exclude("only_for"))
+def _auth_config(credential: Credential, server: str) -> Any:
+    if credential.identity_token:  # containerd would prefer the user name that is saved with it.
+        credential = Credential(identity_token=credential.identity_token)
+    fields = attrs.asdict(credential, filter=attrs.filters.exclude("only_for", "saved_in"))
     return MESSAGES["AuthConfig"](**fields, server_address=server)
 
 
