@@ -7,8 +7,8 @@ that are read at scrape time.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Container
-from typing import NamedTuple
+from collections.abc import Awaitable, Callable, Container
+from typing import Any, NamedTuple
 
 from k8slite.api.kinds import Kind
 from k8slite.apiserver.http.request_info import RequestInfo
@@ -23,8 +23,12 @@ _SECONDS = (
 )
 _WEBHOOK_SECONDS = (0.005, 0.025, 0.1, 0.5, 1, 2.5, 10, 25)
 _BYTES = tuple(10.0**power for power in range(3, 10))
-_VERBS = {"create": "POST", "update": "PUT"}
+_VERBS = {"create": "POST", "update": "PUT", "deletecollection": "DELETE"}
 """The verbs in metrics, where they differ from those of requests."""
+_CONNECTIONS = frozenset(("attach", "exec", "log", "portforward", "proxy"))
+"""The subresources that count as CONNECT, which keeps them out of the usual error budgets."""
+_HEALTH_PATHS = ("/healthz", "/livez", "/readyz")
+"""They are counted as subresources, without a component."""
 _REQUEST = ("component", "group", "resource", "scope", "subresource", "verb", "version")
 _WEBHOOK = ("name", "operation", "type")
 HELP = {
@@ -34,6 +38,7 @@ HELP = {
     "apiserver_admission_webhook_request_total": "Webhook calls.",
     "apiserver_conflicts_retried_total": "Writes that were retried after a conflict.",
     "apiserver_connections_total": "Accepted connections.",
+    "apiserver_longrunning_requests": "Open watches and other streams.",
     "apiserver_request_duration_seconds": "Time to answer a request, except for streams.",
     "apiserver_request_sli_duration_seconds": "Time to answer a request that is not a dry run.",
     "apiserver_request_terminations_total": "Requests that were throttled or timed out.",
@@ -54,6 +59,9 @@ class _Row(NamedTuple):
     codes: Counter[int]
     seconds: Series
     sizes: Series | None
+
+
+Stream = Callable[..., Awaitable[None]]
 
 
 class Metrics:
@@ -81,6 +89,8 @@ class Metrics:
         gauge = self.registry.gauge
         gauge("apiserver_request_total", ("code", "dry_run", *_REQUEST), self._totals)
         gauge("apiserver_request_terminations_total", ("code", *_REQUEST), self._terminations)
+        self._streams: Counter[tuple[str, ...]] = Counter()
+        gauge("apiserver_longrunning_requests", _REQUEST, lambda: self._streams)
         self._seconds = histogram(
             "apiserver_request_duration_seconds", ("dry_run", *_REQUEST), _SECONDS
         )
@@ -111,18 +121,8 @@ class Metrics:
         applied: bool = False,
         dry_run: bool = False,
     ) -> None:
-        """Count a response. `complete` is its seconds and bytes, unless it is a stream.
-
-        Unknown resources are counted without a name, so that clients cannot create any number of
-        rows.
-        """
-        group = version = resource = subresource = ""
-        if kind is not None:
-            group, version, resource = kind.group, kind.version, kind.plural
-            if info.subresource in kind.subresources:
-                subresource = info.subresource
-        verb = "apply" if applied else info.verb
-        key = ("All" if dry_run else "", group, resource, _scope(info), subresource, verb, version)
+        """Count a response. `complete` is its seconds and bytes, unless it is a stream."""
+        key = _key(info, kind, "apply" if applied else info.verb, dry_run=dry_run)
         _, _, codes, seconds, sizes = self._rows.get(key) or self._add_row(key)
         codes[code] += 1
         self.requests += 1
@@ -131,9 +131,24 @@ class Metrics:
             if sizes is not None:
                 sizes.observe(complete[1])
 
+    def counting(self, info: RequestInfo, kind: Kind | None, run: Stream) -> Stream:
+        """Wrap a stream's function, so that it counts as a long-running request while it runs."""
+        key = _key(info, kind, info.verb)
+        labels = (self._rows.get(key) or self._add_row(key)).labels
+
+        async def counted(*arguments: Any) -> None:
+            self._streams[labels] += 1
+            try:
+                await run(*arguments)
+            finally:
+                self._streams[labels] -= 1
+
+        return counted
+
     def _add_row(self, key: tuple[str, ...]) -> _Row:
         dry_run, *place, verb, version = key
-        labels = ("apiserver", *place, _VERBS.get(verb, verb.upper()), version)
+        component = "" if place[-1] in _HEALTH_PATHS else "apiserver"
+        labels = (component, *place, _VERBS.get(verb, verb.upper()), version)
         seconds = self._seconds.series(dry_run, *labels)
         if not dry_run:
             self._sli_seconds.show(seconds, *labels)
@@ -148,6 +163,9 @@ class Metrics:
             self._seconds.remove(row.dry_run, *row.labels)
             self._sli_seconds.remove(*row.labels)
             self._sizes.remove(*row.labels)
+        for labels, count in list(self._streams.items()):
+            if not count and labels[2] and labels[1:3] not in served:
+                del self._streams[labels]
         for place in [place for place in self._commits if place[::2] not in served]:
             del self._commits[place]
             self.commit_seconds.remove(*place)
@@ -193,6 +211,25 @@ class Metrics:
         """Count the result of a health check at /`path`."""
         self._checks[check, path] = good
         self._checks_total.add(check, "success" if good else "error", path)
+
+
+def _key(
+    info: RequestInfo, kind: Kind | None, verb: str, *, dry_run: bool = False
+) -> tuple[str, ...]:
+    """Return the key of a request's row.
+
+    Unknown resources have no name, so that clients cannot create any number of rows.
+    """
+    group = version = resource = subresource = ""
+    if kind is not None:
+        group, version, resource = kind.group, kind.version, kind.plural
+        if info.subresource in kind.subresources:
+            subresource = info.subresource
+    elif info.path in _HEALTH_PATHS:
+        subresource = info.path
+    if info.subresource in _CONNECTIONS:
+        verb = "connect"
+    return "All" if dry_run else "", group, resource, _scope(info), subresource, verb, version
 
 
 def _scope(info: RequestInfo) -> str:

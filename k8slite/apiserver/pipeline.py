@@ -107,12 +107,15 @@ class Pipeline:
             if at_work:
                 metrics.at_work[at_work] -= 1
         status = answer.status if not isinstance(answer, UpgradeResponse) else 101
+        kind = core.kinds.find(info.group, info.version, info.resource)
         if isinstance(answer, StreamResponse):
             answer.endless = info.subresource in _ENDLESS
+        if not isinstance(answer, Response) and (not at_work or info.subresource in _ENDLESS):
+            answer.run = metrics.counting(info, kind, answer.run)
         seconds = trio.current_time() - started
         metrics.observe(
             info,
-            core.kinds.find(info.group, info.version, info.resource),
+            kind,
             status,
             (seconds, len(answer.body)) if at_work and isinstance(answer, Response) else None,
             applied=info.verb == "patch" and b"apply" in request.headers.get(b"content-type", b""),

@@ -1,21 +1,5 @@
 """The version that the server reports, at /version and elsewhere."""
 
-from __future__ import annotations
+from k8slite.api.version import VERSION
 
 __all__ = ["VERSION"]
-
-VERSION = {
-    "major": "1",
-    "minor": "36",
-    "emulationMajor": "1",
-    "emulationMinor": "36",
-    "minCompatibilityMajor": "1",
-    "minCompatibilityMinor": "35",
-    "gitVersion": "v1.36.0+k8slite",
-    "gitCommit": "",
-    "gitTreeState": "clean",
-    "buildDate": "2026-11-23T00:00:00Z",
-    "goVersion": "none",
-    "compiler": "cpython",
-    "platform": "linux/amd64",
-}

@@ -68,12 +68,17 @@ async def open_apiserver(members: int, store: str = "raftkv") -> AsyncIterator[C
 
 @contextlib.asynccontextmanager
 async def open_kubernetes(
-    members: int, components: Sequence[str] = (), options: Sequence[str] = (), store: str = "etcd"
+    members: int,
+    components: Sequence[str] = (),
+    options: Sequence[str] = (),
+    store: str = "etcd",
+    *,
+    component_options: Sequence[str] = (),
 ) -> AsyncIterator[Cluster]:
     """Run kube-apiserver over `members` of a store with etcd's API. Raises BenchFailed.
 
     `components`: "scheduler" and "controller-manager", if they are to run, too. `options`: more
-    flags for kube-apiserver.
+    flags for kube-apiserver. `component_options`: more flags for the other components.
     """
     async with contextlib.AsyncExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="k8slite-bench-")))
@@ -100,6 +105,7 @@ async def open_kubernetes(
             flags = commands.elected_flags(name, home, f"{HOST}:{target.port}")
             # Only an administrator is exempt from the API server's flow control.
             flags = [each for each in flags if each != commands.OWN_ACCOUNTS]
+            flags += component_options
             await start(name, port, *flags, f"--kubeconfig={home}/kubeconfig", *UNTHROTTLED)
         if "controller-manager" in components:
             await _wait_for(target, "/api/v1/namespaces/default/serviceaccounts/default")

@@ -18,6 +18,7 @@ from k8slite.client.informer import Informer, SharedInformers
 from k8slite.client.metrics import Metrics
 from k8slite.client.queue_metrics import watch_queue
 from k8slite.client.workqueue import K, WorkQueue
+from k8slite.controllers.queue_names import UPSTREAM_NAMES
 from k8slite.controllers.volume_provider import VolumeProvider
 from raftkv.base.host import Host
 
@@ -95,7 +96,7 @@ class Context:
         self, name: str, queue: WorkQueue[K], reconcile: Callable[[K], Awaitable[float | None]]
     ) -> None:
         """Handle keys with this controller's number of workers until cancelled."""
-        watch_queue(self.metrics, self.queues, name, queue)
+        watch_queue(self.metrics, self.queues, UPSTREAM_NAMES.get(name, name), queue)
         await run_workers(name, queue, reconcile, self.workers)
 
     def informer(self, kind: Kind, **indexes: Index) -> Informer:

@@ -13,6 +13,7 @@ import trio
 from attrs import evolve, field, frozen
 
 from k8slite.client.api import Api
+from k8slite.client.build_info import export_build_info
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.informer import open_informers
 from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
@@ -75,6 +76,7 @@ class ControllerManager:
     def __init__(self) -> None:
         self.leader = LeaderState()
         self.metrics = Metrics()
+        export_build_info(self.metrics)
         self.metrics_address: Address | None = None
 
     @property

@@ -454,6 +454,7 @@ class _Assembly:
             workers.evict,
             partial(self._event, "Warning"),
             context.paths,
+            count=context.metrics.evictions.add,
         )
 
     def _server(self, measure: Measure) -> Server:

@@ -13,6 +13,7 @@ from typing import Final
 import trio
 
 from k8slite.api.meta import Obj
+from k8slite.client.build_info import export_build_info
 from k8slite.kubelet.pods import all_containers, ephemeral_containers, init_containers
 from k8slite.kubelet.probes.machine import ProbeKind
 from k8slite.kubelet.runtime.interface import ContainerStatus
@@ -25,6 +26,7 @@ _PROBED: Final = ("container", "namespace", "pod", "probe_type")
 _RESULTS: Final = {True: "successful", False: "failed"}
 HELP = {
     "kubelet_admission_rejections_total": "Pods that the kubelet refused to run.",
+    "kubelet_evictions": "Evicted pods, by the signal or limit that caused it.",
     "kubelet_pleg_relist_duration_seconds": "Time to list the runtime's containers.",
     "kubelet_pod_start_duration_seconds": "Time to start a new pod.",
     "kubelet_pod_worker_duration_seconds": "Time to sync a pod.",
@@ -46,6 +48,7 @@ class KubeletMetrics:
 
     def __init__(self) -> None:
         self.registry, self.probes = Metrics(HELP), Metrics(HELP)
+        export_build_info(self.registry)
         counter, histogram = self.registry.counter, self.registry.histogram
         kind, operation = ("container_type",), ("operation_type",)
         self._pods = counter("kubelet_started_pods_total")
@@ -63,6 +66,7 @@ class KubeletMetrics:
             "kubelet_runtime_operations_duration_seconds", operation, DEFAULT_BUCKETS
         )
         self.rejections = counter("kubelet_admission_rejections_total", ("reason",))
+        self.evictions = counter("kubelet_evictions", ("eviction_signal",))
         self.pod_start_seconds = histogram("kubelet_pod_start_duration_seconds", (), _LONG_SECONDS)
         self.sync_seconds = histogram(
             "kubelet_pod_worker_duration_seconds", operation, DEFAULT_BUCKETS

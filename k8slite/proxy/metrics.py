@@ -9,6 +9,8 @@ from raftkv.base.prometheus import Metrics, exponential_buckets
 
 PREFIX: Final = "kubeproxy_sync_proxy_rules"
 SECONDS: Final = exponential_buckets(0.001, 15)
+FAMILY: Final = ("IPv4",)
+"""The `ip_family` label. One sync writes the rules of both families, so it is counted once."""
 HELP: Final = {
     f"{PREFIX}_duration_seconds": "Time to write the rules.",
     f"{PREFIX}_endpoint_changes_total": "EndpointSlice changes that the proxy has seen.",
@@ -22,11 +24,17 @@ class ProxyMetrics:
     def __init__(self, metrics: Metrics) -> None:
         metrics.describe(HELP)
         self._queued_at = self._synced_at = 0.0
-        self._seconds = metrics.histogram(f"{PREFIX}_duration_seconds", (), SECONDS)
+        self._seconds = metrics.histogram(f"{PREFIX}_duration_seconds", ("ip_family",), SECONDS)
         self._services = metrics.counter(f"{PREFIX}_service_changes_total")
         self._slices = metrics.counter(f"{PREFIX}_endpoint_changes_total")
-        metrics.gauge(f"{PREFIX}_last_queued_timestamp_seconds", (), lambda: {(): self._queued_at})
-        metrics.gauge(f"{PREFIX}_last_timestamp_seconds", (), lambda: {(): self._synced_at})
+        metrics.gauge(
+            f"{PREFIX}_last_queued_timestamp_seconds",
+            ("ip_family",),
+            lambda: {FAMILY: self._queued_at},
+        )
+        metrics.gauge(
+            f"{PREFIX}_last_timestamp_seconds", ("ip_family",), lambda: {FAMILY: self._synced_at}
+        )
 
     def service_changed(self) -> None:
         self._services.add()
@@ -38,5 +46,5 @@ class ProxyMetrics:
 
     def synced(self, seconds: float) -> None:
         """Record a successful write of the rules."""
-        self._seconds.observe(seconds)
+        self._seconds.observe(seconds, *FAMILY)
         self._synced_at = time.time()

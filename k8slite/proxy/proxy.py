@@ -18,6 +18,7 @@ import trio
 from k8slite.api.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from k8slite.api.meta import Obj
 from k8slite.client.api import Api
+from k8slite.client.build_info import export_build_info
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.informer import Informer, SharedInformers, open_informer, open_informers
 from k8slite.proxy.metrics import ProxyMetrics
@@ -74,6 +75,7 @@ class Proxy:
         self._dirty = trio.Event()
         self._synced = trio.Event()
         self.metrics = Metrics()
+        export_build_info(self.metrics)
         self._measured = ProxyMetrics(self.metrics)
         self.syncs = 0
         self.ports = 0

@@ -19,6 +19,7 @@ HELP = {
     "scheduler_preemption_attempts_total": "Attempts to preempt pods.",
     "scheduler_queue_incoming_pods_total": "Pods added to each queue.",
     "scheduler_schedule_attempts_total": "Scheduling attempts, by result.",
+    "scheduler_scheduling_algorithm_duration_seconds": "Time to choose a node for a pod.",
     "scheduler_scheduling_attempt_duration_seconds": "Time that one attempt took.",
 }
 
@@ -31,6 +32,9 @@ class Measures:
         self.attempts = metrics.counter("scheduler_schedule_attempts_total", labels)
         self.attempt_seconds = metrics.histogram(
             "scheduler_scheduling_attempt_duration_seconds", labels, SECONDS
+        )
+        self.algorithm_seconds = metrics.histogram(
+            "scheduler_scheduling_algorithm_duration_seconds", (), SECONDS
         )
         self.pod_seconds = metrics.histogram(
             "scheduler_pod_scheduling_sli_duration_seconds", ("attempts",), LONG_SECONDS

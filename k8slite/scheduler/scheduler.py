@@ -16,6 +16,7 @@ import trio
 from attrs import field, frozen
 
 from k8slite.client.api import Api
+from k8slite.client.build_info import export_build_info
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.events import EventRecorder, open_event_recorder
@@ -81,6 +82,7 @@ class Scheduler:
         self.leader = LeaderState()
         self.bound = 0
         self.metrics = Metrics()
+        export_build_info(self.metrics)
         self.metrics_address: Address | None = None
 
     @property
@@ -257,6 +259,7 @@ class _Term:
         except ExtenderFailed as error:
             self._fail(attempt, str(error))
             return
+        self._measures.algorithm_seconds.observe(trio.current_time() - attempt.started)
         count = len(self._snapshot.nodes)
         if count:
             self._start = (self._start + decision.looked_at) % count

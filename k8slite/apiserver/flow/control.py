@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
 
+import attrs
+
 from k8slite.api.kinds import KIND
 from k8slite.api.meta import Obj
+from k8slite.api.status import ApiError
 from k8slite.apiserver.flow.classify import Classifier
 from k8slite.apiserver.flow.levels import Level
 from k8slite.apiserver.http.request_info import RequestInfo
@@ -29,16 +33,28 @@ BYTES_PER_SEAT = 64 * 1024
 """Of a body, which can take fifty times its size while it is decoded."""
 
 
+@attrs.define
+class Tally:
+    """The requests of one FlowSchema in one priority level. `rejected` counts them by reason."""
+
+    seats: int = 0
+    waiting: int = 0
+    dispatched: int = 0
+    rejected: Counter[str] = attrs.field(factory=Counter)
+
+
 class Seat(NamedTuple):
     """Seats taken in a priority level."""
 
     level: Level
     width: int
+    tally: Tally
     told: tuple[tuple[bytes, bytes], ...] = ()
     """Response headers with the uids of FlowSchema and priority level."""
 
     def leave(self) -> None:
         """Release the seats. Call it exactly once."""
+        self.tally.seats -= self.width
         self.level.leave(self.width)
 
 
@@ -55,6 +71,8 @@ class FlowControl:
         self._classifier = Classifier(())
         self._levels: dict[str, Level] = {}
         self._seats: dict[tuple[str, Level, int], Seat] = {}
+        self.tallies: dict[tuple[str, str], Tally] = {}
+        """By the names of FlowSchema and priority level."""
 
     async def take_seat(self, user: User, info: RequestInfo, body_bytes: int) -> Seat | None:
         """Wait for a seat; None if the request needs none. Call `leave` when the request has ended.
@@ -68,12 +86,16 @@ class FlowControl:
         if level is None:
             return None
         width = self._width(info) if info.verb == "list" else 1 + body_bytes // BYTES_PER_SEAT
-        if not level.try_enter(width):
-            await level.enter(flow.name, width)
-        seat = self._seats.get((flow.name[0], level, width))
+        schema = flow.name[0]
+        seat = self._seats.get((schema, level, width))
         if seat is None:
-            seat = Seat(level, width, self._headers(flow.name[0], flow.level))
-            self._seats[flow.name[0], level, width] = seat
+            tally = self.tallies.setdefault((schema, flow.level), Tally())
+            seat = Seat(level, width, tally, self._headers(schema, flow.level))
+            self._seats[schema, level, width] = seat
+        if not level.try_enter(width):
+            await _wait(seat, flow.name)
+        seat.tally.seats += width
+        seat.tally.dispatched += 1
         return seat
 
     def _headers(self, schema: str, level: str) -> tuple[tuple[bytes, bytes], ...]:
@@ -105,6 +127,11 @@ class FlowControl:
         if at == self._built_at:
             return
         self._built_at, self._seats = at, {}
+        self.tallies = {
+            (schema, level): tally
+            for (schema, level), tally in self.tallies.items()
+            if schema in schemas.entries and level in configurations.entries
+        }
         self._classifier = Classifier(
             entry.parsed()
             for entry in schemas.entries.values()
@@ -121,6 +148,21 @@ class FlowControl:
             level = before.get(name) or Level(name, seats, 0)
             level.seats, level.waiting_max = seats, _waiting_max(configuration)
             self._levels[name] = level
+
+
+async def _wait(seat: Seat, flow: tuple[str, str]) -> None:
+    """Queue for a seat, and count a refusal under upstream's reason. Raises ApiError 429."""
+    level, tally, reason = seat.level, seat.tally, "time-out"
+    if level.is_full(flow):
+        reason = "queue-full" if level.waiting_max else "concurrency-limit"
+    tally.waiting += 1
+    try:
+        await level.enter(flow, seat.width)
+    except ApiError:
+        tally.rejected[reason] += 1
+        raise
+    finally:
+        tally.waiting -= 1
 
 
 def _shares(configuration: Obj) -> int:

@@ -58,14 +58,16 @@ class Level:
         assert self.seats is not None
         return not self.at_work or self.at_work + width <= self.seats
 
+    def is_full(self, flow: tuple[str, str]) -> bool:
+        """Return whether a request of this flow cannot wait for seats."""
+        line = self._lines.get(flow, ())
+        return len(line) >= self.waiting_max or (not line and len(self._lines) >= FLOWS_MAX)
+
     async def enter(self, flow: tuple[str, str], width: int) -> None:
         """Wait for seats. Raises ApiError 429 if the queue is full or the wait takes too long."""
-        line = self._lines.get(flow)
-        length = len(line) if line is not None else 0
-        if length >= self.waiting_max or (line is None and len(self._lines) >= FLOWS_MAX):
+        if self.is_full(flow):
             raise self._refusal()
-        if line is None:
-            line = self._lines[flow] = deque()
+        line = self._lines.setdefault(flow, deque())
         place = (trio.Event(), width)
         line.append(place)
         self.waiting += 1

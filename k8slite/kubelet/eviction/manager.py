@@ -15,7 +15,7 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.eviction.disk import with_disk
-from k8slite.kubelet.eviction.ranking import Using, Verdict, over_limits, rank, verdict
+from k8slite.kubelet.eviction.ranking import Using, Verdict, exceeded_limit, rank, verdict
 from k8slite.kubelet.eviction_thresholds import (
     CONDITION_OF,
     RESOURCE_OF,
@@ -45,7 +45,8 @@ class EvictionManager:
     """Evicts pods when the node runs low on resources.
 
     `machine` measures the host. `evict` stops a pod, and returns when its containers have exited.
-    `tell` records an event for the node, with reason and message.
+    `tell` records an event for the node, with reason and message. `count` is called with the signal
+    of each eviction.
     """
 
     config: KubeletConfig
@@ -57,6 +58,7 @@ class EvictionManager:
     evict: Callable[[Obj, Verdict], None]
     tell: Callable[[str, str], None]
     paths: Paths
+    count: Callable[[str], None] = attrs.field(default=lambda signal: None, kw_only=True)
     _pressure: Pressure = attrs.field(init=False)
 
     @_pressure.default
@@ -109,6 +111,7 @@ class EvictionManager:
         for pod in rank(pods, using, resource):
             used = using.get(pod["metadata"]["uid"], Using())
             self.evict(pod, verdict(pod, used, threshold, seen))
+            self.count(threshold.signal)
             return
         log.warning("no pod left to evict threshold=%s", threshold.signal)
 
@@ -119,9 +122,10 @@ class EvictionManager:
             return
         using = await self._using(limited, disk=True)
         for pod in limited:
-            found = over_limits(pod, using.get(pod["metadata"]["uid"], Using()))
-            if found is not None:
-                self.evict(pod, found)
+            if found := exceeded_limit(pod, using.get(pod["metadata"]["uid"], Using())):
+                signal, message = found
+                self.evict(pod, Verdict("Evicted", message))
+                self.count(signal)
 
     def _alive(self) -> list[Obj]:
         return [

@@ -109,13 +109,18 @@ def over_limits(pod: Obj, used: Using) -> Verdict | None:
     """Return the verdict if the pod exceeds its own local storage limits, regardless of the node's
     free space.
     """
+    found = exceeded_limit(pod, used)
+    return None if found is None else Verdict("Evicted", found[1])
+
+
+def exceeded_limit(pod: Obj, used: Using) -> tuple[str, str] | None:
+    """Return the eviction signal and message for a local storage limit that the pod exceeds."""
     for volume in pod["spec"].get("volumes") or ():
         limit = (volume.get("emptyDir") or {}).get("sizeLimit")
         if limit and value(str(limit)) and used.volumes.get(volume["name"], 0) > value(str(limit)):
             name = volume["name"]
-            return Verdict(
-                "Evicted", f'Usage of EmptyDir volume "{name}" exceeds the limit "{limit}". '
-            )
+            text = f'Usage of EmptyDir volume "{name}" exceeds the limit "{limit}". '
+            return "emptydirfs.limit", text
     limit = pod_total(pod["spec"], "limits").get("ephemeral-storage")
     has_all = all(
         "ephemeral-storage" in ((c.get("resources") or {}).get("limits") or {})
@@ -123,7 +128,7 @@ def over_limits(pod: Obj, used: Using) -> Verdict | None:
     )
     if limit and has_all and used.of("ephemeral-storage") > value(limit):
         text = f"Pod ephemeral local storage usage exceeds the total limit of containers {limit}. "
-        return Verdict("Evicted", text)
+        return "ephemeralpodfs.limit", text
     for container in containers(pod):
         own = ((container.get("resources") or {}).get("limits") or {}).get("ephemeral-storage")
         if own and used.disk.get(container["name"], 0) > value(str(own)):
@@ -131,5 +136,5 @@ def over_limits(pod: Obj, used: Using) -> Verdict | None:
                 f"Container {container['name']} exceeded its local ephemeral storage limit "
                 f'"{own}". '
             )
-            return Verdict("Evicted", text)
+            return "ephemeralcontainerfs.limit", text
     return None

@@ -271,6 +271,8 @@ class Usage:
     cpu_periods: int = 0  # the CFS periods in which it ran under a CPU limit
     throttled_periods: int = 0
     throttled_ns: int = 0
+    cache_bytes: int = 0
+    swap_bytes: int = 0
 
     def __add__(self, other: Usage) -> Usage:
         mine, its = attrs.astuple(self), attrs.astuple(other)

@@ -14,6 +14,7 @@ from raftkv.base.prometheus import TEXT_TYPE, format_family, format_labels, form
 __all__ = ["CONTENT_TYPE", "cadvisor_text", "resource_text"]
 
 CONTENT_TYPE = TEXT_TYPE
+SANDBOX_IMAGE: Final = "registry.k8s.io/pause"
 
 
 class _Family(NamedTuple):
@@ -107,6 +108,9 @@ def cadvisor_text(
         ("container_memory_working_set_bytes", "gauge", "Current working set",
          lambda usage: usage.working_set_bytes),
         ("container_memory_rss", "gauge", "Size of RSS", lambda usage: usage.rss_bytes),
+        ("container_memory_cache", "gauge", "Size of the page cache",
+         lambda usage: usage.cache_bytes),
+        ("container_memory_swap", "gauge", "Swap usage", lambda usage: usage.swap_bytes),
         ("container_processes", "gauge", "Number of processes running inside the container",
          lambda usage: usage.processes),
         ("container_cpu_cfs_periods_total", "counter", "Periods in which a CPU limit applied",
@@ -123,7 +127,11 @@ def cadvisor_text(
         for pod, status, sample in found:
             if "_cfs_" in name and not sample.usage.cpu_periods:
                 continue  # it has no CPU limit
-            labels = {"container": status.name, "id": f"/{status.id}", "image": status.image_id}
+            labels = {"container": status.name}
+            if name == "container_cpu_usage_seconds_total":
+                labels["cpu"] = "total"
+            # Recording rules select `image!=""` to tell containers from the cgroups above them.
+            labels |= {"id": f"/{status.id}", "image": status.image or status.image_id}
             family.add({**labels, "name": status.id, **pod}, value(sample.usage), sample.at)
         families.append(family)
     at = max((sample.at for _, _, sample in found), default=0.0)
@@ -145,13 +153,13 @@ _TRAFFIC: Final = {
 def _traffic(
     pods: Iterable[PodContainers], traffic: Mapping[str, Traffic], at: float
 ) -> Iterable[_Family]:
-    """Build the network metrics. They are per pod, so their container label is empty."""
+    """Build the network metrics. As in cAdvisor, they belong to the pod's sandbox container."""
     rows = []
     for each in pods:
         meta = each.pod["metadata"]
         if meta["uid"] in traffic:
-            labels = {"container": "", "id": f"/pod{meta['uid']}", "image": ""}
-            labels |= {"interface": "eth0", "name": ""}
+            labels = {"container": "", "id": f"/pod{meta['uid']}", "image": SANDBOX_IMAGE}
+            labels |= {"interface": "eth0", "name": meta["uid"]}
             labels |= {"namespace": meta["namespace"], "pod": meta["name"]}
             rows.append((labels, traffic[meta["uid"]]))
     for name, field in _TRAFFIC.items():

@@ -126,7 +126,26 @@ async def test_one_noisy_user_does_not_keep_others_out() -> None:
         assert status == 200
         assert schema["status"]["conditions"][0]["reason"] == "Found"
         status, text = await session.call("GET", "/metrics")
-        assert 'dispatched_requests_total{priority_level="leader-election"} 1' in text
+        labels = 'flow_schema="system-leader-election",priority_level="leader-election"'
+        assert f"dispatched_requests_total{{{labels}}} 1" in text
+        assert f"current_executing_seats{{{labels}}} 0" in text
+
+
+async def test_rejections_are_counted_by_flow_schema_and_reason(monkeypatch) -> None:
+    monkeypatch.setattr("k8slite.apiserver.flow.levels.WAIT_SECONDS", 0.0)
+    async with open_test_apiserver(requests_max=10) as server, open_session(server) as session:
+        flow = server.core.flow
+        level = next(each for each in flow.levels() if each.name == "global-default")
+        level.at_work = level.seats
+        for length in (1, 0, 0):
+            level.waiting_max = length
+            with pytest.raises(ApiError):
+                await flow.take_seat(ALICE, PODS, 0)
+        _, text = await session.call("GET", "/metrics")
+    labels = 'flow_schema="global-default",priority_level="global-default"'
+    assert f'rejected_requests_total{{{labels},reason="time-out"}} 1' in text
+    assert f'rejected_requests_total{{{labels},reason="concurrency-limit"}} 2' in text
+    assert f"current_inqueue_requests{{{labels}}} 0" in text
 
 
 async def test_names_of_clients_do_not_grow_the_metrics() -> None:

@@ -58,7 +58,7 @@ async def test_requests_are_counted_by_what_they_are(session: Session) -> None:
         ("LIST", "namespace", "", "200"): 1,
         ("LIST", "cluster", "", "200"): 1,
         ("DELETE", "resource", "", "200"): 1,
-        ("DELETECOLLECTION", "namespace", "", "200"): 1,
+        ("DELETE", "namespace", "", "200"): 1,
     }
     for name in ("apiserver_request_duration_seconds", "apiserver_request_sli_duration_seconds"):
         buckets = {

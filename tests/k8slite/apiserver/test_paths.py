@@ -186,8 +186,12 @@ async def test_logs_come_through_the_kubelet(server: Apiserver, session: Session
 async def test_a_watch_counts_as_long_running(server: Apiserver, session: Session) -> None:
     async with open_watch(server, "/api/v1/pods?watch=1"):
         await session.call("GET", "/metrics")
-        watched = b'component="apiserver",group="",resource="pods",verb="WATCH"'
+        watched = b'component="apiserver",group="",resource="pods",scope="cluster",'
+        watched += b'subresource="",verb="WATCH",version="v1"'
         assert b"apiserver_longrunning_requests{%b} 1" % watched in session.text
+    with trio.fail_after(10):
+        while b"apiserver_longrunning_requests{%b} 0" % watched not in session.text:
+            await session.call("GET", "/metrics")
 
 
 async def test_impersonation_needs_the_right(server: Apiserver, session: Session) -> None:

@@ -29,6 +29,7 @@ from k8slite.kubelet.eviction_thresholds import (
     observe,
     reserved,
 )
+from k8slite.kubelet.metrics import KubeletMetrics
 from k8slite.kubelet.node.admission import Rejection, admit
 from k8slite.kubelet.node.node import UNDER_PRESSURE, allocatable, node_status, read_machine
 from k8slite.kubelet.paths import Paths
@@ -219,7 +220,7 @@ async def test_a_node_short_of_memory_evicts(autojump_clock: MockClock) -> None:
             node.api.add(PODS, made)
         await node.until(lambda: node.status("default/small")["phase"] == "Running")
         told: list[tuple[str, str]] = []
-        sampler = Sampler(node.host, runtime, 1.0)
+        sampler, metrics = Sampler(node.host, runtime, 1.0), KubeletMetrics()
         await sampler.sample()
 
         async def machine() -> MachineState:
@@ -236,6 +237,7 @@ async def test_a_node_short_of_memory_evicts(autojump_clock: MockClock) -> None:
             evict=node.kubelet.evict,
             tell=lambda reason, message: told.append((reason, message)),
             paths=Paths(Path("/nowhere")),
+            count=metrics.evictions.add,
         )
         await manager.check()
         await node.until(lambda: node.status("default/large")["phase"] == "Failed")
@@ -248,6 +250,7 @@ async def test_a_node_short_of_memory_evicts(autojump_clock: MockClock) -> None:
         await manager.check()
         assert node.status("default/small")["phase"] == "Running"
         assert len(told) == 1
+        assert 'kubelet_evictions{eviction_signal="memory.available"} 1' in metrics.registry.text()
         assert manager.conditions() == {"MemoryPressure"}
         await trio.sleep(400)
         assert manager.conditions() == set()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import mmap
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -54,7 +55,9 @@ def test_groups_of_version_2(tmp_path: Path) -> None:
     write(group / "memory.stat", "anon 700\ninactive_file 300\npgfault 5\npgmajfault 1\nfile 300\n")
     write(group / "memory.current", "1000\n")
     write(group / "pids.current", "3\n")
-    assert of_group(GROUP, tmp_path) == Usage(1_500_000, 1000, 700, 700, 5, 1, 3)
+    write(group / "memory.swap.current", "40\n")
+    expected = Usage(1_500_000, 1000, 700, 700, 5, 1, 3, cache_bytes=300, swap_bytes=40)
+    assert of_group(GROUP, tmp_path) == expected
     (group / "pids.current").unlink()
     assert of_group(GROUP, tmp_path) is None, "it is going"
 
@@ -63,9 +66,10 @@ def test_groups_of_version_1(tmp_path: Path) -> None:
     write(tmp_path / "cpuacct" / GROUP / "cpuacct.usage", "77\n")
     write(tmp_path / "memory" / GROUP / "memory.usage_in_bytes", "1000\n")
     stat = "rss 1\ntotal_rss 600\ntotal_inactive_file 1200\ntotal_pgfault 5\ntotal_pgmajfault 0\n"
-    write(tmp_path / "memory" / GROUP / "memory.stat", stat)
+    write(tmp_path / "memory" / GROUP / "memory.stat", f"{stat}total_cache 30\ntotal_swap 4\n")
     write(tmp_path / "pids" / GROUP / "pids.current", "2\n")
-    assert of_group(GROUP, tmp_path) == Usage(77, 1000, 0, 600, 5, 0, 2)
+    expected = Usage(77, 1000, 0, 600, 5, 0, 2, cache_bytes=30, swap_bytes=4)
+    assert of_group(GROUP, tmp_path) == expected
     assert of_group("absent", tmp_path) is None
 
 
@@ -224,10 +228,11 @@ def test_the_kubelets_own_metrics(tmp_path: Path) -> None:
 
 def test_the_text_formats() -> None:
     odd = pod('o"d', uid="u1")
-    running = running_containers([odd], [status_of(odd, "a"), status_of(odd, "b")])
+    system = attrs.evolve(status_of(odd, "b"), image="k8slite/etcd", image_id="")
+    running = running_containers([odd], [status_of(odd, "a"), system])
     samples = {
         "id-a": Sample(100.5, Usage(1_500_000_000, 20, 15)),
-        "id-b": Sample(100.5, Usage(500_000_000, 7, 6)),
+        "id-b": Sample(100.5, Usage(500_000_000, 7, 6, cache_bytes=3, swap_bytes=2)),
     }
     text = resource_text(Sample(100.5, Usage(2, 50, 40)), running, samples)
     who = 'namespace="default",pod="o\\"d"'
@@ -242,7 +247,11 @@ def test_the_text_formats() -> None:
         assert line in text.splitlines()
     text = cadvisor_text(running, samples, {"u1": Traffic(*range(8))})
     assert 'container_memory_usage_bytes{container="b",id="/id-b"' in text
-    assert f'interface="eth0",name="",{who}}} 4 100500' in text
+    assert f'interface="eth0",name="u1",{who}}} 4 100500' in text
+    assert 'container_cpu_usage_seconds_total{container="a",cpu="total",' in text
+    assert 'image=""' not in text, "recording rules leave out such series"
+    for name, value in (("cache", 3), ("swap", 2)):
+        assert re.search(rf'^container_memory_{name}{{container="b".*}} {value} ', text, re.M)
     assert "# TYPE container_network_transmit_packets_dropped_total counter" in text
     assert resource_text(None, [], {}).splitlines()[-1] == "resource_scrape_error 0"
 

@@ -20,6 +20,7 @@ from k8slite.scheduler.plugins.table import PLUGINS
 from k8slite.scheduler.results import Rejection, Wait
 from k8slite.scheduler.scheduler import Scheduler, SchedulerConfig, run_scheduling
 from raftkv.base.host import Address
+from tests.differential.metrics import compare
 from tests.k8slite.client.fake_api import FakeApi
 from tests.k8slite.client.world import MemoryHost
 from tests.k8slite.scheduler.objects import node, pod
@@ -321,3 +322,4 @@ async def test_each_profile_schedules_pods_of_its_name(
         text = scheduler.metrics.text()
         assert 'scheduler_schedule_attempts_total{profile="packing",result="scheduled"} 1' in text
         assert 'scheduler_pending_pods{queue="active"} 0' in text
+        assert "scheduler_scheduling_algorithm_duration_seconds_count" in compare("scheduler", text)

@@ -57,7 +57,7 @@ def of_group(group: str, base: Path = BASE) -> Usage | None:
 
 def _of_unified(group: Path) -> Usage:
     cpu, memory = _pairs(group / "cpu.stat"), _pairs(group / "memory.stat")
-    current = _number(group / "memory.current")
+    current, swap = _number(group / "memory.current"), group / "memory.swap.current"
     return Usage(
         cpu_ns=cpu["usage_usec"] * MICROSECOND_NS,
         memory_bytes=current,
@@ -69,6 +69,8 @@ def _of_unified(group: Path) -> Usage:
         cpu_periods=cpu.get("nr_periods", 0),
         throttled_periods=cpu.get("nr_throttled", 0),
         throttled_ns=cpu.get("throttled_usec", 0) * MICROSECOND_NS,
+        cache_bytes=memory.get("file", 0),
+        swap_bytes=_number(swap) if swap.exists() else 0,  # It needs swap accounting.
     )
 
 
@@ -89,6 +91,8 @@ def _of_separate(base: Path, group: str) -> Usage:
         cpu_periods=cpu.get("nr_periods", 0),
         throttled_periods=cpu.get("nr_throttled", 0),
         throttled_ns=cpu.get("throttled_time", 0),
+        cache_bytes=memory.get("total_cache", 0),
+        swap_bytes=memory.get("total_swap", 0),
     )
 
 
