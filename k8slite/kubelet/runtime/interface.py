@@ -275,8 +275,7 @@ class Usage:
     swap_bytes: int = 0
 
     def __add__(self, other: Usage) -> Usage:
-        mine, its = attrs.astuple(self), attrs.astuple(other)
-        return Usage(*(a + b for a, b in zip(mine, its, strict=True)))
+        return Usage(*map(sum, zip(attrs.astuple(self), attrs.astuple(other), strict=True)))
 
 
 NOTHING = Usage(0, 0, 0)
