@@ -19,6 +19,7 @@ from k8slite.cluster.upstream import output
 from k8slite.cluster.upstream.programs import PROGRAMS, UnusableProgram, describe
 from k8slite.experiments import Invalid
 from k8slite.lab.scenario.files import scenario_in
+from k8slite.lab.targets.tasks import CLUSTER_TASKS
 from k8slite.lab.worlds.processes.clusters import check
 from tests.k8slite.cluster.real import cluster
 from tests.k8slite.cluster.test_realistic import EXAMPLES, kubectl
@@ -78,7 +79,7 @@ def test_options_that_need_our_control_plane_are_refused(options):
         {"lose-disk": {"target": "raftkv-1"}},
         {"delay": {"target": "control-plane-1"}},
         {"skew": {"target": "scheduler-leader", "by": "1m"}},
-        {"maintenance": "backup"},
+        *({"maintenance": task} for task in CLUSTER_TASKS),
     ],
     ids=lambda step: next(iter(step)),
 )

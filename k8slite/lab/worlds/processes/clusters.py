@@ -31,7 +31,7 @@ from k8slite.lab.scenario.references import check_targets
 from k8slite.lab.scenario.steps import Inject, Maintenance, Manifests, walk
 from k8slite.lab.scenario.values import Scenario, WantedCluster
 from k8slite.lab.targets.resolution import Process, Snapshot
-from k8slite.lab.targets.tasks import ADD, BACKUP, REMOVE
+from k8slite.lab.targets.tasks import CLUSTER_TASKS
 from k8slite.lab.workloads.workload import Abilities
 from k8slite.lab.world import NO_SERVICES, WorldError
 
@@ -92,7 +92,7 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
     for path, step in walk(scenario.steps, "spec", "steps"):
         if isinstance(step, Inject) and (reason := why_not(step.fault, spec)):
             raise Invalid(reason, *path)
-        if isinstance(step, Maintenance) and step.task in (ADD, REMOVE, BACKUP):
+        if isinstance(step, Maintenance) and step.task in CLUSTER_TASKS:
             reason = distribution_of(spec).why_not(step.task)
             if reason and step.app_among(scenario.apps) is None:
                 raise Invalid(reason, *path)
