@@ -76,8 +76,9 @@ class Authenticator:
         token = _websocket_token(request)
         if token:
             found = await self.of_token(token, now)
-            if found is not None:
-                return found
+            if found is None:
+                raise unauthorized()
+            return found
         if user is not None or not self._ways.anonymous.allows(request.path):
             raise unauthorized()  # the certificate has expired since the handshake
         return ANONYMOUS

@@ -90,7 +90,7 @@ class TokenWebhook:
         except RemoteError as error:
             log.warning("the token webhook failed: %s", error)
             return None
-        given = status.get("audiences")
+        given = status.get("audiences") or self._audiences  # without any, it is only for us
         if status.get("authenticated") is not True or (given and not {*given} & {*wanted}):
             return None
         info = status.get("user") or {}
@@ -190,6 +190,6 @@ class WebhookAuthorizer:
 
 
 def _decision(status: dict[str, Any]) -> Decision:
-    allowed = status.get("allowed") is True
-    denied = status.get("denied") is True and not allowed
+    denied = status.get("denied") is True
+    allowed = status.get("allowed") is True and not denied
     return Decision(allowed, str(status.get("reason") or ""), denied)
