@@ -361,16 +361,15 @@ class _Elector:
     async def release(self) -> None:
         """Release the Lease if we hold it. Otherwise the next leader must wait for its expiry."""
         lease = self.state.seen
-        if lease is None or self.state.holder != self._config.identity:
+        if lease is None:
             return
+        config = self._config
+        ours = Claim(config.namespace, config.name, self.state.transitions, config.identity)
         try:
-            while not await self._give_up(lease):
+            # The term counts too, since a successor may have the same name.
+            while ours.holds(lease) and not await self._give_up(lease):
                 # A renewal that was cancelled may have been applied all the same.
-                lease = await self._api.get(LEASES, self._config.name, self._config.namespace)
-                spec = lease["spec"]
-                term = spec.get("holderIdentity"), spec.get("leaseTransitions") or 0
-                if term != (self._config.identity, self.state.transitions):
-                    return
+                lease = await self._api.get(LEASES, config.name, config.namespace)
         except REQUEST_ERRORS as error:
             log.info("release lease=%s error=%s", self._config.name, error)
 
