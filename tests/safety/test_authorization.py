@@ -2,25 +2,23 @@
 
 import json
 from itertools import product
+from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 import trio
 
-from k8slite.api.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
+from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
+from k8slite.api.selectors import parse_fields, parse_labels
 from k8slite.api.status import ApiError
 from k8slite.apiserver.auth import configuration
-from k8slite.apiserver.auth.authorize import Authorizer
-from k8slite.apiserver.auth.impersonation import Impersonator
+from k8slite.apiserver.auth.authorize import Authorizer, attributes_of
+from k8slite.apiserver.auth.impersonation import NODE_OF_POD, Impersonator
 from k8slite.apiserver.auth.nodes import NodeAuthorizer
 from k8slite.apiserver.auth.rbac import Attributes, Decision, Rbac, Rule
 from k8slite.apiserver.auth.webhooks import WebhookAuthorizer
 from k8slite.apiserver.user import User
-from raftkv.errors import AuthOldRevision, PermissionDenied
-from raftkv.mvcc.auth import WRITE
-from raftkv.mvcc.permissions import Principal, check, rights_of
 from tests.k8slite.apiserver.support import open_session, open_test_apiserver
-from tests.raftkv.mvcc.test_permissions import protected
 from tests.safety.cache import Cache
 
 ADA = User("ada")
@@ -95,7 +93,13 @@ async def test_a_webhooks_decision_holds_for_one_user_one_request_and_a_while(au
 
 @pytest.mark.parametrize(
     ("answer", "fails_closed", "allowed"),
-    [('{"status": {"denied": true}}', False, False), ("?", True, False), ("?", False, True)],
+    [
+        ('{"status": {"denied": true}}', False, False),
+        ('{"status": {"denied": true, "allowed": true}}', False, False),
+        ('{"status": {"allowed": "false"}}', False, True),
+        ("?", True, False),
+        ("?", False, True),
+    ],
 )
 async def test_a_denial_ends_the_chain_of_authorizers(answer, fails_closed, allowed):
     settings = configuration.Authorizer("Webhook", fails_closed=fails_closed)
@@ -167,48 +171,185 @@ def test_a_node_may_access_only_its_own_objects(resource, where, own, foreign):
         } == {*foreign.split(), *(own.split() if node == "b" else ())}
 
 
-def store_check(asked, **principal):
-    """Check a request of a user who may only read from a to b, and only write from w to x."""
-    machine = protected()
-    machine.apply(["role_grant_permission", "readers", WRITE, b"w", b"x"])
-    for lease, key in ((1, b"a"), (2, b"w")):
-        machine.apply(["lease_grant", lease, 60])
-        machine.apply(["put", key, b"", lease, False])
-    check(rights_of(machine.auth, Principal("ada", **principal)), machine.leases, asked)
+@pytest.mark.parametrize("field", ["verbs", "apiGroups", "resources"])
+def test_a_wildcard_covers_only_its_own_field_and_an_empty_field_covers_nothing(field):
+    other = dict(zip(("verbs", "apiGroups", "resources"), OTHERS, strict=False))
+    assert [key for key in other if Rule(RULE | {field: ["*"]}).allows(other[key])] == [field]
+    assert not Rule(RULE | {field: []}).allows(GET)
 
 
-PUT, BAD_PUT = (["put", key, b"", 0, False] for key in (b"w", b"a"))
-DELETE = ["delete", b"w", b"x", False]
+def test_rules_for_resources_and_rules_for_urls_never_cover_each_other():
+    everything = Rule({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]})
+    every_url, url = (
+        Rule({"verbs": ["get"], "nonResourceURLs": ["*"]}),
+        Attributes("get", path="/a"),
+    )
+    assert [everything.allows(url), every_url.allows(GET), every_url.allows(url)] == [0, 0, 1]
+    assert not every_url.allows(url._replace(verb="post"))
+    assert not Rule(RULE | {"resourceNames": ["*"]}).allows(GET)
+
+
+async def test_a_binding_reaches_only_the_role_and_the_subjects_that_it_names():
+    async def post(path, name, metadata=(), **fields):
+        body = {"metadata": {"name": name, **dict(metadata)}, **fields}
+        await session.call("POST", f"/apis/rbac.authorization.k8s.io/v1/{path}", body)
+
+    async def bind(path, role_kind, role, **subject):
+        reference = {"kind": role_kind, "name": role}
+        await post(path, subject["name"], roleRef=reference, subjects=[subject])
+
+    def granted(user, namespace="default"):
+        asked = GET._replace(namespace=namespace)
+        return [verb for verb in VERBS if rbac.decide(user, asked._replace(verb=verb)).allowed]
+
+    async with open_test_apiserver() as server, open_session(server) as session:
+        here, selectors = "namespaces/default/rolebindings", [{"matchLabels": {"part": "yes"}}]
+        await post("namespaces/default/roles", "r", rules=[RULE])
+        await post("namespaces/kube-system/roles", "far", rules=[RULE])
+        for name, verb, part in (("r", "list", "yes"), ("s", "patch", "no")):
+            rules = [RULE | {"verbs": [verb]}]
+            await post("clusterroles", name, {"labels": {"part": part}}, rules=rules)
+        await post("clusterroles", "sum", aggregationRule={"clusterRoleSelectors": selectors})
+        await bind(here, "Role", "r", kind="ServiceAccount", name="bot")
+        await bind(here, "ClusterRole", "r", kind="User", name="ada")
+        await bind(here, "Role", "far", kind="User", name="bob")
+        await bind("clusterrolebindings", "ClusterRole", "sum", kind="Group", name="devs")
+        await server.core.watch_cache.wait_fresh()
+        rbac = Rbac(server.core.watch_cache)
+        assert granted(User("system:serviceaccount:default:bot")) == ["get"]
+        assert granted(ADA) == granted(User("bob", "", ("x", "devs")), "other") == ["list"]
+        assert granted(User("bob")) == granted(User("bob", "", ("ada",))) == []
+        assert granted(User("system:serviceaccount:other:bot")) == granted(ADA, "other") == []
+
+
+async def test_only_masters_and_health_checks_bypass_the_authorizers():
+    chain = Authorizer(None, None, [configuration.Authorizer("AlwaysDeny")])
+    users = User("a", "", ("system:masters",)), User("system:masters"), ADA
+    assert [(await chain.decide(user, GET)).allowed for user in users] == [True, False, False]
+    paths = ["/healthz", "/readyz", "/livez", "/healthz/etcd", "/metrics", "/version", "/api", "/"]
+    decisions = [await chain.decide(ADA, Attributes("get", path=path)) for path in paths]
+    assert [each.allowed for each in decisions] == [True] * 3 + [False] * 5
 
 
 @pytest.mark.parametrize(
-    ("allowed", "denied"),
+    ("verb", "selector", "name"),
     [
-        (["range", b"a", b"b"], [["range", b"a", b"c"], ["range", b"w", None]]),
-        (["watch", 1, b"a", b"b"], [["watch", 1, b"a", b"c"], ["watch", 1, b"w", None]]),
-        (PUT, [BAD_PUT, ["put", b"w", b"", 0, True], ["put", b"w", b"", 1, False]]),
-        (
-            DELETE,
-            [[*DELETE[:3], True], ["delete", b"w", b"y", False], ["delete", b"a", None, False]],
-        ),
-        (["txn", [], [PUT], [PUT]], [["txn", [], [PUT, BAD_PUT], []], ["txn", [], [], [BAD_PUT]]]),
-        (["txn", [[b"a", b"b"]], [], []], [["txn", [[b"a", b"c"]], [], []]]),
-        (["once", 1, 1, 1, PUT], [["once", 1, 1, 1, BAD_PUT]]),
-        (["lease_revoke", 2], [["lease_revoke", 1], ["lease_keep_alive", 1]]),
-        (["lease_time_to_live", 1, True], [["lease_time_to_live", 2, True], ["leases"]]),
-        (["user_get", "ada"], [["user_get", "root"], ["user_get", "abe"]]),
-        (["role_get", "readers"], [["role_get", "root"], ["compact", 1], ["snapshot_open"]]),
+        ("list", "metadata.name=web", "web"),
+        ("watch", "metadata.name=web", "web"),
+        ("list", "metadata.name!=web", ""),
+        ("list", "spec.nodeName=web", ""),
+        ("create", "metadata.name=web", ""),
     ],
 )
-def test_a_store_request_needs_a_permission_for_every_key_that_it_touches(allowed, denied):
-    store_check(allowed)
-    for asked in denied:
-        with pytest.raises(PermissionDenied):
-            store_check(asked)
+def test_only_a_read_that_selects_one_name_is_authorized_by_that_name(verb, selector, name):
+    fields = GET._replace(verb=verb, name="", fields=parse_fields(selector))._asdict()
+    assert attributes_of(SimpleNamespace(**fields)) == Attributes(**fields | {"name": name})
+    assert attributes_of(SimpleNamespace(**fields | {"name": "db"})).name == "db"
 
 
-@pytest.mark.parametrize("asked", [PUT, ["lease_revoke", 2]])
-def test_a_store_jwt_ends_with_the_next_change_of_roles(asked):
-    store_check(asked, auth_revision=8)
-    with pytest.raises(AuthOldRevision):
-        store_check(asked, auth_revision=7)
+async def test_a_webhooks_decision_holds_for_one_selector_and_a_failure_is_not_kept():
+    remote = Mock(send=AsyncMock(return_value="?"))
+    webhook = WebhookAuthorizer(configuration.Authorizer("Webhook"), remote)
+    narrow = GET._replace(fields=parse_fields("a=b"), labels=parse_labels("a=b"))
+    url = Attributes("get", path="/a")
+    assert not (await webhook.decide(ADA, narrow)).allowed
+    remote.send.return_value = '{"status": {"allowed": true}}'
+    assert (await webhook.decide(ADA, narrow)).allowed
+    assert (await webhook.decide(ADA, url)).allowed
+    remote.send.return_value = '{"status": {}}'
+    for asked in (
+        narrow._replace(fields=parse_fields("a!=b")),
+        narrow._replace(labels=parse_labels("a=c")),
+        narrow._replace(version="v2"),
+        url._replace(verb="post"),
+        url._replace(path="/b"),
+    ):
+        assert not (await webhook.decide(ADA, asked)).allowed
+
+
+POD_USER = User("system:serviceaccount:n:bot", extra={NODE_OF_POD: ("a",)})
+
+
+@pytest.mark.parametrize(
+    ("mode", "allowed", "refused"),
+    [
+        ("associated-node", "system:node:a", ["system:node:b", "a"]),
+        ("arbitrary-node", "system:node:b", ["b", "system:serviceaccount:n:x"]),
+        ("serviceaccount", "system:serviceaccount:n:x", ["n:x", "system:node:a"]),
+        ("user-info", "bob", ["system:node:a", "system:serviceaccount:n:x"]),
+    ],
+)
+async def test_constrained_impersonation_covers_one_kind_of_user_and_one_verb(
+    mode, allowed, refused
+):
+    async def decide(_, asked):
+        return Decision(asked.verb in (f"impersonate:{mode}", f"impersonate-on:{mode}:get"))
+
+    become = Impersonator(Mock(decide=decide)).become
+    assert (await become(POD_USER, User(allowed), GET))[1] == f"impersonate:{mode}"
+    attempts = [(POD_USER, User(name), GET) for name in refused]
+    attempts += [(POD_USER, User(allowed), GET._replace(verb="delete"))]
+    attempts += [(POD_USER, User(allowed, groups=("system:masters",)), GET)]
+    if mode != "user-info":
+        more = {"uid": "u"}, {"groups": ("g",)}, {"extra": {"a.b/c": ("v",)}}
+        attempts += [(POD_USER, User(allowed, **each), GET) for each in more]
+    if mode == "associated-node":
+        attempts += [(POD_USER._replace(name="ada"), User(allowed), GET)]
+    for attempt in attempts:
+        with pytest.raises(ApiError, match="forbidden"):
+            await become(*attempt)
+
+
+async def test_impersonating_a_service_account_is_authorized_in_its_namespace():
+    async def decide(_, asked):
+        return Decision(asked == Attributes("impersonate", "", "serviceaccounts", "", "n", "x"))
+
+    become = Impersonator(Mock(decide=decide)).become
+    user, _ = await become(ADA, User("system:serviceaccount:n:x"), GET)
+    accounts = "system:serviceaccounts", "system:serviceaccounts:n"
+    assert user.groups == (*accounts, "system:authenticated")
+    with pytest.raises(ApiError, match="forbidden"):
+        await become(ADA, User("system:serviceaccount:other:x"), GET)
+
+
+@pytest.mark.parametrize(
+    ("resource", "granted"),
+    [("pods", "list watch"), ("resourceslices.resource.k8s.io", "list watch deletecollection")],
+)
+def test_a_node_lists_only_with_a_selector_for_its_own_name(resource, granted):
+    nodes, (plural, _, group) = NodeAuthorizer(Cache(), list), resource.partition(".")
+    for selector in ("spec.nodeName=b", "spec.nodeName=a", "spec.nodeName=c", "spec.nodeName!=b"):
+        asked = Attributes("", group, plural, fields=parse_fields(selector))
+        verbs = ["get", "list", "watch", "deletecollection"]
+        found = [verb for verb in verbs if nodes.decide("b", asked._replace(verb=verb)).allowed]
+        assert found == (granted.split() if selector == "spec.nodeName=b" else [])
+
+
+@pytest.mark.parametrize(
+    ("resource", "granted"),
+    [
+        ("volumeattachments.storage.k8s.io", ["get"]),
+        ("resourceslices.resource.k8s.io", ["get", "update", "patch", "delete"]),
+    ],
+)
+def test_a_node_may_access_only_the_objects_that_name_it(resource, granted):
+    cache, (plural, _, group) = Cache(), resource.partition(".")
+    cache.put(KIND[resource], "", "x", spec={"nodeName": "b"})
+    nodes, asked = NodeAuthorizer(cache, list), Attributes("", group, plural, name="x")
+    for node in "ab":
+        verbs = [verb for verb in VERBS if nodes.decide(node, asked._replace(verb=verb)).allowed]
+        assert [each for each in verbs if each != "create"] == (granted if node == "b" else [])
+
+
+def test_the_role_of_nodes_adds_nothing_to_resources_that_have_their_own_rules():
+    everything = Rule({"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]})
+    nodes = NodeAuthorizer(Cache(), lambda: [everything])
+    names = (
+        "secrets configmaps persistentvolumeclaims persistentvolumes serviceaccounts nodes pods "
+        "resourceclaims.resource.k8s.io resourceslices.resource.k8s.io csinodes.storage.k8s.io "
+        "volumeattachments.storage.k8s.io leases.coordination.k8s.io services"
+    )
+    for resource in names.split():
+        plural, _, group = resource.partition(".")
+        asked = GET._replace(group=group, resource=plural)
+        assert nodes.decide("b", asked).allowed == (resource == "services")

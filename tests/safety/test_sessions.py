@@ -3,14 +3,17 @@
 from unittest.mock import AsyncMock, Mock
 
 import pytest
+import trio
 
 from raftkv import errors
 from raftkv.client.session import Session, SessionWriter
 from raftkv.mvcc import sessions
+from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.sessions import SessionTable
-from raftkv.server.inbox import Proposal
-from raftkv.server.pending import Batch, Pending
-from raftkv.wire.protocol import error_result
+from raftkv.server.inbox import Proposal, Read
+from raftkv.server.pending import Batch, Pending, refuse_waiting
+from raftkv.server.session_expiry import SessionExpiry
+from raftkv.wire.protocol import SESSIONS, error_result
 
 PUT = ("put", b"k", b"", 0, False)
 
@@ -113,3 +116,142 @@ def test_a_read_is_answered_once_it_is_confirmed_and_its_index_is_applied():
     assert pending.ready_reads(9) == []
     pending.confirmed(1, 5)
     assert [pending.ready_reads(applied) for applied in (4, 5, 6)] == [[], ["read"], []]
+
+
+def test_a_repeated_write_gets_its_first_result_also_on_a_restored_replica():
+    machine = Machine()
+    machine.apply(["session_open", 7])
+    first = machine.apply(["once", 7, 1, 1, list(PUT)])[0]
+    machine.sessions = SessionTable.load(machine.sessions.dump())
+    result, events = machine.apply(["once", 7, 1, 1, list(PUT)])
+    assert (result, [*events], first[0]) == (first, [], "put")
+    assert machine.apply(["session_open", 7])[0][0] == "error"
+
+
+def test_results_beyond_the_byte_limit_end_whole_sessions(monkeypatch):
+    monkeypatch.setattr(sessions, "BYTES_MAX", 2 * (sessions.RESULT_BYTES + 2))
+    table = table_with(1, 2)
+    table.open(2)
+    assert len(table) == 2
+    table.record(2, 1, [1])
+    assert (len(table), table.size) == (1, sessions.RESULT_BYTES + 2)
+    with pytest.raises(errors.SessionExpired):
+        table.recall(1, 1, 1)
+
+
+def writer_with(*outcomes, repeats=()):
+    """Return a writer in session 1, and the mocks of its first attempts and of its repetitions."""
+    send, repeat = AsyncMock(side_effect=outcomes), AsyncMock(side_effect=repeats)
+    writer = SessionWriter(send, repeat, 60)
+    writer.session = Session(1)
+    return writer, send, repeat
+
+
+HELLO = ["hello", 1, "member", SESSIONS]
+
+
+async def test_a_write_moves_to_a_new_session_only_if_its_first_attempt_was_refused():
+    writer, send, _ = writer_with(errors.SessionExpired, "a", "b", repeats=[HELLO, ["ok", 2]])
+    assert [await writer.write(PUT), await writer.write(PUT)] == ["a", "b"]
+    assert [call.args[0][1:4] for call in send.call_args_list] == [(1, 1, 1), (2, 1, 1), (2, 2, 2)]
+
+
+async def test_concurrent_first_writes_share_one_session():
+    async def repeat(request):
+        await trio.lowlevel.checkpoint()
+        return next(answers)
+
+    answers, send = iter([HELLO, ["ok", 7]]), AsyncMock()
+    writer = SessionWriter(send, repeat, 60)
+    async with trio.open_nursery() as nursery:
+        for _ in range(2):
+            nursery.start_soon(writer.write, PUT)
+    assert [call.args[0][1:3] for call in send.call_args_list] == [(7, 1), (7, 2)]
+
+
+async def test_a_write_without_a_session_is_never_repeated():
+    writer, send, repeat = writer_with(errors.UnknownOutcome, repeats=[HELLO[:3]])
+    writer.session = None
+    with pytest.raises(errors.UnknownOutcome):
+        await writer.write(PUT)
+    assert (send.call_args.args, repeat.call_count) == ((PUT,), 1)
+
+
+async def test_a_retry_gives_the_true_outcome_or_leaves_it_unknown(autojump_clock):
+    writer, _, repeat = writer_with(*[errors.UnknownOutcome] * 3, repeats=["a", errors.Compacted])
+    assert await writer.write(PUT) == "a"
+    with pytest.raises(errors.Compacted):
+        await writer.write(PUT)
+    assert writer.unresolved == 0
+
+    async def silence(_):
+        await trio.sleep_forever()
+
+    repeat.side_effect = silence
+    with pytest.raises(errors.UnknownOutcome):
+        await writer.write(PUT)
+    assert (writer.unresolved, writer.session.floor) == (1, 4)
+
+
+def test_a_deposed_leader_answers_at_once_only_the_writes_that_are_safe_to_repeat():
+    pending, client, once = Pending(), Mock(), ("once", 1, 1, 1, PUT)
+    mixed = Batch(2, [Proposal(client, 2, once), Proposal(client, 3, PUT)])
+    pending.add(5, Batch(2, [Proposal(client, 1, once)]))
+    pending.add(6, mixed)
+    assert (pending.proposals, pending.in_flight) == (3, True)
+    pending.lost_leadership(9)
+    pending.leading_again()
+    pending.expire(10)
+    client.reply.assert_called_once_with(1, error_result(errors.LeaderChanged()))
+    assert [pending.take(index, 2) for index in (5, 6, 6)] == [None, mixed, None]
+
+
+def test_a_write_is_answered_once_at_the_first_deadline_and_later_writes_are_unaffected():
+    pending, client = Pending(), Mock()
+    pending.lost_leadership(1)
+    pending.add(5, Batch(2, [Proposal(client, 1, PUT)]))
+    for deadline in (9, 20):
+        pending.lost_leadership(deadline)
+    pending.expire(8)
+    assert pending.in_flight
+    pending.expire(9)
+    pending.add(6, Batch(3, [Proposal(client, 2, PUT)]))
+    pending.expire(30)
+    client.reply.assert_called_once_with(1, error_result(errors.LeaderChanged()))
+
+
+def test_a_failed_read_is_never_served_and_a_confirmed_one_is_served_once():
+    pending, client = Pending(), Mock()
+    reads = [Read(client, number, "range", []) for number in range(4)]
+    pending.add_reads(1, reads[:3])
+    pending.add_reads(2, reads[3:])
+    pending.confirmed(1, 5)
+    pending.fail_all_reads(errors.LeaderChanged())
+    pending.confirmed(2, 5)
+    client.reply.assert_called_once_with(3, error_result(errors.LeaderChanged()))
+    assert pending.take_confirmed(lambda read: read.request_id == 1) == [reads[1]]
+    assert pending.take_confirmed(lambda _: True) == pending.ready_reads(4) == []
+    assert pending.take_confirmed(lambda read: read.request_id == 2) == [reads[2]]
+    assert pending.ready_reads(6) == [reads[0]]
+
+
+def test_a_refused_request_leaves_the_inbox():
+    client = Mock()
+    inbox = Mock(proposals=[Proposal(client, 1, PUT)], reads=[Read(client, 2, "range", [])])
+    refuse_waiting(inbox, errors.ProposalDropped())
+    assert [call.args[0] for call in client.reply.call_args_list] == [1, 2]
+    assert (inbox.proposals, inbox.reads, inbox.emptied.call_count) == ([], [], 1)
+
+
+def test_sweeps_keep_their_distance_even_after_the_leader_was_paused():
+    def sweeps_at(now, table):
+        inbox.reset_mock()
+        expiry.tick(Mock(sessions=table), now)
+        return inbox.propose.called
+
+    inbox = Mock()
+    expiry = SessionExpiry(inbox, 10)
+    times = [100, 109, 110, 119, 121, 129, 130, 500, 504, 505]
+    assert [now for now in times if sweeps_at(now, table_with())] == [110, 121, 130, 500, 505]
+    assert not sweeps_at(600, SessionTable())
+    assert not sweeps_at(609, table_with())
