@@ -3,13 +3,14 @@
 PACKAGES := raftkv netsim k8slite bench
 WITH_VENV := PATH="$(CURDIR)/.venv/bin:$$PATH:/usr/sbin:/sbin"
 LANES := exec env $(WITH_VENV) python -m tests.lanes
+COVERAGE := "coverage>=7.10,<8"
 COMPILE := .venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit-find-links \
 	--universal --extra kubectl --no-annotate --generate-hashes --python-version 3.11.0
 
 # The set-up does not precompile the libraries, so Python must be allowed to cache their bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup test-environments test test-long test-all test-failed test-machines test-campaigns bytecode quick lint docs figures site demo soak lock clean
+.PHONY: setup test-environments test test-long test-all test-failed test-machines test-campaigns bytecode quick lint docs figures site demo soak mutants coverage lock clean
 
 setup:
 	@.ci/setup
@@ -69,6 +70,18 @@ demo:
 # Real members under real faults, until stopped. Simulated ones: SIM_SEEDS=0:5000 make test-long
 soak: setup
 	.venv/bin/python -m tests.campaign --seconds 0
+
+# These two targets install their tools on demand, because CI runs neither. See docs/testing.md.
+mutants: setup
+	.venv/bin/python -m pip install -q "cosmic-ray>=8.9,<9" $(COVERAGE)
+	exec env $(WITH_VENV) python -m tests.mutants $(ARGS)
+
+coverage: export COVERAGE_FILE := $(CURDIR)/build/coverage/data
+coverage: setup
+	.venv/bin/python -m pip install -q $(COVERAGE)
+	$(WITH_VENV) coverage run --branch --source=raftkv,netsim,k8slite -m pytest -q -m "not long" $(ARGS)
+	.venv/bin/coverage report --skip-covered --sort=cover
+	.venv/bin/coverage html --directory=build/coverage/html
 
 # After a change of dependencies in pyproject.toml; pins that still fit are kept.
 lock:

@@ -1,0 +1,1 @@
+"""Mutation testing of the safety-critical code: `make mutants`. See docs/testing.md."""

@@ -1,0 +1,98 @@
+"""The code that is mutated, and the tests that should notice."""
+
+from pathlib import Path
+from typing import NamedTuple
+
+ROOT = Path(__file__).parents[2]
+
+
+class Area(NamedTuple):
+    """Each field lists patterns, separated by spaces."""
+
+    sources: str
+    safety_tests: str
+    other_tests: str
+    ignored: str = ""
+    """The functions and classes in `sources` that enforce no safety rule."""
+
+
+def files_of(patterns):
+    """Expand glob patterns into paths relative to the repository."""
+    found = []
+    for pattern in patterns.split():
+        matches = sorted(str(path.relative_to(ROOT)) for path in ROOT.glob(pattern))
+        if not matches:
+            raise SystemExit(f"no file matches {pattern}: correct it in tests/mutants/areas.py")
+        found += matches
+    return found
+
+
+def within(directory, names):
+    return " ".join(f"{directory}/{name}.py" for name in names.split()) + " "
+
+
+AREAS = {
+    "raft": Area(
+        within("raftkv/raft", "candidate core follower leader log membership node progress")
+        + within("raftkv/raft", "quorum reads replication voter"),
+        "tests/safety/test_raft*.py",
+        "tests/raftkv/raft/test_*.py",
+    ),
+    "wal": Area(
+        within("raftkv/storage", "wal replay records snapshots"),
+        "tests/safety/test_wal*.py",
+        "tests/raftkv/storage/test_*.py "
+        + within("tests/raftkv/server", "test_disk test_transfers"),
+    ),
+    "sessions": Area(
+        within("raftkv", "mvcc/sessions client/session server/pending server/session_expiry"),
+        "tests/safety/test_sessions.py",
+        within("tests/raftkv", "*/test_sessions client/test_outcomes server/test_disk")
+        + within("tests/raftkv", "server/test_three_members server/test_batching"),
+    ),
+    "election": Area(
+        within("k8slite", "client/leader client/fence api/fencing apiserver/registry/verbs/fencing")
+        + within("raftkv/client", "election lease"),
+        within("tests/safety", "test_election test_fencing test_locks"),
+        within("tests/k8slite", "client/test_leader apiserver/test_claims")
+        + within("tests/raftkv/client", "test_election test_known_bugs"),
+        ignored="why_vacant",
+    ),
+    "auth": Area(
+        within("k8slite/apiserver/auth", "accounts authenticate authorize bootstrap_tokens")
+        + within("k8slite/apiserver/auth", "front_proxy impersonation jose jwt nodes oidc rbac")
+        + within("k8slite/apiserver/auth", "webhooks")
+        + within("raftkv", "mvcc/permissions server/access server/tokens"),
+        "tests/safety/test_*auth*.py",
+        within("tests/k8slite/apiserver", "test_identity test_impersonation test_nodes")
+        + within("tests/k8slite/apiserver", "test_tokens test_reviews test_escalation test_tls")
+        + within("tests/raftkv", "mvcc/test_permissions"),
+        ignored="refusal Replies",
+    ),
+    "verdicts": Area(
+        within("k8slite/lab", "checkers/verdicts checkers/checker journal/verdict")
+        + within("k8slite/lab/checkers", "control_plane/* run/*"),
+        "tests/safety/test_verdict*.py",
+        "tests/k8slite/lab/checkers/test_*.py",
+        ignored="*json seconds show __str__ Failover _in_context _first_difference _sum_text",
+    ),
+    "scheduler": Area(
+        within("k8slite/scheduler/plugins", "basics node_affinity pod_affinity resources spread")
+        + within("k8slite/scheduler/plugins", "taints volume_limits volumes"),
+        "tests/safety/test_scheduling*.py",
+        within("tests/k8slite/scheduler", "test_plugins test_decide test_volumes test_counters")
+        + within("tests/k8slite/scheduler", "test_config test_extended test_preemption"),
+        # Scores choose among the nodes that fit, and hints only tell when to try again.
+        ignored="__init__ *score* normalize concerns PrioritySort BalancedAllocation balance "
+        "read_weights interpolated _least _most _by_shape _wish _weigh _on_* _frees* _finds _hint "
+        "_opens _suits _offers _backs _counts _places _lets_in _shares_volumes _is_elsewhere "
+        "_waits_for_consumer _allows_more _had_volumes is_its_claim _other_topologies _grew "
+        "_publishes_no_capacity",
+    ),
+    "garbage": Area(
+        within("k8slite/controllers/objects", "garbage_collector ownership_graph namespaces"),
+        "tests/safety/test_garbage.py",
+        within("tests/k8slite/controllers", "test_garbage test_custom_garbage test_deletion_order"),
+        ignored="_warn _condition*",
+    ),
+}
