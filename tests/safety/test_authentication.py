@@ -281,6 +281,8 @@ async def test_a_wrong_websocket_token_is_refused_instead_of_being_anonymous():
     assert (await authenticator.authenticate(request(websocket(b"right")), NOW)).name == "ada"
     with pytest.raises(ApiError, match="Unauthorized"):
         await authenticator.authenticate(request(websocket(b"wrong")), NOW)
+    unreadable = await authenticator.authenticate(request(websocket(b"\xff")), NOW)
+    assert unreadable.name == "system:anonymous"
 
 
 @pytest.mark.parametrize("anonymous", [Anonymous(False), Anonymous(paths=frozenset(["/livez"]))])

@@ -186,3 +186,5 @@ def test_a_lease_without_transitions_is_in_term_zero():
     state = LeaderState(leading=True)
     state.observe({"metadata": {"resourceVersion": "1"}, "spec": {"holderIdentity": "a"}}, 0)
     assert decide(state, "a", state.seen, 1) is Decision.RENEW
+    taken = next_lease(Candidate("b", None).config, Decision.TAKE, state.seen, "")
+    assert taken["spec"]["leaseTransitions"] == 1

@@ -9,6 +9,7 @@ from k8slite.api.meta import owner_reference
 from k8slite.api.status import ApiError, service_unavailable
 from k8slite.controllers.objects import namespaces
 from k8slite.controllers.objects import ownership_graph as graph
+from k8slite.controllers.objects.garbage_collector import COLLECTED_KINDS
 from k8slite.controllers.objects.ownership_graph import FOREGROUND, ORPHAN, Decision, OwnerState
 from tests.k8slite.controllers.objects import namespace_obj, pod
 from tests.k8slite.controllers.test_garbage import GC, config_map
@@ -276,3 +277,14 @@ async def test_a_terminating_namespace_keeps_its_objects_until_its_pods_are_gone
 def test_emptying_a_namespace_touches_only_namespaced_kinds():
     assert all(kind.namespaced for kind in namespaces.CONTENT_KINDS)
     assert {PODS, SECRETS} <= {*namespaces.CONTENT_KINDS}
+
+
+def test_the_collector_watches_only_kinds_that_it_can_list_and_delete():
+    assert all({"list", "watch", "delete"} <= {*kind.verbs} for kind in COLLECTED_KINDS)
+    assert {PODS, NODES} <= {*COLLECTED_KINDS}
+
+
+def test_an_owner_must_be_cluster_scoped_or_in_exactly_the_same_namespace():
+    dependent = graph.node_of(seen("x", namespace="ab"))
+    owners = [graph.node_of(seen("o", namespace=each)) for each in ("", "ab", "a", "abc")]
+    assert [graph.is_elsewhere(each, dependent) for each in owners] == [False, False, True, True]

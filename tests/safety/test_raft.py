@@ -326,6 +326,7 @@ def test_a_sole_voter_reads_at_once_but_a_leader_that_leaves_needs_the_remaining
 def test_a_deposed_leader_fails_its_reads_once_and_accepts_nothing(established):
     node = leader(established=established)
     node.read_index(1)
+    turn(node)
     assert turn(node, m.AppendResponse(1, 2, 4, 0, True, 0, 0)).failed_reads == [1]
     for call, argument in (
         (node.read_index, 2),
@@ -339,8 +340,9 @@ def test_a_deposed_leader_fails_its_reads_once_and_accepts_nothing(established):
     node.campaign()
     turn(node, m.VoteResponse(1, 2, 5, True))
     turn(node, stored(2, 8, term=5))
+    node.read_index(3)
     turn(node)
-    assert turn(node, m.HeartbeatResponse(1, 2, 5, 0)).reads == []
+    assert turn(node, m.HeartbeatResponse(1, 2, 5, 1 + established)).reads == [(3, 8)]
 
 
 def test_a_reelected_leader_forgets_what_its_followers_had_stored():
@@ -418,3 +420,32 @@ def test_a_leader_whose_disk_hangs_steps_down():
         node.step(m.HeartbeatResponse(1, 2, 3, 0))
         node.tick()
     assert node.role is Role.FOLLOWER
+
+
+@pytest.mark.parametrize(("vote", "granted"), [(0, True), (2, True), (1, False), (3, False)])
+def test_a_pre_vote_for_the_current_term_predicts_the_vote(vote, granted):
+    (response,) = turn(member(vote=vote), m.RequestPreVote(1, 2, 2, 6, 2)).messages_after_sync
+    assert response.granted == granted
+
+
+def test_a_follower_without_a_turn_does_not_share_the_first_one():
+    def campaigns_first(own):
+        node = member(own, (1, 2, 3, 4, 5, 6), election_ticks=4, campaign_in_turn=True)
+        node._core.election_timeout = 7
+        turn(node, m.Heartbeat(own, 1, 2, 5, 0))
+        tick(node, 5)
+        return node.term > 2
+
+    assert sum(map(campaigns_first, range(2, 7))) == 1
+
+
+def test_an_idle_follower_sleeps_only_until_a_heartbeat_is_overdue():
+    node = member()
+    node.set_idle_ticks(3)
+    assert node.spare_ticks() == 0
+    turn(node, m.Heartbeat(1, 2, 2, 5, 0))
+    assert [tick(node, 1) or node.spare_ticks() for _ in range(5)] == [3, 2, 1, 0, 0]
+
+
+def test_compacted_entries_do_not_count_towards_the_size_of_the_log():
+    assert [leader().log_bytes(until) for until in (4, 5, 6)] == [0, 0, 3]

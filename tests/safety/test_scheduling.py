@@ -339,3 +339,9 @@ def test_a_drivers_limit_counts_each_mounted_or_attached_volume_once(limit):
     specs = [claiming("mounted"), claiming("x"), claiming("x", "y"), claiming("foreign")]
     found = fits(specs, beside=[pod("old", on="a", **claiming("mounted"))], **storage)
     assert found == [True, limit >= 3, limit >= 4, True]
+
+
+def test_the_skew_applies_among_the_nodes_that_a_pod_selects():
+    term = {"matchExpressions": [{"key": "zone", "operator": "Exists"}]}
+    spec = spreading({}, affinity={"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [term]}}})
+    assert fits([spec], beside=[pod("web", on="a", labels=WEB)]) == [False]

@@ -124,7 +124,7 @@ def test_a_repeated_write_gets_its_first_result_also_on_a_restored_replica():
     first = machine.apply(["once", 7, 1, 1, list(PUT)])[0]
     machine.sessions = SessionTable.load(machine.sessions.dump())
     result, events = machine.apply(["once", 7, 1, 1, list(PUT)])
-    assert (result, [*events], first[0]) == (first, [], "put")
+    assert (first, result, [*events]) == ([2, None], [2, None], [])
     assert machine.apply(["session_open", 7])[0][0] == "error"
 
 

@@ -121,6 +121,7 @@ def test_an_anonymous_caller_may_only_log_in_and_find_the_leader(op):
     _, access, _ = guarded()
     access.check(Caller(Mock()), ["authenticate"])
     access.check(Caller(Mock()), ["leader"])
+    assert access.permitted_reads([Read(Caller(Mock()), 1, "revision", [])])
     with pytest.raises(errors.UserEmpty):
         access.check(Caller(Mock()), [op])
 

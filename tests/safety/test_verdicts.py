@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from k8slite.lab import journal as j
-from k8slite.lab.checkers import judge
+from k8slite.lab.checkers import judge, verdicts
 from k8slite.lab.checkers.control_plane import linearizable
 from k8slite.lab.checkers.control_plane.programs import PROGRAMS
 from k8slite.lab.checkers.run.faults import INJECTOR_TROUBLE, unless_injector_failed
@@ -417,3 +417,36 @@ def test_health_is_judged_only_after_a_recovery_that_had_its_time():
     assert result("healthy", j.Health(9), END) == "inconclusive"
     assert result("healthy", j.Health(11), *refused, op(13, "get", None, 0), END) == "fail"
     assert result("healthy", j.Health(11), *refused, op(13, "put", "v", 5), END) == "pass"
+
+
+HIT = j.Readiness(0, "pod", "n/db", "ready"), FAULT._replace(targets=("n/db",))
+
+
+def test_checks_of_the_control_plane_do_not_vouch_for_the_data_of_pods():
+    records = [*WELL, *HIT, j.Member(1, "a", "leader", 2), RECOVERY, END]
+    assert verdicts.DATA_UNCHECKED in judge(j.Journal([j.Run(), *records])).headline
+    assert not judge(j.Journal([j.Run(always=False), *records])).caveats
+
+
+@pytest.mark.parametrize(
+    ("pod", "failed_at", "covers"),
+    [("n/db", None, True), ("n/web", 6, True), ("n/web", None, False), ("n/web", 1, False)],
+)
+def test_a_load_vouches_for_a_pod_only_if_it_used_it_or_felt_its_fault(pod, failed_at, covers):
+    failures = [op(failed_at, "get", None, 0, "fail")] if failed_at else []
+    journal = j.Journal([*HIT, j.ClientStarted(0, "api", "0", pod), *failures, END])
+    assert verdicts._covers_hit_pods(journal, "api") == covers
+
+
+@pytest.mark.parametrize("found", [[], ["a leniency"]])
+def test_a_pass_says_how_the_cluster_spared_the_application(found, monkeypatch):
+    monkeypatch.setattr(verdicts, "leniencies", lambda _: found)
+    monkeypatch.setattr(verdicts, "leniency_caveat", lambda _: "it was spared")
+    assert ("it was spared" in judged().headline) == bool(found)
+    assert "it was spared" not in judged(DAMAGE).headline
+
+
+def test_an_unhealthy_cluster_is_reported_with_its_last_problems():
+    journal = j.Journal([RECOVERY, j.Health(11, ("first",)), j.Health(19, ("last",)), END])
+    violation = CHECKERS["healthy"]().check(journal).violation
+    assert (violation.t, violation.details, violation.text[-4:]) == (19, ("last",), "last")

@@ -1,5 +1,7 @@
 """What the write-ahead log has synced survives new segments, snapshots and crashes."""
 
+from unittest.mock import Mock
+
 import msgpack
 import pytest
 
@@ -10,7 +12,7 @@ from raftkv.storage.records import Tail, encode, scan
 from raftkv.storage.replay import BATCH, FORMAT, HEAD, owner_of, segment_name
 from raftkv.storage.snapshots import name_of
 from raftkv.storage.wal import Wal, begin_log
-from tests.raftkv.storage.fake_disk import Crashed, FakeDisk
+from tests.raftkv.storage.fake_disk import Crashed, FakeDisk, FakeFile
 from tests.raftkv.storage.test_wal import ME, entry, filled, reopen, snapshot
 
 
@@ -319,3 +321,13 @@ async def test_a_snapshot_in_many_pieces_is_read_whole_and_every_byte_is_checked
         damaged.files[name].data[offset] ^= 1
         with pytest.raises(SnapshotDamaged):
             snapshots.read(damaged, saved.meta)
+
+
+async def test_a_sync_that_cannot_begin_ends_the_use_of_the_log(monkeypatch):
+    wal, _ = await Wal.open(FakeDisk(), ME)
+    monkeypatch.setattr(FakeFile, "begin_sync", Mock(side_effect=OSError(5, "Input/output error")))
+    wal.append(None, [entry(1)])
+    with pytest.raises(StorageFailed):
+        wal.begin_sync()
+    with pytest.raises(StorageFailed):
+        await wal.sync()

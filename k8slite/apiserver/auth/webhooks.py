@@ -91,7 +91,7 @@ class TokenWebhook:
             log.warning("the token webhook failed: %s", error)
             return None
         given = status.get("audiences") or self._audiences  # without any, it is only for us
-        if status.get("authenticated") is not True or (given and not {*given} & {*wanted}):
+        if status.get("authenticated") is not True or not {*given} & {*wanted}:
             return None
         info = status.get("user") or {}
         user = User(
