@@ -9,7 +9,7 @@ A `CustomKind` is one served version of a CustomResourceDefinition. After prunin
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 from attrs import frozen
@@ -197,7 +197,12 @@ _NOT_CHECKED = (
 )
 
 
-def validate_custom(custom: CustomKind, new: Obj, old: Obj | None = None) -> list[FieldError]:
+def validate_custom(
+    custom: CustomKind,
+    new: Obj,
+    old: Obj | None = None,
+    warn: Callable[[str], object] | None = None,
+) -> list[FieldError]:
     """Validate a custom resource: structure first, then rules. Updates may keep unchanged values
     that are invalid in a stricter schema.
     """
@@ -214,7 +219,7 @@ def validate_custom(custom: CustomKind, new: Obj, old: Obj | None = None) -> lis
         return errors
     if any(error.type in _BLOCKING for error in errors):
         return [*errors, invalid_value("<nil>", None, _NOT_CHECKED)]
-    return [*errors, *check_rules(schema, new, old)]
+    return [*errors, *check_rules(schema, new, old, warn)]
 
 
 def validate_scale(scale: Obj | None, o: Obj) -> list[FieldError]:

@@ -30,7 +30,8 @@ _SCALARS: dict[str, Obj] = {
     "t": {"type": "string", "format": "date-time"},
     "u": {"type": "string", "format": "date-time"},
 }
-_ANYTHING: Obj = {"x-kubernetes-preserve-unknown-fields": True}
+_ANYTHING: Obj = {"x-kubernetes-int-or-string": True}
+"""The only schema whose CEL type is dyn."""
 Resolve = Callable[[str, str, str], tuple[Kind, Obj] | None]
 """Maps (group, version, plural) to the kind and its schema."""
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from k8slite.api.cel.rules import counterparts, is_same
 from k8slite.api.meta import Obj
-from k8slite.api.status import REQUIRED, FieldError
+from k8slite.api.status import FieldError
 
 __all__ = ["that_are_new"]
 
@@ -50,6 +50,6 @@ def _was_so(change: _Change, error: FieldError) -> bool:
         ends = (match.start() for match in re.finditer(r"[.\[]|$", rest))  # keys may contain dots
         end = max((each for each in ends if rest[:each] in change.inner), default=None)
         if end is None:
-            return error.type == REQUIRED and change.new == change.old
+            return False
         change, rest = change.inner[rest[:end]], rest[end:].removeprefix(".")
     return change.is_same

@@ -30,11 +30,11 @@ class Server:
     def ask(self, request: Request) -> set[str]:
         """A PUT that names no resourceVersion gets the current one, which some kinds require."""
         if request.method == "PUT":
-            stored = orjson.loads(self._send(Request("", "GET", request.path.partition("?")[0]))[1])
+            stored = orjson.loads(self.send(Request("", "GET", request.path.partition("?")[0]))[1])
             version = stored["metadata"].get("resourceVersion")
             metadata = {"resourceVersion": version, **request.body.get("metadata", {})}
             request = request._replace(body={**request.body, "metadata": metadata})
-        status, body, warnings = self._send(request)
+        status, body, warnings = self.send(request)
         if request.method == "GET" and (uid := re.search(b'"uid":"(.*?)"', body)):
             self._uid = uid[1]
         for placeholder, value in self._webhook.placeholders.items():
@@ -52,10 +52,10 @@ class Server:
     def _wait_for_conditions(self, path: str) -> None:
         """The server adds them a moment later, and the next answers would depend on when."""
         deadline = time.monotonic() + PATIENCE_SECONDS
-        while b'"conditions":[' not in self._send(Request("", "GET", path))[1]:
+        while b'"conditions":[' not in self.send(Request("", "GET", path))[1]:
             assert time.monotonic() < deadline, f"{path} gets no conditions"
 
-    def _send(self, request: Request) -> tuple[int, bytes, list[str]]:
+    def send(self, request: Request) -> tuple[int, bytes, list[str]]:
         _, method, path, body, media, user = request
         data = body if isinstance(body, str | None) else orjson.dumps(body)
         headers = {**self._headers, "Accept" if method == "GET" else "Content-Type": media}

@@ -19,7 +19,7 @@ import sys
 from k8slite.cluster.forked.components import MODULES, load
 for role in MODULES.keys() - {"etcd"}:
     load(role)
-print(*(name for name in sys.modules if name.startswith(("cel_expr_python", "google.protobuf"))))
+print(*(name for name in sys.modules if name.startswith("google.protobuf")))
 """
 
 

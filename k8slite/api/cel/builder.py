@@ -15,20 +15,18 @@ NODES_MAX = 100_000
 """Counted after macro expansion, where each `optMap` doubles its target. As in cel-cpp, the
 arguments of calls and comprehensions count twice.
 """
-HEIGHT_MAX = 100
-"""Bounds the recursion of the type checker. `syntax.unpack` applies a stricter limit afterwards."""
+HEIGHT_MAX = 200
+"""Bounds the recursion of all that reads the tree, which takes up to three frames per level."""
 ENTRY = "entry"
 
 
 class Node:
     """An Expr, where `kind` names the field that is set, or an ENTRY of a map or an object."""
 
-    __slots__ = ("depth", "fields", "height", "kind", "position", "size")
+    __slots__ = ("fields", "height", "kind", "position", "size")
 
     def __init__(self, kind: str, position: int, **fields: Any) -> None:
         self.kind, self.position, self.fields = kind, position, fields
-        self.depth = 1
-        """The nesting in the source, before macro expansion. The parser sets it."""
         self.size: int = int(kind != ENTRY)
         self.height: int = 1
         for value in fields.values():
@@ -51,8 +49,8 @@ def method(position: int, target: Node, function: str, *args: Node) -> Node:
 
 
 def parsed_tree(root: Node) -> Any:
-    """Convert a node to a ParsedExpr. A shared node gets a new id wherever it occurs."""
-    tree = new_message("ParsedExpr")
+    """Convert a node to a CheckedExpr without types. A shared node gets a new id at each use."""
+    tree = new_message("CheckedExpr")
     _write(root, tree.expr, tree.source_info.positions)
     return tree
 

@@ -1,8 +1,7 @@
 """Estimates the maximum cost of a function call, without its arguments, and its result's size.
 Pure.
 
-Kubernetes' own functions come first, then those of cel-go. Unknown calls cost 1. Where the original
-expects a target but the function has none (`isCIDR(x)`, `quantity(x)`), the call counts as unknown.
+Kubernetes' own functions come first, then those of cel-go. Unknown calls cost 1.
 """
 
 from __future__ import annotations
@@ -104,6 +103,10 @@ def _parsed(call: Call) -> _Cost | None:
     return (_walked(call.args[0].size), call.args[0].size) if len(call.args) == 1 else None
 
 
+def _scanned(times: int) -> Callable[[Call], _Cost | None]:
+    return lambda call: (_walked(call.args[0].size, times), None) if call.args else None
+
+
 def _replaced(call: Call) -> _Cost | None:
     if call.target is None or len(call.args) < 2:
         return None
@@ -157,7 +160,7 @@ def _contains_address(call: Call) -> _Cost | None:
     cost = _walked(_ADDRESS.plus(_ADDRESS))
     if call.function == "containsCIDR":
         cost = cost.plus(_walked(_ADDRESS)).plus(ONE)
-    return cost.plus(_walked(call.args[0].size)) if call.args[0].type == "string" else cost, None
+    return cost.plus(_walked(call.args[0].size)) if call.overload == "Cs" else cost, None
 
 
 def _validated(call: Call) -> _Cost | None:
@@ -185,6 +188,9 @@ _OWN: dict[str, Callable[[Call], _Cost | None]] = {
     **dict.fromkeys(("lowerAscii", "upperAscii", "substring", "trim"), _copied),
     **dict.fromkeys(("containsIP", "containsCIDR"), _contains_address),
     **dict.fromkeys(("find", "findAll"), _found),
+    **dict.fromkeys(("ip", "isIP", "cidr", "isCIDR"), _scanned(1)),
+    **dict.fromkeys(("quantity", "isQuantity", "semver", "isSemver"), _scanned(1)),
+    "ip.isCanonical": _scanned(2),
     "url": _parsed,
     "replace": _replaced,
     "split": _split,
@@ -246,22 +252,37 @@ def _sets(times: int) -> Callable[[Call], _Cost]:
     )
 
 
-def _rearranged(call: Call) -> _Cost | None:
-    """Estimate the cost and size of a call that reorders a list.
+def _new_list(size: Range, factor: float = 1) -> _Cost:
+    return size.scaled(factor).plus(Range(11, 11)), size
 
-    Upstream's estimates are higher here, and for slices and ranges.
-    """
-    return None if call.target is None else (call.target.size, call.target.size)
+
+def _literal(operand: Operand, otherwise: int) -> int:
+    return otherwise if operand.integer is None else max(operand.integer, 0)
+
+
+def _rearranged(call: Call) -> _Cost | None:
+    """Estimate `reverse`, and `flatten` with its optional depth."""
+    depth = _literal(call.args[0], MOST) if call.args else 1
+    return None if call.target is None else _new_list(call.target.size, depth)
+
+
+def _sorted(call: Call) -> _Cost | None:
+    """Estimate a call that may compare each item, or each sort key, with all others."""
+    compared = call.args[0] if call.args else call.target
+    factor = 2 + _TRAVERSAL if call.overload in ("string", "bytes") else 2
+    return None if compared is None else _new_list(compared.size.times(compared.size), factor)
 
 
 def _sliced(call: Call) -> _Cost | None:
-    return _rearranged(call) if call.args[-1].integer is None else _counted(call)
+    if call.target is None:
+        return None
+    count = (_literal(call.args[1], call.target.size.most) - _literal(call.args[0], 0)) % (MOST + 1)
+    return _new_list(Range(count, count))
 
 
 def _counted(call: Call) -> _Cost:
-    count = call.args[-1].integer
-    size = ANY_SIZE if count is None else Range(0, max(count, 0))
-    return size, size
+    count = _literal(call.args[0], MOST)
+    return _new_list(Range(count, count))
 
 
 _ORDERS = ("less", "less_equals", "greater", "greater_equals")
@@ -278,9 +299,8 @@ _THEIRS: dict[str, Callable[[Call], _Cost | None]] = {
     **dict.fromkeys(("add_string", "add_bytes", "add_list"), _added),
     **dict.fromkeys(("equals", "not_equals"), _compared),
     **{f"{order}_{kind}": _compared for order in _ORDERS for kind in ("string", "bytes")},
-    **dict.fromkeys(
-        ("sort", "@sortByAssociatedKeys", "distinct", "reverse", "flatten"), _rearranged
-    ),
+    **dict.fromkeys(("reverse", "flatten"), _rearranged),
+    **dict.fromkeys(("sort", "@sortByAssociatedKeys", "distinct"), _sorted),
     "slice": _sliced,
     "lists.range": _counted,
     "sets.contains": _sets(1),

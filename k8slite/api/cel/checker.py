@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from k8slite.api.cel import static_types as t
-from k8slite.api.cel.inference import Inference
+from k8slite.api.cel.inference import DYNAMIC, Inference
 from k8slite.api.cel.issues import ISSUES_MAX, InvalidExpression, Issue, describe
-from k8slite.api.cel.static_types import DYN, ERROR, Overload, Type
-from k8slite.api.cel.syntax import new_message, positions
+from k8slite.api.cel.static_types import DYN, ERROR, Message, Overload, Type
+from k8slite.api.cel.syntax import positions
 
 _STEPS, _STEPS_PER_NODE = 200_000, 50
 _CONSTANTS = {
@@ -31,13 +31,6 @@ _Scope = Mapping[str, Type]
 """The variables of the enclosing comprehensions."""
 
 
-class Message(NamedTuple):
-    """What `Name{field: value}` creates, and the fields that it takes."""
-
-    type: Type
-    fields: Mapping[str, Type]
-
-
 class Declarations(NamedTuple):
     """The names that an expression may use."""
 
@@ -47,21 +40,9 @@ class Declarations(NamedTuple):
     messages: Mapping[str, Message]
 
 
-def check_types(source: str, parsed: Any, declared: Declarations) -> tuple[Any, Type]:
-    """Return the CheckedExpr of a ParsedExpr, and its result type. Raises InvalidExpression."""
-    tree = new_message("CheckedExpr")
-    tree.expr.CopyFrom(parsed.expr)
-    tree.source_info.CopyFrom(parsed.source_info)
-    result = _Checker(source, tree, declared).check()
-    _check_result(result)
-    return tree, result
-
-
-def _check_result(result: Type) -> None:
-    if result.kind == "map" and result.parameters[0] not in (DYN, t.BOOL, t.INT, t.UINT, t.STRING):
-        raise InvalidExpression(f"Unsupported map key type: {result.parameters[0].name()}")
-    for each in result.parameters:
-        _check_result(each)
+def check_types(source: str, tree: Any, declared: Declarations) -> dict[int, Type]:
+    """Complete a parsed tree in place, and return the types by node. Raises InvalidExpression."""
+    return _Checker(source, tree, declared).check()
 
 
 class _Checker:
@@ -72,13 +53,14 @@ class _Checker:
         self._types: dict[int, Type] = {}
         self._issues: list[Issue] = []
 
-    def check(self) -> Type:
-        result = self._visit(self._tree.expr, {})
+    def check(self) -> dict[int, Type]:
+        self._visit(self._tree.expr, {})
         if self._issues:
             raise InvalidExpression(describe(self._source, *self._issues))
-        for node, type_ in self._types.items():
-            self._inference.resolve(type_, DYN).write(self._tree.type_map.add(key=node).value)
-        return self._inference.resolve(result, DYN)
+        types = {node: self._inference.resolve(each, DYN) for node, each in self._types.items()}
+        for node, type_ in types.items():
+            type_.write(self._tree.type_map.add(key=node).value)
+        return types
 
     def _visit(self, expr: Any, scope: _Scope) -> Type:
         if expr.HasField("const_expr"):
@@ -134,13 +116,14 @@ class _Checker:
     def _field(self, expr: Any, operand: Type, name: str) -> Type:
         if operand.kind == "optional_type":
             (operand,) = operand.parameters
-        if operand in (DYN, ERROR):
-            return operand
+        if operand in DYNAMIC:
+            return ERROR if operand == ERROR else DYN
         if operand.kind == "variable":
             self._inference.assign([(DYN, operand)])
             return DYN
         if operand.kind == "object":
-            found = self._declared.messages[operand.label].fields.get(name)
+            message = self._declared.messages[operand.label]
+            found = message.fields.get(name, message.others)
             return found or self._report(expr, f"undefined field '{name}'")
         if operand.kind == "map":
             return operand.parameters[1]
@@ -190,7 +173,7 @@ class _Checker:
             key, value = t.INT, over.parameters[0]
         elif over.kind == "map":
             key, value = over.parameters
-        elif over not in (DYN, ERROR):
+        elif over not in DYNAMIC:
             role = "the range of a comprehension (must be list, map, or dynamic)"
             self._unsuitable(loop.iter_range, over, role)
         scope = {**scope, loop.accu_var: self._visit(loop.accu_init, scope)}
@@ -226,9 +209,10 @@ class _Checker:
         """Return the type of what an item that is marked with `?` adds to its list or map."""
         if type_.kind == "optional_type":
             return type_.parameters[0]
-        if type_ != ERROR:
-            shown = self._describe(type_)
-            self._report(expr, f"expected type 'optional_type({shown})' but found '{shown}'")
+        if type_ in DYNAMIC:
+            return type_
+        shown = self._describe(type_)
+        self._report(expr, f"expected type 'optional_type({shown})' but found '{shown}'")
         return self._inference.fresh()
 
     def _object(self, expr: Any, scope: _Scope) -> Type:
@@ -240,7 +224,7 @@ class _Checker:
             return self._undeclared(expr, literal.message_name)
         literal.message_name = name
         for entry, given in zip(literal.entries, values, strict=True):
-            field = message.fields.get(entry.field_key)
+            field = message.fields.get(entry.field_key, message.others)
             if field is None:
                 self._report(entry, f"undefined field '{entry.field_key}'")
                 continue

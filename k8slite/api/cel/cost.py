@@ -26,6 +26,7 @@ from k8slite.api.cel.limits import max_elements
 from k8slite.api.cel.names import spellings
 from k8slite.api.cel.schema_types import Checked
 from k8slite.api.cel.syntax import RESULT
+from k8slite.api.cel.type_table import properties_of
 from k8slite.api.meta import Obj
 
 __all__ = ["rule_cost"]
@@ -34,8 +35,7 @@ _LIST_COST, _MAP_COST, _STRUCT_COST = Range(10, 10), Range(30, 30), Range(40, 40
 _SCALARS = frozenset((1, 2, 3, 4))  # BOOL, INT64, UINT64, DOUBLE
 _TEXTS = frozenset((5, 6))  # STRING, BYTES
 _TIMES = frozenset((2, 3))  # TIMESTAMP, DURATION
-_MAKE_SCALARS = frozenset(("_-_", "_*_", "_/_", "_%_", "-_", "sum", "min", "max"))
-"""The items of nested lists have no type for our checker, and then nor have these results."""
+_INDEXED = {"index_list": "@items", "index_map": "@values"}
 _ITEMS, _KEYS, _VALUES = "@items", "@keys", "@values"
 _KEY: Obj = {}
 """Keys of maps have no size in the original."""
@@ -43,7 +43,12 @@ _KEY: Obj = {}
 
 def rule_cost(checked: Checked, schema: Obj) -> int:
     """Return the maximum cost of one evaluation of a rule at this schema."""
-    return _Estimate(checked, schema).cost(checked.tree.expr).most
+    return _Estimate(checked.tree, schema, schema).cost(checked.tree.expr).most
+
+
+def selector_cost(tree: Any, schema: Obj) -> int:
+    """Return the maximum cost of a device selector, where a call's result has no schema."""
+    return _Estimate(tree, schema, None).cost(tree.expr).most
 
 
 class _Entries(NamedTuple):
@@ -72,12 +77,12 @@ none.
 
 
 class _Estimate:
-    def __init__(self, checked: Checked, schema: Obj) -> None:
-        tree = checked.tree
+    def __init__(self, tree: Any, schema: Obj, in_results: Obj | None) -> None:
+        """`in_results` is the schema for the members of values that have no path."""
         self._types = {entry.key: entry.value for entry in tree.type_map}
         self._overloads = {entry.key: list(entry.value.overload_id) for entry in tree.reference_map}
         self._schema = schema
-        self._old_list = checked.old_list
+        self._in_results = in_results
         self._paths: dict[int, _Path] = {}
         self._sizes: dict[int, Range] = {}
         self._entries: dict[int, _Entries] = {}
@@ -94,7 +99,8 @@ class _Estimate:
 
     def _ident(self, expr: Any) -> Range:
         variable = self._variable(expr)
-        self._paths[expr.id] = (self._schema,) if variable is None else variable.path
+        root = self._schema if expr.ident_expr.name == "device" else self._in_results
+        self._paths[expr.id] = (root,) if variable is None else variable.path
         return ONE
 
     def _select(self, expr: Any) -> Range:
@@ -106,12 +112,8 @@ class _Estimate:
         return cost.plus(ONE) if self._has_fields(select.operand) else cost
 
     def _has_fields(self, expr: Any) -> bool:
-        type_ = self._types.get(expr.id)
-        if type_ is not None and (type_.HasField("map_type") or type_.HasField("message_type")):
-            return True
-        # Some objects are dynamic for our checker, but have types in the original.
-        (schema,) = self._paths.get(expr.id) or (None,)
-        return schema is not None and schema.get("type") == "object"
+        type_ = self._types[expr.id]
+        return bool(type_.HasField("map_type") or type_.HasField("message_type"))
 
     def _list(self, expr: Any) -> Range:
         cost, values = _LIST_COST, None
@@ -171,15 +173,12 @@ class _Estimate:
         """Return the loop's variables. A single one is a list's item or a map's key."""
         over = loop.iter_range
         entries = self._find_entries(over)
-        type_ = self._types.get(over.id)
-        (schema,) = self._path(over) or (None,)
-        if entries is not None:
-            is_map = entries.is_map
-        elif schema is not None and schema.get("type") in ("array", "object"):
-            is_map = schema["type"] == "object"
-        else:
-            is_map = type_ is not None and type_.HasField("map_type")
-        key = _Variable(self._below(over, _KEYS) if is_map else (None,), entries and entries.keys)
+        is_map = (
+            not self._types[over.id].HasField("list_type") if entries is None else entries.is_map
+        )
+        key = _Variable(
+            self._below(over, _KEYS if is_map else "@indices"), entries and entries.keys
+        )
         item = _Variable(
             self._below(over, _VALUES if is_map else _ITEMS), entries and entries.values
         )
@@ -189,8 +188,6 @@ class _Estimate:
 
     def _call(self, expr: Any) -> Range:
         call = expr.call_expr
-        if call.function == "_[?_]" and call.args[0].ident_expr.name == self._old_list:
-            return self._ident(expr)  # a plain variable in the original
         costs = [self.cost(arg) for arg in call.args]
         target = None
         before = NOTHING
@@ -214,26 +211,19 @@ class _Estimate:
             cost, result = call_cost(Call(call.function, overload, target, args))
             own = _union(own, cost)
             size = size if result is None else _union(size, result)
+            if overload in _INDEXED:
+                size = self._index(expr, call.args[0], _INDEXED[overload])
+            size = size or self._find_size(expr)
         if call.function == "_+_":
             self._join_entries(expr, *call.args)
-        if call.function == "_[_]":
-            size = self._index(expr, call.args[0])
-        if call.function in _MAKE_SCALARS and self._is_dynamic(expr):
-            size = ONE
         if size is not None:
             self._sizes[expr.id] = size
         for cost in costs:
             before = before.plus(cost)
         return before.plus(own or ONE)
 
-    def _is_dynamic(self, expr: Any) -> bool:
-        type_ = self._types.get(expr.id)
-        return type_ is None or not type_.ListFields()
-
-    def _index(self, expr: Any, container: Any) -> Range | None:
-        type_ = self._types.get(container.id)
-        is_map = type_ is not None and type_.HasField("map_type")
-        self._paths[expr.id] = self._below(container, _VALUES if is_map else _ITEMS)
+    def _index(self, expr: Any, container: Any, step: str) -> Range | None:
+        self._paths[expr.id] = self._below(container, step)
         entries = self._find_entries(container)
         return None if entries is None else entries.values
 
@@ -254,7 +244,7 @@ class _Estimate:
     def _below(self, expr: Any, step: str) -> _Path:
         path = self._path(expr)
         if not path:
-            return (self._schema,)
+            return (self._in_results,)
         return (None if path[0] is None else _member(path[0], step),)
 
     def _operand(self, expr: Any) -> Operand:
@@ -366,13 +356,13 @@ def _is_scalar(type_: Any) -> bool:
 def _member(schema: Obj, step: str) -> Obj | None:
     """Return the schema of a member, or None."""
     extra = schema.get("additionalProperties")
-    if step == _ITEMS:
+    if step in (_ITEMS, _VALUES):
         found = schema.get("items", extra)
-    elif step in (_VALUES, _KEYS):
-        found = extra if step == _VALUES or not isinstance(extra, dict) else _KEY
+    elif step == _KEYS:
+        found = schema.get("propertyNames", _KEY) if isinstance(extra, dict) else None
     elif isinstance(extra, dict):
-        return None
+        found = schema.get("unevaluatedProperties")  # only the attributes of a device have it
     else:
-        properties = schema.get("properties") or {}
-        found = next((inner for name, inner in properties.items() if step in spellings(name)), None)
+        named = properties_of(schema).items()
+        found = next((inner for name, inner in named if step in spellings(name)[:1]), None)
     return found if isinstance(found, dict) else None

@@ -14,7 +14,18 @@ from k8slite.api.cel.names import usual_spelling
 from k8slite.api.cel.runtime_cost import CALL_COSTS, comparison_cost
 from k8slite.api.cel.strings import as_text
 from k8slite.api.cel.syntax import RESULT, children
-from k8slite.api.cel.values import NO_OVERLOAD, NONE, TYPES, Optional, Uint, equal, is_less
+from k8slite.api.cel.values import (
+    NO_OVERLOAD,
+    NONE,
+    TYPES,
+    Opaque,
+    Optional,
+    Uint,
+    WithDefault,
+    code_of,
+    equal,
+    is_less,
+)
 
 __all__ = ["Compiled", "compile_tree"]
 
@@ -27,13 +38,19 @@ _ABSENT: Final = object()
 _TYPE_NAMES: Final = {type_.name: type_ for type_ in TYPES.values()}
 _KEYS: Final = frozenset((str, int, Uint, bool, float))
 _COMPARISONS: Final[dict[str, Callable[[Any, Any], bool]]] = {
-    "_==_": equal,
     "_!=_": lambda left, right: not equal(left, right),
     "_<_": is_less,
     "_<=_": lambda left, right: is_less(left, right, True),
     "_>_": lambda left, right: is_less(right, left),
     "_>=_": lambda left, right: is_less(right, left, True),
 }
+_WRAPPERS: Final = {
+    f"google.protobuf.{name}Value": zero
+    for name, zero in (
+        ("Bool", False), ("Int32", 0), ("Int64", 0), ("UInt32", Uint()), ("UInt64", Uint()),
+        ("Float", 0.0), ("Double", 0.0), ("String", ""), ("Bytes", b""),
+    )
+}  # fmt: skip
 _CONVERSIONS: Final = frozenset(
     ("bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "type", "uint")
 )
@@ -76,9 +93,12 @@ class _Compiler:
             code = _call(expr, operands)
         elif expr.HasField("list_expr"):
             code = _list(operands, frozenset(expr.list_expr.optional_indices))
+        elif expr.struct_expr.message_name in _WRAPPERS:
+            zero = _WRAPPERS[expr.struct_expr.message_name]
+            code = operands[0] if operands else lambda _: zero
         else:
             code = _map(expr.struct_expr, operands)
-        return _free(code) if _is_constant(expr) else code
+        return _free(code) if is_constant(expr) else code
 
     def _comprehension(self, loop: Any, scope: _Scope) -> Code:
         over, initial = self.node(loop.iter_range, scope), self.node(loop.accu_init, scope)
@@ -92,7 +112,10 @@ class _Compiler:
 
         def run(account: Account) -> Any:
             pairs, slots = _pairs(over(account), has_two), account.slots
-            slots[total] = initial(account)
+            try:
+                slots[total] = initial(account)
+            except ValueError as error:  # `cel.bind` fails only if its variable is used
+                slots[total] = _Failed(error)
             for slots[first], slots[second] in pairs:
                 if goes_on(account) is False:
                     break
@@ -112,7 +135,7 @@ def _pairs(found: Any, has_two: bool) -> Iterable[tuple[Any, Any]]:
 
     A single one is a list's item or a map's key.
     """
-    if type(found) is dict:
+    if isinstance(found, dict):
         return found.items()
     if not isinstance(found, list):
         raise ValueError(NO_OVERLOAD)
@@ -126,11 +149,11 @@ def _constant(constant: Any) -> Any:
     return Uint(value) if field.name == "uint64_value" else value
 
 
-def _is_constant(expr: Any) -> bool:
+def is_constant(expr: Any) -> bool:
     """Return whether Kubernetes computes the value when it compiles the expression."""
     is_folded = expr.HasField("list_expr") or expr.HasField("struct_expr")
     if is_folded or expr.call_expr.function in _CONVERSIONS:
-        return all(map(_is_constant, children(expr)))
+        return all(map(is_constant, children(expr)))
     return bool(expr.HasField("const_expr"))
 
 
@@ -181,7 +204,9 @@ def _find(container: Any, key: Any) -> Any:
         if type(key) not in _KEYS:
             raise ValueError(NO_OVERLOAD)
         return container.get(key, _ABSENT)
-    if type(key) is str:
+    if type(container) is WithDefault:
+        return container.get(key, {}) if type(key) is str else _ABSENT
+    if type(key) is str and not isinstance(container, list):
         return _ABSENT
     if not isinstance(container, list) or type(key) not in (int, Uint, float) or key % 1:
         raise ValueError(NO_OVERLOAD)
@@ -203,7 +228,7 @@ def _member(container: Any, key: Any) -> Any:
     found = _find(container, key)
     if found is not _ABSENT:
         return found
-    is_index = isinstance(container, list) and type(key) is not str
+    is_index = isinstance(container, list)
     raise ValueError(f"{'index out of bounds' if is_index else 'no such key'}: {as_text(key)}")
 
 
@@ -265,14 +290,23 @@ def _call(expr: Any, operands: list[Code]) -> Code:
             return _alternative(operands[0], operands[1], unwraps=name == "orValue")
         case "_+_" if args[0].ident_expr.name == RESULT and args[1].HasField("list_expr"):
             return _applied(list.__iadd__, None, operands)  # in place, or `map` would be quadratic
+        case "_==_":
+            return _applied(_equals, comparison_cost, operands)
         case "cel.@mapInsert":
             return _applied(_inserted, None, operands)
-        case "@in" if _is_constant(args[1]):
+        case "@in" if is_constant(args[1]):
             return _applied(function(name), lambda *_: 0, operands)
     if name in _COMPARISONS:
         return _applied(_COMPARISONS[name], comparison_cost, operands)
     own = f".{name}" if call.HasField("target") else name
     return _applied(function(own), CALL_COSTS.get(name), operands)
+
+
+def _equals(left: Any, right: Any) -> bool:
+    """Compute `==`, which fails between one of Kubernetes' types and another type except null."""
+    if type(left) is Opaque and right is not None and code_of(right) != left.code:
+        raise ValueError(NO_OVERLOAD)
+    return equal(left, right)
 
 
 def _applied(
@@ -341,7 +375,9 @@ def _not_strictly_false(operand: Code) -> Code:
 
 def _alternative(first: Code, second: Code, *, unwraps: bool) -> Code:
     def run(account: Account) -> Any:
-        value = _optional(first(account))
+        value = first(account)
+        if type(value) is not Optional:
+            return value
         if not value.present:
             return second(account)
         return value.value if unwraps else value

@@ -2,61 +2,25 @@
 
 from __future__ import annotations
 
-import base64
-import binascii
-import re
 from collections.abc import Callable
 from typing import Any
-from urllib.parse import urlsplit
 
 from k8slite.api.cel.values import NONE, Opaque, Optional
-from k8slite.api.meta import parse_time
+from k8slite.api.custom.formats import has_format
 from k8slite.api.values import names
 
 __all__ = ["FUNCTIONS"]
 
 _Check = Callable[[str], list[str]]
-_UUID = re.compile(
-    r"[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}", re.IGNORECASE
-)
 
 
 def _prefix(check: _Check) -> _Check:
     """Adapt a name validator to name prefixes, which may end with a dash."""
-    return lambda text: check(f"{text[:-1]}a" if text.endswith("-") else text)
+    return lambda text: check(names.as_prefix(text))
 
 
-def _uri(text: str) -> list[str]:
-    try:
-        parts = urlsplit(text)
-    except ValueError as error:
-        return [str(error)]
-    good = text.startswith("/") or (parts.scheme and (parts.netloc or parts.path.startswith("/")))
-    return [] if good else [f'parse "{text}": invalid URI for request']
-
-
-def _base64(text: str) -> list[str]:
-    try:
-        base64.b64decode(text, validate=True)
-    except (binascii.Error, ValueError):
-        return ["invalid base64"]
-    return []
-
-
-def _date(text: str) -> list[str]:
-    return _time(f"{text}T00:00:00Z", "invalid date")
-
-
-def _date_time(text: str) -> list[str]:
-    return _time(text, "invalid datetime")
-
-
-def _time(text: str, complaint: str) -> list[str]:
-    try:
-        parse_time(text)
-    except ValueError:
-        return [complaint]
-    return []
+def _schema_format(form: str, complaint: str) -> _Check:
+    return lambda text: [] if has_format(form, text) else [complaint]
 
 
 _FORMATS: dict[str, _Check] = {
@@ -68,11 +32,11 @@ _FORMATS: dict[str, _Check] = {
     "dns1123SubdomainPrefix": _prefix(names.check_dns_subdomain),
     "dns1035LabelPrefix": _prefix(names.check_dns_1035_label),
     "labelValue": names.check_label_value,
-    "uri": _uri,
-    "uuid": lambda text: [] if _UUID.fullmatch(text) else ["does not match the UUID format"],
-    "byte": _base64,
-    "date": _date,
-    "datetime": _date_time,
+    "uri": _schema_format("uri", "invalid URI for request"),
+    "uuid": _schema_format("uuid", "does not match the UUID format"),
+    "byte": _schema_format("byte", "invalid base64"),
+    "date": _schema_format("date", "invalid date"),
+    "datetime": _schema_format("datetime", "invalid datetime"),
 }
 
 

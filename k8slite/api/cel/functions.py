@@ -16,6 +16,7 @@ from k8slite.api.cel import (
     addresses,
     authorizer,
     formats,
+    formatting,
     lists,
     quantities,
     standard,
@@ -32,6 +33,7 @@ Row = tuple[str, str, str, Callable[..., Any]]
 
 KUBERNETES: Final[tuple[Row, ...]] = (
     *strings.FUNCTIONS,
+    *formatting.FUNCTIONS,
     *lists.FUNCTIONS,
     *urls.FUNCTIONS,
     *quantities.FUNCTIONS,

@@ -7,9 +7,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import count
 
 from k8slite.api.cel.issues import TOO_DEEP, InvalidExpression
-from k8slite.api.cel.static_types import DYN, ERROR, NULL, Overload, Type, type_variable
+from k8slite.api.cel.static_types import ANY, DYN, ERROR, NULL, Overload, Type, type_variable
 
 TYPE_DEPTH_MAX = 100
+DYNAMIC = (DYN, ANY, ERROR)
 _NULLABLE = frozenset(("object", "timestamp", "duration", "optional_type"))
 
 
@@ -89,7 +90,7 @@ class Inference:
             fits = self._unify(wanted, given, depth)
             self._bind(declared, given)
             return fits
-        if given in (DYN, ERROR) or wanted in (DYN, ERROR) or given.kind == wanted.kind == "type":
+        if given in DYNAMIC or wanted in DYNAMIC or given.kind == wanted.kind == "type":
             return True
         if (given.kind, given.label) != (wanted.kind, wanted.label):
             return NULL in (given, wanted) and bool({given.kind, wanted.kind} & _NULLABLE)
@@ -111,8 +112,8 @@ class Inference:
     def _generality(self, one: Type, other: Type, depth: int) -> int:
         """Return 1 if `one` is more general, -1 if it is less general anywhere, and otherwise 0."""
         one, other = self._follow(one, depth), self._follow(other, depth)
-        if DYN in (one, other):
-            return (one == DYN) - (other == DYN)
+        if one in (DYN, ANY) or other in (DYN, ANY):
+            return (one in (DYN, ANY)) - (other in (DYN, ANY))
         if other == NULL:
             return int(one.kind in _NULLABLE)
         if one.kind != other.kind or one.kind == "type":

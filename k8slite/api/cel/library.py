@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+from collections import ChainMap
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto as Field
 
 from k8slite.api.cel import static_types as t
-from k8slite.api.cel.checker import Declarations, Message, check_types
+from k8slite.api.cel.checker import Declarations, check_types
 from k8slite.api.cel.parser import parse
 from k8slite.api.cel.signatures import signatures
-from k8slite.api.cel.static_types import DYN, Type
+from k8slite.api.cel.static_types import DYN, Message, Type
 from k8slite.api.cel.syntax import pack
 from k8slite.api.cel.values import OPAQUE_NAMES
 
@@ -42,7 +43,7 @@ _MESSAGES = {
     "google.protobuf.Value": Message(DYN, _JSON_VALUE),
     "google.protobuf.ListValue": Message(_LIST, {"values": _LIST}),
     "google.protobuf.Struct": Message(_JSON_OBJECT, {"fields": _JSON_OBJECT}),
-    **{f"google.protobuf.{n}Value": Message(DYN, {"value": v}) for n, v in _WRAPPERS.items()},
+    **{f"google.protobuf.{n}Value": Message(v, {"value": v}) for n, v in _WRAPPERS.items()},
     **{name: Message(t.object_type(name), {}) for name in OPAQUE_NAMES.values()},
 }
 _NAMED_TYPES = (
@@ -61,6 +62,8 @@ class Expression(NamedTuple):
 
     tree: Any
     result: Type
+    types: Mapping[int, Type]
+    """By the id of each node."""
 
     def serialize(self) -> bytes:
         """Encode the tree for `syntax.unpack`."""
@@ -72,13 +75,24 @@ class Expression(NamedTuple):
 
 class Environment(NamedTuple):
     declared: Declarations
+    has_bind: bool = False
+    """Whether the macro `cel.bind` is available."""
+
+    def extended(
+        self, variables: dict[str, Type], messages: dict[str, Message] | None = None
+    ) -> Environment:
+        """Return an environment with more variables and object types."""
+        declared = self.declared._replace(
+            variables=ChainMap(variables, self.declared.variables),  # type: ignore[arg-type]
+            messages=ChainMap(messages or {}, self.declared.messages),  # type: ignore[arg-type]
+        )
+        return self._replace(declared=declared)
 
     def compile(self, expression: str, disable_check: bool = False) -> Expression:
         """Parse and type-check an expression. Raises InvalidExpression, a RuntimeError."""
-        parsed = parse(expression)
-        if disable_check:
-            return Expression(parsed, DYN)
-        return Expression(*check_types(expression, parsed, self.declared))
+        tree = parse(expression, has_bind=self.has_bind)
+        types = {} if disable_check else check_types(expression, tree, self.declared)
+        return Expression(tree, types.get(tree.expr.id, DYN), types)
 
 
 def new_environment(
@@ -90,11 +104,13 @@ def new_environment(
 ) -> Environment:
     """Create an environment with dynamically typed `variables` and statically `typed` ones.
 
-    `patches` adds the functions for creating patches, and `messages` is a FileDescriptorProto of
-    further types.
+    `patches` adds the functions for creating patches, and `messages` has further types: by name,
+    or as a FileDescriptorProto.
     """
     known = dict(_MESSAGES)
-    if messages is not None:
+    if isinstance(messages, dict):
+        known |= messages
+    elif messages is not None:
         _declare(known, messages.package, messages.message_type)
     names = {name: t.type_of(message.type) for name, message in known.items()}
     names |= {**_CONSTANTS, **dict.fromkeys(variables, DYN), **(typed or {})}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from k8slite.api.cel.type_table import has_type, properties_of
 from k8slite.api.meta import Obj
 
 __all__ = ["MOST", "RULE_COST_MAX", "SCHEMA_COST_MAX", "cardinality", "max_elements"]
@@ -11,6 +12,8 @@ MOST = 2**64 - 1
 RULE_COST_MAX = 10_000_000
 SCHEMA_COST_MAX = 100_000_000
 REQUEST_BYTES_MAX = 3 * 1024 * 1024
+SIZE = "size"
+"""A key by which a built-in schema states the result of `max_elements`."""
 _STRINGS = {"date": (12, 12), "date-time": (21, 32), "duration": (3, 32)}
 """The minimum and maximum number of bytes in JSON, by format."""
 _LEAST_BYTES = {"string": 2, "boolean": 4, "integer": 1, "number": 1, "array": 2, "object": 2}
@@ -18,8 +21,10 @@ _LEAST_BYTES = {"string": 2, "boolean": 4, "integer": 1, "number": 1, "array": 2
 
 def max_elements(schema: Obj) -> int:
     """Return the maximum number of bytes, list items or map entries, or 0 for other types."""
+    if SIZE in schema:
+        return int(schema[SIZE])
     if schema.get("x-kubernetes-int-or-string"):
-        return REQUEST_BYTES_MAX - 2
+        return _text_size({"maxLength": schema.get("maxLength")})
     match schema.get("type"):
         case "string":
             return _text_size(schema)
@@ -53,10 +58,10 @@ def _least_bytes(schema: Obj) -> int:
     if schema.get("type") == "string" and schema.get("format") in _STRINGS:
         return _STRINGS[schema["format"]][0]
     least = _LEAST_BYTES.get(schema.get("type", ""), 1)
-    properties = schema.get("properties") or {}
-    for name in schema.get("required") or ():
+    properties = properties_of(schema)
+    for name in set(schema.get("required") or ()):
         inner = properties.get(name)
-        if isinstance(inner, dict) and "default" not in inner:
+        if isinstance(inner, dict) and inner.get("default") is None and has_type(inner):
             least += len(name) + _least_bytes(inner) + 4
     return least
 

@@ -22,12 +22,17 @@ class MacroError(Exception):
         self.issue = Issue(node.position, text)
 
 
-def expand(position: int, target: Node | None, name: str, args: list[Node]) -> Node:
+def expand(
+    position: int, target: Node | None, name: str, args: list[Node], *, has_bind: bool = False
+) -> Node:
     """Return the expansion of a macro, or a plain call for other names. Raises MacroError."""
     if target is None:
         if name == "has" and len(args) == 1:
             return _has(position, args[0])
         return call(position, name, *args)
+    if has_bind and (target.fields, name, len(args)) == ({"name": "cel"}, "bind", 3):
+        _check_variables("cel.bind", args[:1])
+        return _Macro(position, target, []).bind(*args)
     if (name, len(args)) not in _MACROS:
         return method(position, target, name, *args)
     count, expansion = _MACROS[name, len(args)]
@@ -101,7 +106,7 @@ class _Macro:
         items = Node("ident_expr", self._at, name=_SORT_INPUT)
         keys = _Macro(self._at, items, self._variables).map(key)
         ordered = method(self._at, items, "@sortByAssociatedKeys", keys)
-        return self._bind(items, self._target, ordered)
+        return self.bind(items, self._target, ordered)
 
     def opt_map(self, value: Node) -> Node:
         return self._if_present(call(self._at, "optional.of", self._with_value(value)))
@@ -110,7 +115,7 @@ class _Macro:
         return self._if_present(self._with_value(optional))
 
     def _with_value(self, body: Node) -> Node:
-        return self._bind(self._variables[0], method(self._at, self._target, "value"), body)
+        return self.bind(self._variables[0], method(self._at, self._target, "value"), body)
 
     def _if_present(self, then: Node) -> Node:
         is_present = method(self._at, self._target, "hasValue")
@@ -138,7 +143,7 @@ class _Macro:
             result=result or self._result,
         )
 
-    def _bind(self, variable: Node, value: Node, body: Node) -> Node:
+    def bind(self, variable: Node, value: Node, body: Node) -> Node:
         """Define a variable for `body`, as the accumulator of a loop without iterations."""
         return Node(
             "comprehension_expr",
@@ -159,6 +164,7 @@ _MACROS: dict[tuple[str, int], tuple[int, Callable[..., Node]]] = {
     ("exists", 2): (1, _Macro.exists),
     ("exists", 3): (2, _Macro.exists),
     ("exists_one", 2): (1, _Macro.exists_one),
+    ("exists_one", 3): (2, _Macro.exists_one),
     ("existsOne", 3): (2, _Macro.exists_one),
     ("map", 2): (1, _Macro.map),
     ("map", 3): (1, _Macro.map),

@@ -17,7 +17,8 @@ from k8slite.api.cel.macros import MacroError, expand
 from k8slite.api.cel.names import RESERVED
 
 LENGTH_MAX = 100_000
-DEPTH_MAX = 32
+DEPTH_MAX = 50
+"""For brackets and chained conditionals. Each level takes up to 14 frames of the stack."""
 
 _PRECEDENCE = {
     "||": 1,
@@ -34,19 +35,19 @@ _STARTS = frozenset((*"[{(.-!", *_LITERALS, "IDENTIFIER"))
 _ORDER_IN_ERRORS = (EOF, *"[]{}().,-!?:", *_LITERALS, *_FIELDS)
 
 
-def parse(source: str) -> Any:
-    """Return the ParsedExpr of an expression, with macros expanded. Raises InvalidExpression."""
+def parse(source: str, *, has_bind: bool = False) -> Any:
+    """Return the tree of an expression, with macros expanded. Raises InvalidExpression."""
     if len(source) > LENGTH_MAX:
         sizes = f"input size: {len(source)}, limit: {LENGTH_MAX}"
         raise InvalidExpression(f"expression size exceeds codepoint limit. {sizes}")
     if re.search("[\ud800-\udfff]", source):
         raise InvalidExpression("the expression is not valid UTF-8")
-    return parsed_tree(_Parser(source).parse())
+    return parsed_tree(_Parser(source, has_bind).parse())
 
 
 class _Parser:
-    def __init__(self, source: str) -> None:
-        self._source = source
+    def __init__(self, source: str, has_bind: bool) -> None:
+        self._source, self._has_bind = source, has_bind
         self._tokens, self._issues = tokenize(source)
         self._index = 0
         self._ends: list[tuple[str, ...]] = []
@@ -83,7 +84,7 @@ class _Parser:
                 while operator := self._accept(kind):
                     operators.append(operator)
                     operands.append(self._binary(precedence))
-                node = self._nest(_balanced(operands, operators), *operands)
+                node = _balanced(operands, operators)
             else:
                 function = "@in" if kind == "in" else f"_{kind}_"
                 node = self._operation(self._take(), function, node, self._binary(precedence))
@@ -101,18 +102,11 @@ class _Parser:
         cancels_out = (self._index - start) % 2 == 0
         operand = self._member()
         if cancels_out:
-            return self._nest(operand, operand)
+            return operand
         return self._operation(first, f"{first.kind}_", operand)
 
     def _operation(self, operator: Token, function: str, *operands: Node) -> Node:
-        return self._nest(call(operator.position, function, *operands), *operands)
-
-    def _nest(self, node: Node, *parts: Node) -> Node:
-        """Record that a node is one level above its parts in the source."""
-        node.depth = 1 + max((part.depth for part in parts), default=0)
-        if node.depth > DEPTH_MAX:
-            self._too_deep(node.position)
-        return node
+        return call(operator.position, function, *operands)
 
     # --- fields, indexes and calls --------------------------------------------------------------
 
@@ -137,8 +131,7 @@ class _Parser:
             self._no_alternative(dot)
         if self._peek().kind == "IDENTIFIER" and self._peek(1).kind == "(":
             return self._call(operand, self._take().text)
-        selection = Node("select_expr", dot.position, operand=operand, field=self._field())
-        return self._nest(selection, operand)
+        return Node("select_expr", dot.position, operand=operand, field=self._field())
 
     def _field(self) -> str:
         self._require(_FIELDS)
@@ -153,11 +146,10 @@ class _Parser:
                 args.append(self._expression(",", ")"))
         self._close(")")
         try:
-            node = expand(position, target, name, args)
+            return expand(position, target, name, args, has_bind=self._has_bind)
         except MacroError as error:
             self._issues.append(error.issue)
-            node = call(error.issue.position, name)
-        return self._nest(node, *args, *([target] if target else []))
+            return call(error.issue.position, name)
 
     # --- names and literals ---------------------------------------------------------------------
 
@@ -214,24 +206,20 @@ class _Parser:
             elements.append(self._expression(",", "]"))
             if is_optional:
                 optional.append(index)
-        node = Node("list_expr", position, elements=elements, optional_indices=optional)
-        return self._nest(node, *elements)
+        return Node("list_expr", position, elements=elements, optional_indices=optional)
 
     def _struct(self, position: int, type_name: str) -> Node:
         """Parse the braces of an object, or of a map if `type_name` is empty."""
-        entries, parts = [], []
+        entries = []
         for is_optional in self._items(_FIELDS if type_name else _STARTS, "}"):
             fields: dict[str, object] = {"optional_entry": is_optional}
             if type_name:
                 fields["field_key"] = self._field()
             else:
-                fields["map_key"] = key = self._expression(":")
-                parts.append(key)
+                fields["map_key"] = self._expression(":")
             colon = self._expect(":", _STARTS)
-            parts.append(self._expression(",", "}"))
-            entries.append(Node(ENTRY, colon.position, value=parts[-1], **fields))
-        node = Node("struct_expr", position, message_name=type_name, entries=entries)
-        return self._nest(node, *parts)
+            entries.append(Node(ENTRY, colon.position, value=self._expression(",", "}"), **fields))
+        return Node("struct_expr", position, message_name=type_name, entries=entries)
 
     def _items(self, starts: Collection[str], closing: str) -> Iterator[bool]:
         """Consume brackets and commas. Yield before each item whether it is marked with `?`."""

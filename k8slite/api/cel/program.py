@@ -59,18 +59,20 @@ class Undecided(EvaluationError):
 class Program:
     """A compiled expression."""
 
-    __slots__ = ("_compiled", "_shapes", "source", "variables")
+    __slots__ = ("_compiled", "_shapes", "names", "source", "variables")
 
     def __init__(self, source: str, tree: Any, shapes: bytes = b"") -> None:
         """Compile a syntax tree that has already been type-checked."""
         from k8slite.api.cel.evaluator import compile_tree
-        from k8slite.api.cel.syntax import members, positions
+        from k8slite.api.cel.syntax import members, nodes, positions
 
         at = positions(tree)
         self.variables = {
             name: at.get(node.id, 0) for name, node in members(tree.expr, "variables")
         }
         """The variables of a policy that it uses, with their positions in the source."""
+        self.names = frozenset(node.ident_expr.name for node in nodes(tree.expr))
+        """The identifiers in the expression."""
         self.source = source
         self._compiled = compile_tree(tree.expr)
         self._shapes = {"fields": orjson.loads(shapes)} if shapes else {}
@@ -116,17 +118,20 @@ def compile_expression(
 
 def check(env: Any, source: str, result: str = ANY) -> tuple[Any, Any]:
     """Return the checked tree of an expression, and the type of its result. Raises CompileError."""
-    from k8slite.api.cel.syntax import unpack
-
-    try:
-        expression = env.compile(source)
-        tree = unpack(expression.serialize())
-    except RuntimeError as error:
-        raise CompileError(f"compilation failed: {error}") from None
+    expression = compiled(env, source)
     if result in _ALLOWED and expression.return_type().name() not in _ALLOWED[result]:
         raise CompileError(_MUST[result])
-    _check_literals(source, tree)
-    return tree, expression.return_type()
+    return expression.tree, expression.return_type()
+
+
+def compiled(env: Any, source: str) -> Any:
+    """Parse and type-check an expression, and return it as an Expression. Raises CompileError."""
+    try:
+        expression = env.compile(source)
+    except RuntimeError as error:
+        raise CompileError(f"compilation failed: {error}") from None
+    _check_literals(source, expression.tree)
+    return expression
 
 
 def _check_literals(source: str, tree: Any) -> None:

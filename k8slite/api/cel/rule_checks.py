@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 from k8slite.api.cel.limits import MOST, RULE_COST_MAX, SCHEMA_COST_MAX, cardinality
 from k8slite.api.cel.program import CompileError
-from k8slite.api.cel.rules import has_rules, names_old, with_optional_old
+from k8slite.api.cel.rules import has_rules, names_old
+from k8slite.api.cel.type_table import has_type
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError, forbidden_field, invalid_value
 
@@ -26,7 +27,10 @@ def validate_rules(schema: Obj, path: str) -> Iterator[FieldError]:
         return
     from k8slite.api.cel.schema_types import SchemaTypes, places_with_rules, with_root
 
-    places = list(places_with_rules(with_root(schema), path, root=True))
+    places = [
+        (with_root(place) if place is schema else place, where)
+        for place, where in places_with_rules(schema, path)
+    ]
     types = SchemaTypes([place for place, _ in places])
     counts = dict(_cardinalities(schema, path, 1))
     lists = dict(_uncorrelated(schema, path, ""))
@@ -54,7 +58,8 @@ class _Total:
 
     def add(self, at: str, cost: int) -> None:
         self.cost += cost
-        self._of.append((cost, at))
+        if cost >= SCHEMA_COST_MAX // 100:
+            self._of.append((cost, at))
 
     def most_expensive(self) -> list[str]:
         """Return the paths of the four most expensive rules."""
@@ -110,6 +115,11 @@ def _validate_place(
 ) -> Iterator[FieldError]:
     from k8slite.api.cel.cost import rule_cost
 
+    if not has_type(schema):
+        detail = "rule declared on schema that does not support validation rules"
+        rules = schema["x-kubernetes-validations"]
+        yield invalid_value(f"{path}.x-kubernetes-validations", [*map(_shown, rules)], detail)
+        return
     for i, rule in enumerate(schema["x-kubernetes-validations"]):
         at = f"{path}.x-kubernetes-validations[{i}]"
         if not (rule.get("rule") or "").strip():
@@ -123,21 +133,18 @@ def _validate_place(
                 continue
             optional = bool(rule.get("optionalOldSelf"))
             try:
-                checked = types.check(
-                    schema, with_optional_old(rule, source), optional_old=optional
-                )
-                if checked.result not in (result, "DYN"):
+                checked = types.check(schema, source, optional_old=optional)
+                if checked.result != result:
                     raise CompileError(word)
             except CompileError as error:
                 yield invalid_value(f"{at}.{key}", _shown(rule), str(error))
-                continue
-            cost = min(rule_cost(checked, schema) * cardinality(schema, times), MOST)
+                break
+            runs = cardinality(schema, times) if key == "rule" else 1
+            cost = min(rule_cost(checked, schema) * runs, MOST)
             if cost > RULE_COST_MAX:
-                yield forbidden_field(
-                    f"{at}.{key}", _too_expensive(f"estimated {key} cost", cost, RULE_COST_MAX)
-                )
-            if key == "rule":
-                total.add(f"{at}.rule", cost)
+                detail = _too_expensive(f"estimated {key} cost", cost, RULE_COST_MAX)
+                yield forbidden_field(f"{at}.{key}", detail)._replace(bad_value=_shown(rule))
+            total.add(f"{at}.{key}", cost)
 
 
 def _too_expensive(subject: str, cost: int, limit: int) -> str:

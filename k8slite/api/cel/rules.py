@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import base64
 import binascii
-import re
+from collections.abc import Callable
 from typing import Any
 
 import orjson
@@ -24,6 +24,7 @@ from k8slite.api.cel.program import (
     compile_expression,
 )
 from k8slite.api.cel.times import parse_timestamp
+from k8slite.api.cel.type_table import has_type, properties_of
 from k8slite.api.cel.values import NONE, Duration, Optional, Unordered
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
@@ -55,15 +56,18 @@ OUT_OF_BUDGET = (
     "validation failed due to running out of cost budget, no further validation rules will be run"
 )
 VARIABLES = ("self", "oldSelf")
-_OLD = re.compile(r"\boldSelf\b")
+_HIDDEN = "\0"
+"""Starts the keys of fields that equality compares, but that a rule cannot select."""
 
 
 def names_old(source: str) -> bool:
     """Return whether the expression uses the old value."""
-    return _OLD.search(source) is not None
+    try:
+        return "oldSelf" in source and "oldSelf" in compile_expression(source, VARIABLES).names
+    except CompileError:
+        return True
 
 
-_OPTIONAL = "oldSelf[?0]"
 _REASONS = {
     "FieldValueForbidden": FORBIDDEN,
     "FieldValueRequired": REQUIRED,
@@ -83,25 +87,33 @@ def has_rules(schema: Any) -> bool:
 
 
 def with_optional_old(rule: Obj, source: str) -> str:
-    """Rewrite a rule for the type checker, which treats an optional `oldSelf` as a list."""
-    return _OLD.sub(_OPTIONAL, source) if rule.get("optionalOldSelf") else source
+    """Return the source unchanged. The type checker needs no rewrite for an optional `oldSelf`."""
+    return source
 
 
-def check_rules(schema: Obj, obj: Obj, old: Obj | None) -> list[FieldError]:
+def check_rules(
+    schema: Obj, obj: Obj, old: Obj | None, warn: Callable[[str], object] | None = None
+) -> list[FieldError]:
     """Evaluate the CEL rules of a structurally valid object, and return the errors.
 
-    `old` is the object that an update replaces.
+    `old` is the object that an update replaces. Failed rules of unchanged values go to `warn`.
     """
     walk = _Walk()
     walk.check(schema, obj, old, "", root=True)
+    for error in walk.ratcheted:
+        if warn is not None:
+            warn(error.message())
     return walk.errors
 
 
 def check_default(schema: Obj, path: str) -> list[FieldError]:
-    """Return the errors of a schema's own default."""
-    walk = _Walk()
-    walk.check(schema, schema["default"], None, path)
-    return walk.errors
+    """Return the errors of a schema's own default, as an unchanged value and as a new one."""
+    for old in (schema["default"], None):
+        walk = _Walk()
+        walk.check(schema, schema["default"], old, path)
+        if walk.errors or walk.ratcheted:
+            return walk.errors + walk.ratcheted
+    return []
 
 
 class _Walk:
@@ -109,6 +121,11 @@ class _Walk:
 
     def __init__(self) -> None:
         self.errors: list[FieldError] = []
+        self.ratcheted: list[FieldError] = []
+        """Failed rules that do not reject an update, because their value is unchanged."""
+        self._changes: list[tuple[Obj, Any, Any]] = []
+        """The schema, value and old value of what is being checked, and of its ancestors."""
+        self._same: dict[tuple[int, int], bool] = {}
         self._left = OBJECT_COST_MAX
         self._known: dict[int, bool] = {}
 
@@ -134,6 +151,7 @@ class _Walk:
         """Evaluate the rules for a value and its children. `old` is its previous value, or None."""
         if value is None or self._left <= 0:
             return
+        self._changes.append((schema, value, old))
         rules = schema.get("x-kubernetes-validations") or ()
         if rules:
             self._apply(rules, schema, value, old, path, root=root)
@@ -149,6 +167,25 @@ class _Walk:
         elif isinstance(value, list) and self._has_rules(schema.get("items")):
             for i, counterpart in enumerate(counterparts(schema, value, old)):
                 self.check(schema["items"], value[i], counterpart, f"{path}[{i}]")
+        self._changes.pop()
+
+    def _ratchets(self, rule: Obj, has_failed: bool, *, root: bool) -> bool:
+        """Return whether an update may keep the current value despite this rule's error."""
+        schema, value, old = self._changes[-1]
+        is_unchanged = self._is_unchanged()
+        if has_failed and is_unchanged:
+            return True
+        return (is_unchanged or value == old) and _is_invalid(rule, schema, root=root)
+
+    def _is_unchanged(self) -> bool:
+        """Compare the current value, or else its nearest ancestor that has an old value."""
+        for schema, value, old in reversed(self._changes):
+            if old is not None:
+                key = (id(value), id(old))
+                if key not in self._same:
+                    self._same[key] = is_same(schema, value, old)
+                return self._same[key]
+        return False
 
     def _apply(
         self, rules: Any, schema: Obj, value: Any, old: Any, path: str, *, root: bool
@@ -160,22 +197,22 @@ class _Walk:
                 return
             uses_old = names_old(rule["rule"])
             if rule.get("optionalOldSelf"):
-                variables["oldSelf"] = NONE if old is None else Optional(before)
+                variables["oldSelf"] = NONE if old is None else Optional(_ordered(before))
             elif uses_old and old is None:
                 continue
             else:
                 variables["oldSelf"] = before
-            if not uses_old and old is not None and is_same(schema, value, old):
-                continue  # ratcheting: the value is unchanged
-            error = self._one(rule, schema, value, variables, path)
+            error, has_failed = self._one(rule, schema, value, variables, path)
             if self._left < 0:
-                error = invalid_value(path or "<nil>", _type(schema), OUT_OF_BUDGET)
-            if error is not None:
-                self.errors.append(error)
+                self.errors.append(invalid_value(path or "<nil>", _type(schema), OUT_OF_BUDGET))
+            elif error is not None:
+                is_ratcheted = not uses_old and self._ratchets(rule, has_failed, root=root)
+                (self.ratcheted if is_ratcheted else self.errors).append(error)
 
     def _one(
         self, rule: Obj, schema: Obj, value: Any, variables: Obj, path: str
-    ) -> FieldError | None:
+    ) -> tuple[FieldError | None, bool]:
+        """Return a rule's error, and whether the rule was false rather than in error."""
         told = (rule.get("message") or "").strip() or f"failed rule: {rule['rule'].strip()}"
         shown = path or "<nil>"
         try:
@@ -195,14 +232,15 @@ class _Walk:
                 )
             else:
                 detail = f"{error} evaluating rule: {message}"
-            return invalid_value(shown, _type(schema), detail)
+            return invalid_value(shown, _type(schema), detail), False
         if good is True:
-            return None
+            return None, False
         if rule.get("messageExpression"):
             told = self._told(rule, variables) or told
         type_ = _REASONS.get(rule.get("reason", ""), INVALID)
         at = f"{path}{rule.get('fieldPath', '')}".removeprefix(".") or "<nil>"
-        return FieldError(type_, at, OMITTED if isinstance(value, dict | list) else value, told)
+        bad_value = OMITTED if isinstance(value, dict | list) else value
+        return FieldError(type_, at, bad_value, told), True
 
     def _told(self, rule: Obj, variables: Obj) -> str:
         try:
@@ -210,6 +248,26 @@ class _Walk:
         except (CompileError, EvaluationError):
             return ""
         return text.strip() if isinstance(text, str) and "\n" not in text.strip() else ""
+
+
+def _is_invalid(rule: Obj, schema: Obj, *, root: bool) -> bool:
+    """Return whether only an earlier release accepted a rule, whose errors then ratchet."""
+    from k8slite.api.cel.schema_types import SchemaTypes, with_root
+
+    place = with_root(schema) if root else schema
+    try:
+        return (
+            not has_type(place) or SchemaTypes([place]).check(place, rule["rule"]).result != "BOOL"
+        )
+    except CompileError:
+        return True
+
+
+def _ordered(value: Any) -> Any:
+    """Make the order of all lists matter, as it does upstream inside an optional `oldSelf`."""
+    if isinstance(value, dict):
+        return {key: _ordered(item) for key, item in value.items()}
+    return [*map(_ordered, value)] if isinstance(value, list) else value
 
 
 def _join(path: str, name: str) -> str:
@@ -241,30 +299,27 @@ def _identity(schema: Obj, item: Any) -> bytes:
 
 
 def is_same(schema: Any, new: Any, old: Any) -> bool:
-    """Compare two values, ignoring the order of lists of type map."""
-    if new == old:
-        return True
-    if (
-        not isinstance(schema, dict)
-        or type(new) is not type(old)
-        or not isinstance(new, (dict, list))
-        or len(new) != len(old)
-    ):
+    """Return whether a value counts as unchanged, ignoring the order of lists of type map.
+
+    As upstream, a value without a schema counts as changed, except inside other lists.
+    """
+    if not isinstance(schema, dict):
         return False
-    if isinstance(new, dict):
+    if isinstance(new, dict) and isinstance(old, dict):
         known, extra = schema.get("properties") or {}, schema.get("additionalProperties")
         return new.keys() == old.keys() and all(
             is_same(known.get(name, extra), item, old[name]) for name, item in new.items()
         )
-    return isinstance(new, list) and all(
-        item is not None and is_same(schema.get("items"), item, counterpart)
-        for item, counterpart in zip(new, counterparts(schema, new, old), strict=True)
-    )
+    is_keyed = schema.get("x-kubernetes-list-type") == "map"
+    if is_keyed and isinstance(new, list) and isinstance(old, list):
+        return len(new) == len(old) and all(
+            is_same(schema.get("items"), item, counterpart)
+            for item, counterpart in zip(new, counterparts(schema, new, old), strict=True)
+        )
+    return bool(new == old)
 
 
 # --- values -------------------------------------------------------------------------------------
-
-_ROOT = ("name", "generateName")
 
 
 def convert(schema: Obj, value: Any, *, root: bool = False) -> Any:
@@ -279,7 +334,7 @@ def convert(schema: Obj, value: Any, *, root: bool = False) -> Any:
         if schema.get("x-kubernetes-list-type") not in ("set", "map"):
             return found
         keys = schema.get("x-kubernetes-list-map-keys") or ()
-        return Unordered(found, tuple(spelt for key in keys for spelt in spellings(key)[-1:]))
+        return Unordered(found, tuple(map(_key, keys)))
     type_ = schema.get("type")
     if type_ == "number" and isinstance(value, int):
         return float(value)
@@ -291,26 +346,23 @@ def convert(schema: Obj, value: Any, *, root: bool = False) -> Any:
 
 
 def _convert_object(schema: Obj, value: Obj, *, root: bool) -> Obj:
-    known = schema.get("properties") or {}
-    extra = schema.get("additionalProperties")
+    known, extra = properties_of(schema, root=root), schema.get("additionalProperties")
+    if isinstance(extra, dict):
+        return {name: convert(extra, item) for name, item in value.items()}
+    if not known:
+        return value  # rules that k8slite 1.3 accepted can select these preserved fields
     converted: Obj = {}
-    if root or schema.get("x-kubernetes-embedded-resource"):
-        metadata = value.get("metadata") or {}
-        converted["metadata"] = {k: metadata[k] for k in _ROOT if k in metadata}
-        for key in ("apiVersion", "kind"):
-            if key in value:
-                converted[key] = value[key]
     for name, item in value.items():
-        if name in converted:
-            continue
-        if name in known:
-            if item is not None:  # null counts as absent
-                converted |= dict.fromkeys(spellings(name)[-1:], convert(known[name], item))
-        elif isinstance(extra, dict):
-            converted[name] = convert(extra, item)
-        elif schema.get("x-kubernetes-preserve-unknown-fields") and not known:
-            converted[name] = item
+        if name in known and item is not None:
+            converted[_key(name)] = convert(known[name], item)
+        else:
+            converted[_HIDDEN + name] = item
     return converted
+
+
+def _key(name: str) -> str:
+    """Return the key of a property in a converted object."""
+    return (spellings(name) or (_HIDDEN + name,))[-1]
 
 
 def _convert_string(format_: str, value: str) -> Any:

@@ -66,6 +66,20 @@ def _pairs(times: int) -> Callable[..., int]:
     return lambda left, right: 1 + times * _size(left) * _size(right)
 
 
+_NEW_LIST: Final = 11
+
+
+def _sorted(*lists: Any) -> int:
+    """Return the cost of comparing each item of the last list with all others."""
+    items = lists[-1]
+    has_texts = isinstance(items, list) and items and isinstance(items[0], _TEXTS)
+    return int(_size(items) ** 2 * (2.1 if has_texts else 2)) + _NEW_LIST
+
+
+def _selector(_: Any, text: Any) -> int:
+    return 10 + _read(text) + (_size(text) + 1) // 2 * 50
+
+
 CALL_COSTS: Final[dict[str, Callable[..., int]]] = {
     "_+_": _added,
     "@in": lambda _, found: len(found) if isinstance(found, list) else 1,
@@ -76,18 +90,19 @@ CALL_COSTS: Final[dict[str, Callable[..., int]]] = {
     **dict.fromkeys(("matches", "find", "findAll"), _searched),
     **dict.fromkeys(("isSorted", "sum", "max", "min", "indexOf", "lastIndexOf"), _traversed),
     **dict.fromkeys(("lowerAscii", "upperAscii", "substring", "trim", "format"), _read),
-    **dict.fromkeys(("url", "ip", "cidr", "isIP", "isCIDR", "ip.isCanonical"), _read),
+    **dict.fromkeys(("url", "ip", "cidr", "isIP", "isCIDR", "jsonpatch.escapeKey"), _read),
+    **dict.fromkeys(("fieldSelector", "labelSelector"), _selector),
     **dict.fromkeys(("quantity", "isQuantity", "semver", "isSemver", "strings.quote"), _read),
-    **dict.fromkeys(("replace", "split"), lambda text, *_: _tenth(2 * _size(text))),
+    **dict.fromkeys(
+        ("replace", "split", "ip.isCanonical"), lambda text, *_: _tenth(2 * _size(text))
+    ),
     "join": _joined,
     "validate": lambda _, text: _tenth(_size(text) + 1),
     "check": lambda *_: 350_000,  # so an expression can afford two checks of the authorizer
     "sets.contains": _pairs(1),
     "sets.intersects": _pairs(1),
     "sets.equivalent": _pairs(2),
-    "lists.range": lambda count: max(count, 0) if type(count) is int else 1,
-    **dict.fromkeys(
-        ("reverse", "flatten", "sort", "@sortByAssociatedKeys"), lambda x, *_: _size(x)
-    ),
-    "distinct": lambda items: _size(items) ** 2,
+    "lists.range": lambda count: _NEW_LIST + (max(count, 0) if type(count) is int else 0),
+    **dict.fromkeys(("reverse", "flatten"), lambda items, *_: _NEW_LIST + _size(items)),
+    **dict.fromkeys(("sort", "@sortByAssociatedKeys", "distinct"), _sorted),
 }

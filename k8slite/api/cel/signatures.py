@@ -76,7 +76,8 @@ def signatures(*, patches: bool) -> dict[tuple[str, int], list[Overload]]:
     complete = {name for name, _ in found} - {"string"}  # Kubernetes extends it to IPs and CIDRs
     for name, parameters, result, _ in KUBERNETES + PATCHES if patches else KUBERNETES:
         if name not in complete:
-            found.append((name, Overload(tuple(_LETTERS[p] for p in parameters), _LETTERS[result])))
+            types = tuple(_LETTERS[letter] for letter in parameters)
+            found.append((name, Overload(types, _LETTERS[result], parameters)))
     table: dict[tuple[str, int], list[Overload]] = {}
     for name, overload in found:
         table.setdefault((name, len(overload.parameters)), []).append(overload)
@@ -98,8 +99,8 @@ def _operators() -> _Signatures:
             yield name, Overload(pair, BOOL)
     yield "@in", Overload((_V, _LIST), BOOL, "in_list")
     yield "@in", Overload((_K, _MAP), BOOL)
-    yield "_[_]", Overload((_LIST, INT), _V)
-    yield "_[_]", Overload((_MAP, _K), _V)
+    yield "_[_]", Overload((_LIST, INT), _V, "index_list")
+    yield "_[_]", Overload((_MAP, _K), _V, "index_map")
 
 
 def _arithmetic() -> _Signatures:
@@ -178,5 +179,5 @@ def _collections() -> _Signatures:
         yield ".min", Overload((items,), each)
         yield ".max", Overload((items,), each)
         yield ".isSorted", Overload((items,), BOOL)
-        yield ".sort", Overload((items,), items)
-        yield ".@sortByAssociatedKeys", Overload((_LIST, items), _LIST)
+        yield ".sort", Overload((items,), items, each.kind)
+        yield ".@sortByAssociatedKeys", Overload((_LIST, items), _LIST, each.kind)

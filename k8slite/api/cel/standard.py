@@ -106,6 +106,12 @@ def _parser(name: str, pattern: str, convert: Callable[[str], Any]) -> Callable[
     return parse
 
 
+def _double(text: str) -> float:
+    if math.isinf(number := float(text)) and "inf" not in text.lower():
+        raise ValueError("out of range")
+    return number
+
+
 def _truncated(number: float) -> int:
     if not -(2.0**63) < number < 2.0**63:
         raise ValueError("integer overflow")
@@ -175,7 +181,7 @@ FUNCTIONS: tuple[_Row, ...] = (
     ("uint", "d", "u", _truncated_unsigned),
     ("uint", "s", "u", _parser("uint", r"\d+", lambda text: unsigned(int(text)))),
     *(("double", number, "d", float) for number in "iud"),
-    ("double", "s", "d", _parser("double", _DOUBLE, float)),
+    ("double", "s", "d", _parser("double", _DOUBLE, _double)),
     ("bool", "b", "b", _same),
     ("bool", "s", "b", _parser("bool", r"\w+", _BOOLS.__getitem__)),
     ("bytes", "s", "y", str.encode),

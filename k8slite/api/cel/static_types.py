@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 _PRIMITIVES = {"bool": 1, "int": 2, "uint": 3, "double": 4, "string": 5, "bytes": 6}
@@ -52,8 +53,19 @@ class Type(NamedTuple):
 BOOL, INT, UINT, DOUBLE, STRING, BYTES = map(Type, _PRIMITIVES)
 TIMESTAMP, DURATION = map(Type, _WELL_KNOWN)
 DYN, NULL = Type("dyn"), Type("null_type")
+ANY = Type("any")
+"""Like dyn, except that a device selector may have it as its result."""
 ERROR = Type("*error*")
 """The type of an invalid subexpression. It fits everywhere, so that errors do not cascade."""
+
+
+class Message(NamedTuple):
+    """What `Name{field: value}` creates, and the fields that it takes."""
+
+    type: Type
+    fields: Mapping[str, Type]
+    others: Type | None = None
+    """The type of all other fields, if any name is allowed."""
 
 
 class Overload(NamedTuple):

@@ -1,17 +1,16 @@
-"""String functions: CEL's strings extension, regular expressions, and format. Pure."""
+"""String functions: CEL's strings extension, and regular expressions. Pure."""
 
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Callable
 from decimal import Decimal
 from itertools import islice
 from typing import Any
 
-from k8slite.api.cel.budget import BUDGET, STEP, Exceeded, charge
+from k8slite.api.cel.budget import STEP, Exceeded, charge
 from k8slite.api.cel.times import time_text
-from k8slite.api.cel.values import Duration, Timestamp, Type, weight
+from k8slite.api.cel.values import Duration, Timestamp, Type
 from k8slite.api.values.patterns import STEPS_MAX, find_all, matches, search_steps
 
 __all__ = ["FUNCTIONS", "as_text"]
@@ -24,17 +23,19 @@ def _char_at(text: str, at: int) -> str:
 
 
 def _index_of(text: str, wanted: str, start: int = 0) -> int:
-    if not 0 <= start <= len(text):
+    if wanted and start < 0:
         raise ValueError(f"index out of range: {start}")
-    return text.find(wanted, start)
+    return text.find(wanted, start) if wanted else start
 
 
 def _last_index_of(text: str, wanted: str, start: int | None = None) -> int:
     if start is None:
         return text.rfind(wanted)
-    if not 0 <= start <= len(text):
+    if not wanted:
+        return start
+    if start < 0:
         raise ValueError(f"index out of range: {start}")
-    return text.rfind(wanted, 0, start + len(wanted))
+    return text.rfind(wanted, 0, start + len(wanted)) if start < len(text) else -1
 
 
 def _substring(text: str, start: int, end: int | None = None) -> str:
@@ -79,57 +80,16 @@ def _upper(text: str) -> str:
     return text.encode().upper().decode()
 
 
+_ESCAPES = {
+    ord(plain): f"\\{shown}" for plain, shown in zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"', strict=True)
+}
+_SPACES = "\t\n\v\f\r \x85\xa0\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(
+    map(chr, range(0x2000, 0x200B))
+)
+
+
 def _quote(text: str) -> str:
-    escapes = {"\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t"}
-    return '"' + text.translate({ord(plain): shown for plain, shown in escapes.items()}) + '"'
-
-
-# --- format -------------------------------------------------------------------------------------
-
-_VERB = re.compile(r"%(%|(?:\.(\d+))?([sdfebxXo]))")
-
-
-def _format(template: str, arguments: list[Any]) -> str:
-    charge(weight(arguments, BUDGET))
-    used = 0
-
-    def one(match: re.Match[str]) -> str:
-        nonlocal used
-        if match[1] == "%":
-            return "%"
-        if used >= len(arguments):
-            raise ValueError(f"index {used} out of range")
-        value = arguments[used]
-        used += 1
-        return _shown(value, match[3], int(match[2] or 6))
-
-    if "%" in _VERB.sub("", template):
-        raise ValueError("could not parse formatting clause")
-    return _VERB.sub(one, template)
-
-
-def _shown(value: Any, verb: str, precision: int) -> str:
-    number = isinstance(value, (int, float)) and not isinstance(value, bool)
-    match verb:
-        case "s":
-            return as_text(value)
-        case "d" if isinstance(value, int) and not isinstance(value, bool):
-            return str(value)
-        case "f" if number:
-            return f"{value:,.{min(precision, 100)}f}"
-        case "e" if number:
-            return f"{value:.{min(precision, 100)}e}"
-        case "b" if isinstance(value, int):
-            return f"{int(value):b}"
-        case "o" if isinstance(value, int) and not isinstance(value, bool):
-            return f"{value:o}"
-        case "x" | "X":
-            if isinstance(value, (str, bytes, bytearray)):
-                raw = value.encode() if isinstance(value, str) else value
-                return raw.hex() if verb == "x" else raw.hex().upper()
-            if isinstance(value, int) and not isinstance(value, bool):
-                return format(value, verb)
-    raise ValueError(f"error during formatting: %{verb} cannot show this type")
+    return f'"{text.translate(_ESCAPES)}"'
 
 
 def _inner(value: Any) -> str:
@@ -141,7 +101,7 @@ def _short(number: float) -> str:
 
 
 def as_text(value: Any) -> str:
-    """Format a value like `%s`."""
+    """Format a value as `string()` does, or for an error message."""
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
     if isinstance(value, float):
@@ -213,10 +173,9 @@ FUNCTIONS: tuple[tuple[str, str, str, Callable[..., Any]], ...] = (
     (".split", "ssi", "S", _split),
     (".substring", "si", "s", _substring),
     (".substring", "sii", "s", _substring),
-    (".trim", "s", "s", str.strip),
+    (".trim", "s", "s", lambda text: text.strip(_SPACES)),
     (".join", "S", "s", _join),
     (".join", "Ss", "s", _join),
-    (".format", "sL", "s", _format),
     ("strings.quote", "s", "s", _quote),
     ("matches", "ss", "b", _matches),
     (".matches", "ss", "b", _matches),

@@ -150,7 +150,7 @@ def pack(tree: Any) -> bytes:
 def unpack(serialized: bytes) -> Any:
     """Decode the tree from `Expression.serialize`. Raises RuntimeError, as `compile` does.
 
-    Protobuf decodes at most 100 levels, which bounds the recursion of all that reads the tree.
+    Protobuf decodes at most 100 levels, which is less than the parser allows.
     """
     wrapped = any_pb2.Any.FromString(serialized)
     try:

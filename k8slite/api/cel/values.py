@@ -84,6 +84,12 @@ class Unordered(list[Any]):
         return Unordered({self.identity(item): item for item in self + other}.values(), self.keys)
 
 
+class WithDefault(dict[str, Any]):
+    """A map in which every missing key has an empty map as its value."""
+
+    __slots__ = ()
+
+
 def with_unordered(value: Any, shape: dict[str, Any]) -> Any:
     """Mark the unordered lists within a value.
 
@@ -134,6 +140,7 @@ _CLASSES: Final[dict[type, tuple[str, str]]] = {
     list: ("L", "list"),
     Unordered: ("L", "list"),
     dict: ("m", "map"),
+    WithDefault: ("m", "map"),
     Optional: ("o", "optional_type"),
     Type: ("T", "type"),
 }
@@ -184,6 +191,8 @@ def is_less(left: Any, right: Any, or_equal: bool = False) -> bool:
     """Compare two CEL values with `<` or `<=`. Raises ValueError if they are not comparable."""
     one, other = type(left), type(right)
     if (one in _NUMBERS and other in _NUMBERS) or (one is other and one in _ORDERED):
+        if left != left or right != right:
+            raise ValueError("NaN values cannot be ordered")
         return bool(left <= right if or_equal else left < right)
     raise ValueError(NO_OVERLOAD)
 

@@ -10,8 +10,10 @@ __all__ = ["FUNCTIONS"]
 
 _NUMBER = r"(0|[1-9]\d{0,18})"
 _PART = r"(?:0|[1-9]\d*|\d*[A-Za-z-][0-9A-Za-z-]*)"
+_BUILD = "[0-9A-Za-z-]+"
 _VERSION = re.compile(
-    rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}(?:-({_PART}(?:\.{_PART})*))?(?:\+[0-9A-Za-z.-]+)?", re.ASCII
+    rf"{_NUMBER}\.{_NUMBER}\.{_NUMBER}(?:-({_PART}(?:\.{_PART})*))?(?:\+{_BUILD}(?:\.{_BUILD})*)?",
+    re.ASCII,
 )
 
 
@@ -46,10 +48,10 @@ def _version(text: str) -> str:
 def _lenient(text: str, normalise: bool) -> str:
     if not normalise:
         return _version(text)
-    text = text.removeprefix("v")
-    core, dash, rest = text.partition("-")
-    numbers = [n.lstrip("0") or "0" for n in core.split(".")]
-    return _version(".".join([*numbers, "0", "0"][: max(3, len(numbers))]) + dash + rest)
+    parts = [re.sub("^0+(?=[0-9])", "", part) for part in text.removeprefix("v").split(".", 2)]
+    if len(parts) == 3 and re.match("[^0-9].", parts[2]):
+        parts[2] = f"0{parts[2]}"  # as upstream, `1.2.-a` is `1.2.0-a`
+    return _version(".".join([*parts, "0", "0"][:3]))
 
 
 def _is_lenient(text: str, normalise: bool) -> bool:

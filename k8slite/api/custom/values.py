@@ -95,7 +95,7 @@ def _validate_string(schema: Obj, value: str, path: str, errors: list[FieldError
     form = schema.get("format", "")
     if form and not has_format(form, value):
         detail = f'{path} in body must be of type {form}: "{value}"'
-        errors.append(invalid_value(path, value, detail))
+        errors.append(FieldError(TYPE_INVALID, path, value, detail))
 
 
 def _check_range(schema: Obj, value: float, what: str, path: str, errors: list[FieldError]) -> None:
@@ -115,7 +115,9 @@ def _validate_number(schema: Obj, value: float, path: str, errors: list[FieldErr
     ):
         if schema.get(key) is not None:
             _check_range(schema, schema[key], what, path, errors)
-    low, high = schema.get("minimum"), schema.get("maximum")
+    low, high, step = map(schema.get, ("minimum", "maximum", "multipleOf"))
+    if isinstance(value, int):  # upstream compares an integer with truncated limits
+        low, high, step = (None if each is None else int(each) for each in (low, high, step))
     if high is not None:
         strict = schema.get("exclusiveMaximum")
         if value > high or (strict and value == high):
@@ -126,8 +128,10 @@ def _validate_number(schema: Obj, value: float, path: str, errors: list[FieldErr
         if value < low or (strict and value == low):
             text = "greater than" if strict else "greater than or equal to"
             errors.append(invalid_value(path, value, f"{path} in body should be {text} {low}"))
-    step = schema.get("multipleOf")
-    if step and Fraction(str(value)) % Fraction(str(step)):  # 0.3 is three times 0.1
+    if step is not None and step <= 0:
+        detail = f"factor MultipleOf declared for {path} must be positive: {step}"
+        errors.append(invalid_value(path, step, detail))
+    elif step and Fraction(str(value)) % Fraction(str(step)):  # 0.3 is three times 0.1
         errors.append(invalid_value(path, value, f"{path} in body should be a multiple of {step}"))
 
 
@@ -193,7 +197,9 @@ def _validate_combinations(schema: Obj, value: Any, path: str, errors: list[Fiel
             errors += nearest
         elif key == "oneOf" and fitting > 1:
             refuse(detail.replace("none valid", f"{fitting} valid alternatives"))
-    for inner in schema.get("allOf") or ():
-        _validate(inner, value, path, errors)
+    tried = [_found(inner, value, path) for inner in schema.get("allOf") or ()]
+    errors += [error for found in tried for error in found]
+    if any(tried):
+        refuse(f"validate all the schemas (allOf){'. None validated' if all(tried) else ''}")
     if schema.get("not") is not None and not _found(schema["not"], value, path):
         refuse("not validate the schema (not)")

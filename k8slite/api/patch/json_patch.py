@@ -37,7 +37,7 @@ def json_patch(obj: Obj, operations: Any) -> Obj:
     copied = 0
     for operation in operations:
         if operation["op"] == "copy":
-            copied += _size(_get(holder, operation.get("from")))
+            copied += _size(_source(holder, operation))
             if copied > COPIED_BYTES_MAX:
                 raise rejected_patch()
         _OPERATIONS[operation["op"]](holder, operation)
@@ -162,8 +162,14 @@ def _move(holder: Any, operation: Obj) -> None:
     _put(holder, operation["path"], _drop(holder, operation.get("from")))
 
 
+def _source(holder: Any, operation: Obj) -> Any:
+    """Return what a `copy` copies. Unlike in the RFC, a missing field is null."""
+    node, last = _find(holder, operation.get("from"))
+    return node.get(last) if isinstance(node, dict) else _get(holder, operation["from"])
+
+
 def _copy(holder: Any, operation: Obj) -> None:
-    _put(holder, operation["path"], copy(_get(holder, operation.get("from"))))
+    _put(holder, operation["path"], copy(_source(holder, operation)))
 
 
 def _test(holder: Any, operation: Obj) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from k8slite.api.kinds import Kind
+from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, Kind
 from k8slite.api.meta import Obj
 from k8slite.api.status import FieldError
 from k8slite.api.validation import (
@@ -182,6 +182,22 @@ def validate_update(kind: Kind, new: Obj, old: Obj) -> list[FieldError]:
     if check is not None:
         if kind.resource in _BOTH:
             errors += CREATE[kind.resource](new)
-        return errors + check(new, old)
+        return errors + _that_are_new(kind, check(new, old), old)
     fallback = CREATE.get(kind.resource)
-    return errors + fallback(new) if fallback is not None else errors
+    return errors + _that_are_new(kind, fallback(new), old) if fallback is not None else errors
+
+
+_TIGHTENED = (".expression", ".valueExpression", ".messageExpression", ".procMount")
+"""Fields in which k8slite 1.3 stored values that are invalid now. Updates may keep those."""
+
+
+def _that_are_new(kind: Kind, errors: list[FieldError], old: Obj) -> list[FieldError]:
+    """Drop the errors in tightened fields that the stored object already has."""
+    if kind is CUSTOM_RESOURCE_DEFINITIONS or not any(e.field.endswith(_TIGHTENED) for e in errors):
+        return errors  # the rules of a CRD are compared by `validate_definition_update`
+    had = [
+        (error.bad_value, error.detail)
+        for error in CREATE[kind.resource](old)
+        if error.field.endswith(_TIGHTENED)
+    ]
+    return [error for error in errors if (error.bad_value, error.detail) not in had]

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import re
+from typing import NamedTuple
 
-from k8slite.api.cel import CompileError, compile_expression
-from k8slite.api.cel.patches import APPLY_CONFIGURATION, JSON_PATCH, compile_patch
-from k8slite.api.cel.program import ANY, BOOL, STRING, STRING_OR_NULL, error_at
+from k8slite.api.cel import CompileError
+from k8slite.api.cel.patches import APPLY_CONFIGURATION, JSON_PATCH
+from k8slite.api.cel.program import ANY, BOOL, STRING, STRING_OR_NULL
+from k8slite.api.cel.static_types import DYN, Type
 from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
@@ -44,31 +46,27 @@ def policy_variables(spec: Obj) -> tuple[str, ...]:
     return (*POLICY_VARIABLES, "params") if spec.get("paramKind") else POLICY_VARIABLES
 
 
-def _without(known: tuple[str, ...], name: str) -> tuple[str, ...]:
-    return tuple(each for each in known if each != name)
+class _Scope(NamedTuple):
+    """What an expression can use."""
+
+    names: tuple[str, ...]
+    variables: dict[str, Type]
+    """The types of the variables that the policy has defined so far."""
 
 
-def _expression(
-    source: str,
-    variables: tuple[str, ...],
-    result: str,
-    path: str,
-    errors: Errors,
-    *,
-    patches: bool = False,
-) -> None:
-    """Validate a CEL expression.
+def _without(known: _Scope, name: str) -> _Scope:
+    return known._replace(names=tuple(each for each in known.names if each != name))
 
-    `variables` include those that a policy has defined so far, as `variables.NAME`.
-    """
-    compile_, text = compile_patch if patches else compile_expression, source.strip()
+
+def _expression(source: str, known: _Scope, result: str, path: str, errors: Errors) -> Type:
+    """Validate a CEL expression, and return its type."""
+    from k8slite.api.cel.policy_types import check_expression  # it loads the CEL library
+
     try:
-        program = compile_(text, tuple(each for each in variables if "." not in each), result)
-        for name, position in program.variables.items():
-            if f"variables.{name}" not in variables:
-                raise error_at(text, position, f"undefined field '{name}'")
+        return check_expression(source.strip(), known.names, known.variables, result)
     except CompileError as error:
         errors.append(invalid_value(path, source, str(error)))
+        return DYN
 
 
 def validate_webhooks(o: Obj) -> list[FieldError]:
@@ -122,7 +120,9 @@ def _webhook(hook: Obj, mutating: bool, path: str, errors: Errors) -> None:
         one_of(hook["reinvocationPolicy"], policies, f"{path}.reinvocationPolicy", errors)
     client_config(hook.get("clientConfig") or {}, f"{path}.clientConfig", errors)
     conditions = hook.get("matchConditions") or []
-    _match_conditions(conditions, CONDITION_VARIABLES, f"{path}.matchConditions", errors)
+    _match_conditions(
+        conditions, _Scope(CONDITION_VARIABLES, {}), f"{path}.matchConditions", errors
+    )
 
 
 MUTATING = "MutatingAdmissionPolicy"
@@ -187,9 +187,7 @@ def _resources(resources: list[str], path: str, errors: Errors) -> None:
         errors.append(invalid_value(path, resources, detail))
 
 
-def _match_conditions(
-    conditions: list[Obj], variables: tuple[str, ...], path: str, errors: Errors
-) -> None:
+def _match_conditions(conditions: list[Obj], variables: _Scope, path: str, errors: Errors) -> None:
     if len(conditions) > CONDITIONS_MAX:
         errors.append(too_many(path, len(conditions), CONDITIONS_MAX))
     seen: set[str] = set()
@@ -225,7 +223,7 @@ def validate_admission_policy(o: Obj) -> list[FieldError]:
         match_resources(constraints, "spec.matchConstraints", errors)
         if not constraints.get("resourceRules"):
             errors.append(required("spec.matchConstraints.resourceRules"))
-    known = policy_variables(spec)
+    known = _Scope(policy_variables(spec), {})
     conditions = spec.get("matchConditions") or []
     usable = _without(known, "variables")
     _match_conditions(conditions, usable, "spec.matchConditions", errors)
@@ -239,9 +237,7 @@ def validate_admission_policy(o: Obj) -> list[FieldError]:
         if not source.strip():
             errors.append(required(f"{at}.expression", "expression is not specified"))
         else:
-            patches = o["kind"] == MUTATING
-            _expression(source, known, ANY, f"{at}.expression", errors, patches=patches)
-        known += (f"variables.{name}",)
+            known.variables[name] = _expression(source, known, ANY, f"{at}.expression", errors)
     if o["kind"] == MUTATING:
         _mutations(spec, known, errors)
     else:
@@ -292,7 +288,7 @@ _PATCHES = {
 }
 
 
-def _mutations(spec: Obj, known: tuple[str, ...], errors: Errors) -> None:
+def _mutations(spec: Obj, known: _Scope, errors: Errors) -> None:
     constraints = spec.get("matchConstraints") or {}
     _mutable(constraints, "spec.matchConstraints", errors)
     mutations = spec.get("mutations") or []
@@ -310,7 +306,7 @@ def _mutations(spec: Obj, known: tuple[str, ...], errors: Errors) -> None:
     required_one_of(policy, ("Never", "IfNeeded"), "spec.reinvocationPolicy", errors)
 
 
-def _patch(mutation: Obj, type_: str, known: tuple[str, ...], path: str, errors: Errors) -> None:
+def _patch(mutation: Obj, type_: str, known: _Scope, path: str, errors: Errors) -> None:
     for other, (field, result) in _PATCHES.items():
         given = mutation.get(field)
         if other == type_ and given is None:
@@ -322,7 +318,7 @@ def _patch(mutation: Obj, type_: str, known: tuple[str, ...], path: str, errors:
             if not source:
                 errors.append(required(at))
             else:
-                _expression(source, known, result, at, errors, patches=True)
+                _expression(source, known, result, at, errors)
         elif given is not None:
             detail = f"must not be specified when patchType is {type_}"
             errors.append(invalid_value(f"{path}.{field}", f"{{{field}}}", detail))
@@ -335,7 +331,7 @@ def _mutable(match: Obj, path: str, errors: Errors) -> None:
             one_of(operation, _MUTABLE, f"{path}.resourceRules.operations", errors)
 
 
-def _validations(o: Obj, spec: Obj, known: tuple[str, ...], errors: Errors) -> None:
+def _validations(o: Obj, spec: Obj, known: _Scope, errors: Errors) -> None:
     validations, audits = spec.get("validations") or [], spec.get("auditAnnotations") or []
     if not validations and not audits:
         detail = "validations or auditAnnotations must contain at least one item"
@@ -355,7 +351,7 @@ def _validations(o: Obj, spec: Obj, known: tuple[str, ...], errors: Errors) -> N
     _audit_annotations(audits, o["metadata"].get("name", ""), known, errors)
 
 
-def _message(validation: Obj, known: tuple[str, ...], path: str, errors: Errors) -> None:
+def _message(validation: Obj, known: _Scope, path: str, errors: Errors) -> None:
     source, message = (validation.get(f) or "" for f in ("messageExpression", "message"))
     if source.strip():
         _expression(source, known, STRING, f"{path}.messageExpression", errors)
@@ -369,9 +365,7 @@ def _message(validation: Obj, known: tuple[str, ...], path: str, errors: Errors)
         errors.append(invalid_value(f"{path}.message", message, "must not contain line breaks"))
 
 
-def _audit_annotations(
-    audits: list[Obj], policy: str, known: tuple[str, ...], errors: Errors
-) -> None:
+def _audit_annotations(audits: list[Obj], policy: str, known: _Scope, errors: Errors) -> None:
     path = "spec.auditAnnotations"
     seen: set[str] = set()
     if len(audits) > AUDITS_MAX:

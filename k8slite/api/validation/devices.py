@@ -6,10 +6,12 @@ import re
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from k8slite.api.cel import CompileError, compile_expression
+from k8slite.api.cel import CompileError
+from k8slite.api.cel.budget import COST_MAX
 from k8slite.api.encoding.internal_types import internal
 from k8slite.api.meta import Obj
 from k8slite.api.status import (
+    FORBIDDEN,
     FieldError,
     duplicate,
     forbidden_field,
@@ -169,8 +171,11 @@ def _selector(selector: Obj, path: str, errors: Errors) -> None:
     if len(source.encode()) > _EXPRESSION_MAX_BYTES:
         errors.append(too_long(at, _EXPRESSION_MAX_BYTES))
         return
+    from k8slite.api.cel.device_selectors import check_selector  # it loads the CEL library
+
     try:
-        compile_expression(source, ("device",))
+        if check_selector(source) > COST_MAX:
+            errors.append(FieldError(FORBIDDEN, at, source, "too complex, exceeds cost limit"))
     except CompileError as error:
         errors.append(invalid_value(at, source, str(error)))
 

@@ -8,27 +8,44 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from k8slite.api.values.numbers import parse_int
 from raftkv.base.duration import parse_duration, parse_nanoseconds
 
 __all__ = [
     "format_duration", "human_duration", "parse_duration", "parse_leniently", "parse_nanoseconds",
 ]  # fmt: skip
 
-_SPOKEN: Final = re.compile(
-    "([0-9]{1,9}) *([wW](?:ee)?k?|[dD](?:ay)?|[hH](?:our|r)?|[mM]in(?:ute)?|[sS]ec(?:ond)?)s? *"
-)
-_SECONDS: Final = {"w": 7 * 86400, "d": 86400, "h": 3600, "m": 60, "s": 1}
+_SPOKEN: Final = re.compile(r"(?<![0-9])([0-9]++)[\t\n\f\r ]*+([A-Za-zµ]+)")
+_UNITS: Final = {
+    ("ns", "nano"): 1,
+    ("us", "µs", "micro"): 10**3,
+    ("ms", "milli"): 10**6,
+    ("s", "sec"): 10**9,
+    ("m", "min"): 60 * 10**9,
+    ("h", "hr", "hour"): 3600 * 10**9,
+    ("d", "day"): 86400 * 10**9,
+    ("w", "wk", "week"): 7 * 86400 * 10**9,
+}
+"""Nanoseconds by the names of a unit. Any word that starts with the last name also counts."""
 
 
 def parse_leniently(text: str) -> int:
     """Parse the schema format `duration` into nanoseconds. Raises ValueError.
 
-    Unlike a Go duration, it also accepts forms such as "2 days".
+    Besides a Go duration, it accepts any text that contains an amount such as "2 days".
     """
-    if not re.fullmatch(f"(?:{_SPOKEN.pattern})+", text):
+    try:
         return parse_nanoseconds(text)
-    parts = _SPOKEN.findall(text)
-    return sum(int(count) * _SECONDS[unit[0].lower()] for count, unit in parts) * 1_000_000_000
+    except ValueError:
+        parts = [
+            parse_int(count) * nanoseconds
+            for count, unit in _SPOKEN.findall(text.lower())
+            for names, nanoseconds in _UNITS.items()
+            if unit in names or unit.startswith(names[-1])
+        ]
+        if not parts:
+            raise
+    return sum(parts)
 
 
 def format_duration(seconds: float) -> str:

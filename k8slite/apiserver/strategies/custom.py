@@ -79,7 +79,7 @@ class CustomStrategy(Strategy):
         return _validate_kind(call, new) or [
             *_validate_meta(call, new, names.check_path_segment),
             *validate_meta_update(new, old),
-            *validate_custom(definition_of(call.context, call.kind), new, old),
+            *validate_custom(definition_of(call.context, call.kind), new, old, call.warn),
         ]
 
     def validate_status(self, call: Call, new: Obj, old: Obj) -> list[FieldError]:

@@ -11,8 +11,9 @@ from typing import Any
 
 from attrs import define, field, frozen
 
-from k8slite.api.cel import CompileError, EvaluationError, compile_expression
-from k8slite.api.cel.values import Opaque
+from k8slite.api.cel import CompileError, EvaluationError
+from k8slite.api.cel.quantities import parse_quantity
+from k8slite.api.cel.values import Opaque, WithDefault
 from k8slite.api.helpers.node_affinity import matches_term
 from k8slite.api.meta import Obj, deleting, is_controlled_by, make_key, name, namespace
 from k8slite.api.values import quantity
@@ -191,8 +192,10 @@ class Devices:
         key = (device.id, expression)
         found = self._matches.get(key)
         if found is None:
+            from k8slite.api.cel.device_selectors import compile_selector  # it loads protobuf
+
             try:
-                program = compile_expression(expression, ("device",), "bool")
+                program = compile_selector(expression)
                 found = program.evaluate({"device": device.view}) is True
             except (CompileError, EvaluationError):
                 found = False
@@ -201,11 +204,11 @@ class Devices:
 
 
 def _view(driver: str, body: Obj) -> Mapping[str, Any]:
-    attributes: dict[str, dict[str, Any]] = {driver: {}}
+    attributes = WithDefault()
     for attribute, value in (body.get("attributes") or {}).items():
         domain, slash, own = attribute.rpartition("/")
         attributes.setdefault(domain if slash else driver, {})[own] = _value(value)
-    capacity: dict[str, dict[str, Any]] = {driver: {}}
+    capacity = WithDefault()
     for attribute, value in (body.get("capacity") or {}).items():
         domain, slash, own = attribute.rpartition("/")
         capacity.setdefault(domain if slash else driver, {})[own] = _quantity(value["value"])
@@ -219,12 +222,12 @@ def _view(driver: str, body: Obj) -> Mapping[str, Any]:
 
 def _value(value: Obj) -> Any:
     if "version" in value:
-        return Opaque("V", value["version"])
+        return Opaque("V", value["version"].partition("+")[0])  # equality ignores the build
     return next(iter(value.values()), None)
 
 
 def _quantity(text: str) -> Any:
-    return Opaque("Q", f"{quantity.parse(text).normalize():f}")
+    return Opaque("Q", parse_quantity(text))
 
 
 def claims_of(pod: Obj, devices: Devices) -> list[Obj]:

@@ -1,4 +1,4 @@
-"""CEL expressions for the differential and fuzz tests: a corpus, and generators."""
+"""CEL expressions for fuzz tests: a corpus, and generators."""
 
 from __future__ import annotations
 

@@ -53,8 +53,8 @@ TYPES = SchemaTypes([SCHEMA])
     [
         "self.n > 2 && self.f < 1.5 && self.s == 'x' && self.state in ['on']",
         "self.when > timestamp('2020-01-01T00:00:00Z') && self.wait < duration('1h')",
-        "self.raw == b'x' && self.any == 3 && self.any == 'x' && self.free.whatever > 3",
-        "self.maybe == null || self.maybe == 'x'",
+        "self.raw == b'x' && self.any == 3 && self.any == 'x'",
+        "!has(self.maybe) || self.maybe == 'x'",
         "self.parts.all(p, p.size > 0 && has(p.name)) && self.tags.all(k, k.startsWith('x'))",
         "self.tags['a'] == 'b' && 'a' in self.tags && self.grid[0][0] == 1",
         "self.odd__dash__name == self.__namespace__ && !has(oldSelf.n)",
@@ -115,10 +115,10 @@ MIB3 = 3 * 1024 * 1024
         ("self.any == 5", 3),
         ("string(self.any).matches('a')", 2 + 2 * 314573),
         ("self.tags.all(k, k.contains(self.tags[k]))", 3 + (MIB3 - 2) // 8 * 8),
-        # Kubernetes' functions that are not methods cost 1; comparing their results costs 1.
-        ("isCIDR(self.s) && cidr(self.s).ip().family() == 6", 9),
-        ("cidr(self.s) == cidr(self.s).masked()", 8),
-        ("cidr(self.s).containsIP(self.short)", 13),
+        # Parsing costs a tenth of the text's length; comparing the results costs 1.
+        ("isCIDR(self.s) && cidr(self.s).ip().family() == 6", 629_153),
+        ("cidr(self.s) == cidr(self.s).masked()", 629_152),
+        ("cidr(self.s).containsIP(self.short)", 314_585),
         ("url(self.short) == url(self.short)", 4 + 2 * 4 + 4),
         # Strings derived from a string have the maximum size of `self`, an object without a limit.
         ("self.s.split('/')[0].matches('^[a-z]$')", 3 + 629146 + 2),

@@ -1,4 +1,4 @@
-"""The evaluator: values as the reference implementation's, and costs as kube-apiserver's."""
+"""The evaluator raises only CEL errors, and counts costs as kube-apiserver does."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from k8slite.api.cel.rules import check_rules
 pytestmark = pytest.mark.slow
 
 VARIABLES = {"x": {"a": [1, 2]}}
-"""Maps have one key, since the reference iterates in an order that changes from run to run."""
 ATOMS = (
     "x",
     "x.a",
@@ -54,22 +53,6 @@ def expression(rng: random.Random, forms: tuple[str, ...], depth: int = 3) -> st
 
 def value(source: str) -> Any:
     return compile_expression(source, ("x",)).evaluate(VARIABLES)
-
-
-@pytest.mark.parametrize("seed", range(4))
-def test_values_are_those_of_the_reference_implementation(seed: int) -> None:
-    cel = pytest.importorskip("cel_expr_python.cel", reason="cel-expr-python needs Python < 3.15")
-    rng, bare = random.Random(seed), cel.NewEnv(variables={"x": cel.Type.DYN})
-    compared = 0
-    for source in (expression(rng, FORMS) for _ in range(300)):
-        try:
-            result = bare.compile(source).eval(data=VARIABLES)
-        except RuntimeError:
-            continue
-        if result.type().name() != "ERROR":
-            assert value(source) == result.plain_value(), source
-            compared += 1
-    assert compared > 40
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -31,7 +31,7 @@ def test_damaged_expressions_raise_no_other_error(count):
 
 @pytest.mark.parametrize("form", samples.NESTINGS)
 def test_deep_nesting_is_refused_before_the_stack_overflows(form):
-    for depth in (8, 16, 24, 31, 32):
+    for depth in (8, 33, 49, 50, 199):
         run(samples.nested(form, depth))
     with pytest.raises(CompileError, match=r"max recursion depth|nested too deeply"):
         check(ENV, samples.nested(form, 2_000))
@@ -48,7 +48,6 @@ def test_deep_nesting_is_refused_before_the_stack_overflows(form):
         ("'''" + "\\'''" * 24_000, "token recognition error"),
         ("'\\0'", "token recognition error"),
         ("'\ud800'", "not valid UTF-8"),
-        ("{1.5: 1}", "Unsupported map key type"),
     ],
     ids=lambda text: ascii(text[:20]),
 )
@@ -65,6 +64,11 @@ def test_work_is_linear_in_the_length(unit):
         return sum(entry.callcount for entry in profile.getstats())
 
     assert calls(400) < 5 * calls(100)
+
+
+def test_a_long_flat_sum_is_not_too_deep():
+    source = " + ".join(["(has(x.a) ? 1 : 0)"] * 190)
+    assert Program(source, check(ENV, source)[0]).evaluate({"x": {"a": 1}}) == 190
 
 
 def test_opt_map_keeps_both_variables_of_a_loop_in_its_target():

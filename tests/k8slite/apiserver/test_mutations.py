@@ -71,7 +71,7 @@ CHANGES: list[tuple[list[dict[str, Any]], dict[str, Any], dict[str, Any]]] = [
         {"labels": {"by": "admin", "a": "b"}},
     ),
     (
-        [applies("Object{data: {'n': string(size(object.data)), ?'z': object.data.?missing}}")],
+        [applies("Object{data: {'n': dyn(string(size(object.data))), ?'z': object.?missing}}")],
         {},
         {"data": {"x": "y", "n": "1"}},
     ),
@@ -119,13 +119,9 @@ CHANGES: list[tuple[list[dict[str, Any]], dict[str, Any], dict[str, Any]]] = [
         {"data": {"x": "c"}},
     ),
     (
-        [applies("variables.made")],
-        {
-            "variables": [
-                {"name": "made", "expression": "Object{data: {'v': namespaceObject.kind}}"}
-            ]
-        },
-        {"data": {"x": "y", "v": "Namespace"}},
+        [applies("Object{data: variables.made}")],
+        {"variables": [{"name": "made", "expression": "{'v': namespaceObject.metadata.name}"}]},
+        {"data": {"x": "y", "v": "default"}},
     ),
     (
         [applies("Object{data: {'v': 'w'}}")],
@@ -191,7 +187,7 @@ REFUSED: list[tuple[dict[str, Any], str]] = [
     ),
     (
         patches('[JSONPatch{op: "remove", path: "/data/missing"}]'),
-        "JSONPath: the server rejected our request due to an error in our request",
+        "JSON Patch: the server rejected our request due to an error in our request",
     ),
 ]  # fmt: skip
 
@@ -294,12 +290,12 @@ INVALID: list[tuple[dict[str, Any], str]] = [
     (
         {"mutations": [applies("object")]},
         'spec.mutations[0].applyConfiguration.expression: Invalid value: "object": '
-        "must evaluate to Object",
+        "must evaluate to Object but got dyn",
     ),
     (
         {"mutations": [patches("Object{}")]},
         'spec.mutations[0].jsonPatch.expression: Invalid value: "Object{}": '
-        "must evaluate to list(JSONPatch)",
+        "must evaluate to list(JSONPatch) but got Object",
     ),
     (
         {"mutations": [patches("[JSONPatch{op: 1}]")]},

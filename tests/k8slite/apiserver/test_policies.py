@@ -88,7 +88,7 @@ CASES: list[tuple[dict[str, Any], str]] = [
             "variables": [
                 {"name": "key", "expression": "'x'"},
                 {"name": "x", "expression": "object.data[?variables.key]"},
-                {"name": "both", "expression": "[variables.x, object.?none]"},
+                {"name": "both", "expression": "[variables.x, dyn(object.?none)]"},
             ],
             "validations": [
                 {"expression": "['y'].all(object, variables . both[0].value() == object)"},

@@ -6,7 +6,8 @@ Structural errors come first. CEL expressions are only checked if there are none
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
 from typing import Any
 
 from attrs import evolve, frozen
@@ -53,11 +54,24 @@ _POINTERS = ("maxProperties", "minProperties", "not")
 """Keys that count as set even if they are zero or empty."""
 
 
-def validate_schema_of_definition(schema: Obj, path: str, *, with_status: bool) -> Errors:
+def validate_schema_of_definition(
+    schema: Obj, path: str, *, with_status: bool, stored: Sequence[Obj | None] = ()
+) -> Errors:
     """Validate the OpenAPI schema of a CRD.
 
     `with_status` means that the status subresource is enabled, which restricts the root schema.
+    An update may keep the invalid rules and defaults of the `stored` schemas, which an earlier
+    release accepted.
     """
+
+    @cache
+    def had() -> set[str]:
+        checks = (_defaults, validate_rules, _rules_on_defaults)
+        return {_identity(e) for old in stored if old for check in checks for e in check(old, path)}
+
+    def new(found: Iterable[FieldError]) -> Errors:
+        return [error for error in found if _identity(error) not in had()]
+
     errors: Errors = []
     if with_status:
         _root_with_status(schema, path, errors)
@@ -65,17 +79,25 @@ def validate_schema_of_definition(schema: Obj, path: str, *, with_status: bool) 
         errors.append(forbidden_field(f"{path}.nullable", "nullable cannot be true at the root"))
     sound = False
     if is_representable(schema):
-        found = validate_structure(schema, path) or list(_defaults(schema, path))
+        found = validate_structure(schema, path) or new(_defaults(schema, path))
         errors += found
         sound = not found
     errors += _contents(schema, path, _Place(root=True))
     if sound and not errors:
-        errors += [*validate_rules(schema, path)] or [
-            error
-            for inner, at, _ in _with_defaults(schema, path)
-            for error in check_default(inner, at)
-        ]
+        errors += new(validate_rules(schema, path)) or new(_rules_on_defaults(schema, path))
     return errors
+
+
+def _identity(error: FieldError) -> str:
+    """Identify an error by its place and expression, whatever the position of its rule."""
+    place = re.sub(r"(?<=validations)\[\d+\]", "", error.field)
+    value, key = error.bad_value, "Rule" if place.endswith(".rule") else "MessageExpression"
+    return f"{place} {error.type} {value.get(key, value) if isinstance(value, dict) else value}"
+
+
+def _rules_on_defaults(schema: Obj, path: str) -> Iterator[FieldError]:
+    for inner, at, _ in _with_defaults(schema, path):
+        yield from check_default(inner, at)
 
 
 def _root_with_status(schema: Obj, path: str, errors: Errors) -> None:
@@ -119,7 +141,7 @@ def _defaults(root: Obj, path: str) -> Iterator[FieldError]:
         if not meta and prune_value(schema, copy(value)) != value:
             yield invalid_value(at, value, "must not have unknown fields")
         for error in validate_value(schema, value):
-            below = error.field.removeprefix(".")
+            below = error.field.removeprefix(".").removeprefix("<nil>")
             yield error._replace(field=f"{at}.{below}" if below else at)
 
 

@@ -181,7 +181,7 @@ def _parts(version: Obj, paths: dict[str, str], sharers: list[Obj], old: Any) ->
     if "schema" in paths and schema is not None and schema not in settled:
         status = any("status" in (v.get("subresources") or {}) for v in sharers)
         at = f"{paths['schema']}.openAPIV3Schema"
-        errors += validate_schema_of_definition(schema, at, with_status=status)
+        errors += validate_schema_of_definition(schema, at, with_status=status, stored=settled)
     if "subresources" in paths and sub.get("scale") is not None:
         _scale(sub["scale"], f"{paths['subresources']}.scale", errors)
     if "additionalPrinterColumns" in paths:

@@ -22,6 +22,17 @@ def _identity(value: int | None, path: str, errors: Errors) -> None:
         errors.append(invalid_value(path, value, _ID_MESSAGE))
 
 
+def unmasked_proc(spec: Obj, path: str) -> Errors:
+    """Refuse an unmasked /proc in the containers of a pod that has no user namespace."""
+    detail = "`hostUsers` must be false to use `Unmasked`"
+    return [
+        invalid_value(f"{path}.{field}[{i}].securityContext.procMount", "Unmasked", detail)
+        for field in ("containers", "initContainers", "ephemeralContainers")
+        for i, container in enumerate(spec.get(field) or ())
+        if (container.get("securityContext") or {}).get("procMount") == "Unmasked"
+    ]
+
+
 def container_security(context: Obj, path: str, errors: Errors) -> None:
     _identity(context.get("runAsUser"), f"{path}.runAsUser", errors)
     _identity(context.get("runAsGroup"), f"{path}.runAsGroup", errors)

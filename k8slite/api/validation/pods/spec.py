@@ -265,6 +265,8 @@ def _identity(spec: Obj, path: str, errors: Errors) -> None:
                 if container.get("volumeDevices"):
                     refused.append(f"{field}[{i}].volumeDevices")
         errors += [forbidden_field(f"{path}.{at}", "when `hostUsers` is false") for at in refused]
+    else:
+        errors += security.unmasked_proc(spec, path)
     account = spec.get("serviceAccountName")
     if account:
         at = f"{path}.serviceAccountName"

@@ -8,8 +8,9 @@ from typing import Any
 import orjson
 
 from k8slite.api.cel import EvaluationError, Program, compile_expression
-from k8slite.api.cel.budget import EXCEEDED
+from k8slite.api.cel.budget import EXCEEDED, Account
 from k8slite.api.cel.program import BOOL, Undecided
+from k8slite.api.cel.rules import OBJECT_COST_MAX, OUT_OF_BUDGET
 from k8slite.api.cel.values import Opaque
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
@@ -22,6 +23,7 @@ __all__ = ["Bindings", "conditions_hold"]
 
 ATTEMPTS_MAX = 8
 """Of one evaluation, each with one more decision of the authorizer."""
+CONDITIONS_COST_MAX = 2_500_000
 _PARTS = ("verb", "group", "resource", "subresource", "namespace", "name", "path")
 
 
@@ -31,6 +33,8 @@ class Bindings:
     def __init__(self, attributes: Attributes, values: dict[str, Any]) -> None:
         self._attributes = attributes
         self.values = values
+        self.cost_left = OBJECT_COST_MAX
+        """Shared by the expressions of one policy, binding and parameter."""
         self._add_authorizer()
 
     @classmethod
@@ -55,10 +59,18 @@ class Bindings:
         """Return the value of a compiled expression. Raises EvaluationError."""
         decisions: dict[str, str] = {}
         for _ in range(ATTEMPTS_MAX):
+            if self.cost_left < 0:
+                raise EvaluationError(OUT_OF_BUDGET)
+            spent = Account(self.values, decisions=decisions)
             try:
-                return program.evaluate(self.values, decisions)
+                value = program.run(spent)
+                if spent.cost > self.cost_left:
+                    raise EvaluationError(OUT_OF_BUDGET)
+                return value
             except Undecided as undecided:
-                question = str(undecided)
+                question, spent.cost = str(undecided), 0  # the next attempt pays
+            finally:
+                self.cost_left -= spent.cost
             decisions[question] = await self._decide(orjson.loads(question))
         raise EvaluationError(EXCEEDED)
 
@@ -100,6 +112,7 @@ async def conditions_hold(
     Raises EvaluationError.
     """
     failed: list[str] = []
+    bindings.cost_left = CONDITIONS_COST_MAX
     for condition in conditions:
         source = condition["expression"]
         try:
@@ -107,6 +120,7 @@ async def conditions_hold(
                 return False
         except EvaluationError as error:
             failed.append(f"expression '{source}' resulted in error: {error}")
+    bindings.cost_left = OBJECT_COST_MAX
     if failed:
         told = [*dict.fromkeys(failed)]
         raise EvaluationError(told[0] if len(told) == 1 else f"[{', '.join(told)}]")

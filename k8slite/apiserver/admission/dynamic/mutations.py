@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+from typing import Any
 
 from k8slite.api.apply import merge_configuration
 from k8slite.api.cel import CompileError, EvaluationError
 from k8slite.api.cel.patches import APPLY_CONFIGURATION, JSON_PATCH, TYPE, mismatches, plain
 from k8slite.api.custom.shape import prune
-from k8slite.api.encoding.codec import WARN, from_parsed
+from k8slite.api.encoding.codec import STRICT, WARN, from_parsed
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj, copy
 from k8slite.api.patch import TestFailed, json_patch
-from k8slite.api.status import ApiError, forbidden
+from k8slite.api.status import ApiError, forbidden, internal
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.admission.dynamic.evaluation import Evaluation, Invocation, invocations
 from k8slite.apiserver.admission.dynamic.reinvocation import Pass
@@ -100,6 +102,7 @@ async def _mutate(
     assert shown is not None
     if mutation.get("patchType") == "JSONPatch":
         patched = await _json_patched(evaluation, mutation["jsonPatch"]["expression"], shown)
+        _check_decodable(patched, attributes.body or kind)
     else:
         source = mutation["applyConfiguration"]["expression"]
         patched = await _applied(attributes, kind, evaluation, source, shown)
@@ -107,6 +110,14 @@ async def _mutate(
         return await attributes.take(kind, patched)
     except ApiError as error:
         raise _MutationError(error.message) from None
+
+
+def _check_decodable(patched: Obj, kind: Any) -> None:
+    """Raise ApiError 500 for wrong types and unknown fields, even if the policy ignores errors."""
+    try:
+        from_parsed(copy(patched), kind, STRICT)
+    except ApiError as error:
+        raise internal(error.message) from None
 
 
 async def _value(evaluation: Evaluation, source: str, result: str) -> object:
@@ -132,7 +143,7 @@ async def _json_patched(evaluation: Evaluation, source: str, shown: Obj) -> Obj:
     except TestFailed:
         return shown
     except ApiError as error:
-        raise _MutationError(f"JSONPath: {error.message}") from None
+        raise _MutationError(f"JSON Patch: {error.message}") from None
 
 
 def _json(value: object) -> list[Obj]:
@@ -150,6 +161,14 @@ def _check_types(value: object, root: str) -> None:
         raise _MutationError("type mismatch: " + "\n".join(problems))
 
 
+def _nulls(value: object, path: str) -> Iterator[str]:
+    if value is None:
+        yield path
+    elif isinstance(value, dict | list):
+        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from _nulls(item, f"{path}.{key}")
+
+
 async def _applied(
     attributes: Attributes, kind: Kind, evaluation: Evaluation, source: str, shown: Obj
 ) -> Obj:
@@ -161,6 +180,10 @@ async def _applied(
         configuration: Obj = plain(value)
     except ValueError as error:
         raise _MutationError(f"error applying patch: {error}") from None
+    if nulls := ", ".join(_nulls(configuration, "")):
+        raise _MutationError(
+            f"error applying patch: an ApplyConfiguration cannot set null: {nulls}"
+        )
     configuration |= {"apiVersion": kind.api_version, "kind": kind.kind}
     custom = attributes.call.context.kinds.custom(kind) if is_custom(kind) else None
     schema = None if custom is None else custom.schema

@@ -290,6 +290,8 @@
     - - {"spec": {"containers": [{"name": "c", "image": "i", "securityContext": {"runAsUser": -1}}]}}
       - "spec.containers[0].securityContext.runAsUser: Invalid value: -1: must be between 0 and 2147483647, inclusive"
     - - {"spec": {"containers": [{"name": "c", "image": "i", "securityContext": {"procMount": "Unmasked"}}]}}
+      - "spec.containers[0].securityContext.procMount: Invalid value: \"Unmasked\": `hostUsers` must be false to use `Unmasked`"
+    - - {"spec": {"hostUsers": false, "containers": [{"name": "c", "image": "i", "securityContext": {"procMount": "Unmasked"}}]}}
     - - {"spec": {"containers": [{"name": "c", "image": "i", "securityContext": {"seccompProfile": {"type": "Localhost"}}}]}}
       - "spec.containers[0].securityContext.seccompProfile.localhostProfile: Required value: must be set when seccomp type is Localhost"
     - - {"spec": {"containers": [{"name": "c", "image": "i", "securityContext": {"appArmorProfile": {"type": "Foo"}}}]}}

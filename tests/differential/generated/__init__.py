@@ -1,0 +1,1 @@
+"""Seeded random CRDs, objects, policies and device selectors, sent to both API servers."""

@@ -1,0 +1,121 @@
+"""Requests with the answers of kube-apiserver, which can be replayed without it."""
+
+from __future__ import annotations
+
+import lzma
+import re
+import time
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from random import Random
+from typing import Any, NamedTuple
+
+import orjson
+
+from tests.differential.generated.cases import FAMILIES
+from tests.differential.requests import Request
+from tests.differential.server import Server
+
+RECORDED = Path(__file__).with_name("recorded.json.xz")
+SETTLE_SECONDS = 5.5
+"""kube-apiserver delays the creation of objects whose CRD is less than 5 seconds old."""
+_MARK = re.compile(r"\br\d+(=.*)?$|factor of [^(]*|expression '.*' resulted in error", re.DOTALL)
+
+Answer = dict[str, str]
+"""The facts that must agree, each with the text that it was taken from."""
+
+
+class Case(NamedTuple):
+    family: str
+    request: Request
+    expected: Answer
+
+
+def ask(server: Server, request: Request) -> Answer:
+    """Return the status, the results of rules, the invalid fields and the resulting object."""
+    status, body, warnings = server.send(request)
+    obj = orjson.loads(body) if body.startswith(b"{") else {}
+    answer = {f"status {status}": obj.get("message", "")[:400]}
+    for warning in warnings:
+        if mark := _MARK.search(re.sub(r"\\(.)", r"\1", warning[7:-1])):
+            answer[mark[0]] = warning
+    if status >= 300:
+        for cause in (obj.get("details") or {}).get("causes") or ():
+            # The servers stop at different stages of a CRD's checks, so only costs must agree.
+            is_compared = "customresourcedef" not in request.path or (
+                "factor of" in cause["message"] and cause["field"].startswith("spec.validation")
+            )
+            if "field" in cause and is_compared:
+                answer[_fact(cause["field"], cause["message"])] = cause["message"][-300:]
+    elif re.match("/apis/(apps|generated)", request.path):
+        stored = {"spec": obj.get("spec"), "annotations": obj["metadata"].get("annotations")}
+        answer |= dict.fromkeys(_leaves(stored, ""), "")
+    return answer
+
+
+def _fact(field: str, message: str) -> str:
+    mark = _MARK.search(message)
+    if mark is None or re.search("(compilation|instantiation) failed", message):
+        return field
+    return f"{field}: {mark[0]}{' error' if re.search('(evaluating|for) rule: ', message) else ''}"
+
+
+def _leaves(value: Any, path: str) -> Iterator[str]:
+    if value and isinstance(value, dict | list):
+        for key, inner in value.items() if isinstance(value, dict) else enumerate(value):
+            yield from _leaves(inner, f"{path}.{key}")
+    else:
+        is_whole = isinstance(value, float) and value.is_integer()
+        yield f"{path} = {int(value) if is_whole else value!r}"
+
+
+def record(server: Server, seeds: Iterable[int], families: Iterable[str]) -> list[Case]:
+    """Generate the cases of these seeds with the help of kube-apiserver."""
+    cases: list[Case] = []
+
+    def start(family: str, seed: int) -> Iterator[None]:
+        def send(request: Request) -> bool:
+            # Mutating policies are beta in 1.34.
+            path = request.path.replace("/v1/mutating", "/v1beta1/mutating")
+            answer = ask(server, request._replace(path=path))
+            if "status 0" not in answer:  # kube-apiserver panicked
+                cases.append(Case(family, request, answer))
+            return not answer.keys().isdisjoint(("status 200", "status 201"))
+
+        return FAMILIES[family](Random(f"{family} {seed}"), f"{family}{seed}", send)
+
+    running = [start(family, seed) for seed in seeds for family in families]
+    for each in running:
+        next(each)
+    time.sleep(SETTLE_SECONDS)
+    for each in running:
+        next(each, None)
+    return cases
+
+
+def replay(server: Server, cases: Iterable[Case]) -> Iterator[tuple[Case, Answer]]:
+    """Yield the cases to which a server gives another answer, with that answer."""
+    for case in cases:
+        found = ask(server, case.request)
+        if "dryRun" not in case.request.path:
+            # After a read, our server has seen all earlier writes.
+            server.send(Request("", "GET", "/api/v1/namespaces/default"))
+        if found.keys() != case.expected.keys():
+            yield case, found
+
+
+def describe(case: Case, found: Answer) -> str:
+    """Show with `-` what only kube-apiserver said, and with `+` what only the other server said."""
+    lines = [f"{case.family}: {case.request.title}"]
+    for sign, one, other in (("-", case.expected, found), ("+", found, case.expected)):
+        lines += [f"  {sign} {fact}  {one[fact]!r}" for fact in one if fact not in other]
+    return "\n".join(lines)
+
+
+def save(path: Path, cases: Iterable[Case]) -> None:
+    path.write_bytes(lzma.compress(orjson.dumps([*cases], default=list)))
+
+
+def load(path: Path) -> list[Case]:
+    rows = orjson.loads(lzma.decompress(path.read_bytes()))
+    return [Case(family, Request(*request), answer) for family, request, answer in rows]
