@@ -47,7 +47,7 @@ def ask(server: Server, request: Request) -> Answer:
             )
             if "field" in cause and is_compared:
                 answer[_fact(cause["field"], cause["message"])] = cause["message"][-300:]
-    elif re.match("/apis/(apps|generated)", request.path):
+    elif status and re.match("/apis/(apps|generated)", request.path):
         stored = {"spec": obj.get("spec"), "annotations": obj["metadata"].get("annotations")}
         answer |= dict.fromkeys(_leaves(stored, ""), "")
     return answer

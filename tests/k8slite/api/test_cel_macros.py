@@ -47,7 +47,7 @@ def test_true(expression: str) -> None:
     assert value(expression) is True
 
 
-@pytest.mark.parametrize("nothing", [None, 1, "a", [1]])
+@pytest.mark.parametrize("nothing", [None, 1, "a"])
 def test_what_has_no_fields_lacks_every_one(nothing: Any) -> None:
     def run(expression: str) -> Any:
         return compile_expression(expression, ("self",)).evaluate({"self": {"a": nothing}})
@@ -57,6 +57,11 @@ def test_what_has_no_fields_lacks_every_one(nothing: Any) -> None:
     assert run("self.a.?b.orValue(1) == 1 && !has(self.?a.b) && !self.?a.?b.c.hasValue()") is True
     with pytest.raises(EvaluationError, match="no such key: b"):
         run("self.a.b.c == 1")
+
+
+def test_a_list_cannot_be_asked_for_a_field() -> None:
+    with pytest.raises(EvaluationError, match="no such overload"):
+        compile_expression("has(self.b)", ("self",)).evaluate({"self": [1]})
 
 
 def test_names_that_nobody_declared() -> None:

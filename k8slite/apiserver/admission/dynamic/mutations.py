@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Any
 
 from k8slite.api.apply import merge_configuration
 from k8slite.api.cel import CompileError, EvaluationError
 from k8slite.api.cel.patches import APPLY_CONFIGURATION, JSON_PATCH, TYPE, mismatches, plain
 from k8slite.api.custom.shape import prune
-from k8slite.api.encoding.codec import STRICT, WARN, from_parsed
+from k8slite.api.encoding.codec import STRICT, WARN, Expected, from_parsed
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj, copy
 from k8slite.api.patch import TestFailed, json_patch
@@ -112,7 +111,7 @@ async def _mutate(
         raise _MutationError(error.message) from None
 
 
-def _check_decodable(patched: Obj, kind: Any) -> None:
+def _check_decodable(patched: Obj, kind: Kind | Expected) -> None:
     """Raise ApiError 500 for wrong types and unknown fields, even if the policy ignores errors."""
     try:
         from_parsed(copy(patched), kind, STRICT)
@@ -161,12 +160,13 @@ def _check_types(value: object, root: str) -> None:
         raise _MutationError("type mismatch: " + "\n".join(problems))
 
 
-def _nulls(value: object, path: str) -> Iterator[str]:
-    if value is None:
-        yield path
-    elif isinstance(value, dict | list):
-        for key, item in value.items() if isinstance(value, dict) else enumerate(value):
-            yield from _nulls(item, f"{path}.{key}")
+def _nulls(value: object) -> Iterator[str]:
+    """Yield the null fields of the objects that an expression created."""
+    if isinstance(value, dict) and TYPE in value:
+        yield from (f"{value[TYPE]}.{key}" for key, item in value.items() if item is None)
+    if isinstance(value, dict | list):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _nulls(item)
 
 
 async def _applied(
@@ -180,7 +180,7 @@ async def _applied(
         configuration: Obj = plain(value)
     except ValueError as error:
         raise _MutationError(f"error applying patch: {error}") from None
-    if nulls := ", ".join(_nulls(configuration, "")):
+    if nulls := ", ".join(_nulls(value)):
         raise _MutationError(
             f"error applying patch: an ApplyConfiguration cannot set null: {nulls}"
         )
