@@ -241,3 +241,11 @@ def test_every_argument_is_explained():
     assert (
         re.findall(r"^\| (.*) \|  \|$", generated(ROOT)[ROOT / "docs/cli.md"], re.MULTILINE) == []
     )
+
+
+def test_every_list_of_limitations_is_linked_from_the_limitations_page() -> None:
+    linked = set(LINK.findall((ROOT / "docs/limitations.md").read_text()))
+    headings = ((page, anchor) for page in ROOT.glob("docs/*.md") for anchor in anchors(page))
+    lists = {f"{page.name}#{anchor}" for page, anchor in headings if anchor.endswith("limitations")}
+    # In chaos.md, the heading only groups the lists of three faults.
+    assert lists - linked == {"limitations.md#limitations", "chaos.md#limitations"}
