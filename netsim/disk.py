@@ -14,14 +14,20 @@ Faults are attributes of `SimDisk`, which `netsim.faults` sets and resets.
 from __future__ import annotations
 
 import errno
+import io
 import math
 import os
 import random
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, BinaryIO
 
 import trio
 
 from netsim.fabric import Fabric
 from netsim.life import CURRENT_LIFE, Incarnation, Machine
+
+if TYPE_CHECKING:
+    from _typeshed import WriteableBuffer
 
 __all__ = ["DiskSettings", "SimDisk", "SimFile"]
 
@@ -47,16 +53,24 @@ class _Inode:
         self.number = number
         self.content = bytearray()
         self.synced = 0
-        # The durable content, if it was truncated and the truncation is not synced yet.
+        # The durable content, if it was truncated or overwritten and that is not synced yet.
         self.previous: bytes | None = None
         self.poisoned = False
 
     def truncate(self, size: int) -> None:
         if size < self.synced:
-            if self.previous is None:
-                self.previous = bytes(self.content[: self.synced])
+            self._keep_previous()
             self.synced = size
         del self.content[size:]
+
+    def overwrite_beginning(self, data: bytes) -> None:
+        if self.synced:
+            self._keep_previous()
+        self.content[: len(data)] = data
+
+    def _keep_previous(self) -> None:
+        if self.previous is None:
+            self.previous = bytes(self.content[: self.synced])
 
     def made_durable(self, size: int) -> None:
         """Record a successful sync that began when the file had `size` bytes."""
@@ -91,6 +105,31 @@ class _Inode:
             # The new size was written, but one sector of the data was not.
             start = max(self.synced, (end - 1) // SECTOR * SECTOR)
             self.content[start:end] = bytes(end - start)
+
+
+class _Reader(io.RawIOBase):
+    """Reads an inode's current content, even after the file was renamed or deleted."""
+
+    def __init__(self, inode: _Inode) -> None:
+        self._inode = inode
+        self._position = 0
+
+    def readable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = os.SEEK_SET) -> int:
+        self._position = offset + (0, self._position, len(self._inode.content))[whence]
+        return self._position
+
+    def readinto(self, buffer: WriteableBuffer) -> int:
+        view = memoryview(buffer)
+        data = self._inode.content[self._position : self._position + len(view)]
+        view[: len(data)] = data
+        self._position += len(data)
+        return len(data)
 
 
 class SimDisk:
@@ -139,6 +178,10 @@ class SimDisk:
     def read(self, name: str) -> bytes:
         """The current contents of a file, synced or not. Raises FileNotFoundError."""
         return bytes(self._inode(name).content)
+
+    def open_reading(self, name: str) -> BinaryIO:
+        """Open a file, whose later damage a reader also sees. Raises FileNotFoundError."""
+        return io.BufferedReader(_Reader(self._inode(name)), SECTOR)
 
     def _inode(self, name: str) -> _Inode:
         inode = self._names.get(name)
@@ -266,7 +309,7 @@ def _apply(names: dict[str, _Inode], changes: list[tuple[str, _Inode | None]]) -
 
 
 class SimFile:
-    """An append-only file that ignores writes once the process that opened it has ended."""
+    """An open file that ignores writes once the process that opened it has ended."""
 
     __slots__ = ("_closed", "_disk", "_inode", "_life")
 
@@ -292,6 +335,13 @@ class SimFile:
     async def sync(self) -> None:
         self._require_open()
         await self._disk.sync(self._inode, self._life)
+
+    async def write(self, pieces: Sequence[bytes], beginning: bytes) -> None:
+        """Append the pieces, overwrite the first bytes with `beginning`, and sync."""
+        self.append(b"".join(pieces))
+        if beginning and self._life.alive:
+            self._inode.overwrite_beginning(beginning)
+        await self.sync()
 
     def truncate(self, size: int) -> None:
         self._require_open()
@@ -331,13 +381,16 @@ class LifeDisk:
             raise OSError(errno.EIO, os.strerror(errno.EIO), name)
         return SimFile(self._disk, self._life, self._disk.open_inode(name))
 
+    def open_draft(self, name: str) -> SimFile:
+        self.delete(name)
+        return self.open_append(name)
+
+    def open_reading(self, name: str) -> BinaryIO:
+        return self._disk.open_reading(name)
+
     async def replace(self, name: str, data: bytes) -> None:
         temporary = f"{name}.tmp"
-        if temporary in self._disk.names():
-            self.delete(temporary)
-        file = self.open_append(temporary)
-        file.append(data)
-        await file.sync()
+        await self.open_draft(temporary).write([data], b"")
         self.rename(temporary, name)
         await self.sync_directory()
 

@@ -2,10 +2,10 @@
 
     magic 8 | CRC-32 of the rest, 4 bytes little-endian | msgpack of the meta | data
 
-A file is written atomically (`Disk.replace`). It is valid only if the log has a record of it.
+A file is written atomically. It is valid only if the log has a record of it.
 Otherwise it is left over from a crash, and is deleted at the next start.
 
-`store` and `open_stored` hold only a piece in memory at a time, unless the disk is a simulated one.
+`store` and `open_stored` hold only a piece in memory at a time.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ import msgpack
 import trio
 
 from raftkv.base.host import Disk
-from raftkv.base.linux.host import OsDisk
+from raftkv.base.kv import thresholds
+from raftkv.base.large_files import large_files, replace_in_pieces
 from raftkv.errors import SnapshotDamaged
 from raftkv.raft.messages import Snapshot, SnapshotMeta
 
@@ -69,11 +70,7 @@ async def store(disk: Disk, name: str, meta: SnapshotMeta, data: AsyncIterable[b
             yield piece
 
     async with contextlib.aclosing(pieces()) as contents:  # type: ignore[type-var]  # a generator
-        if isinstance(disk, OsDisk):
-            await disk.replace_in_pieces(name, contents, header)
-        else:
-            whole = b"".join([piece async for piece in contents])
-            await disk.replace(name, header() + whole[HEADER:])
+        await replace_in_pieces(disk, name, contents, header)
     return size
 
 
@@ -90,7 +87,7 @@ def open_stored(disk: Disk, meta: SnapshotMeta, name: str = "") -> Iterator[Stor
     """Open the snapshot of `meta`. Raises SnapshotDamaged, also if the file is missing."""
     name = name or name_of(meta)
     try:
-        file = disk.open_reading(name) if isinstance(disk, OsDisk) else io.BytesIO(disk.read(name))
+        file = large_files(disk).open_reading(name)
     except FileNotFoundError:
         raise SnapshotDamaged(f"{name} is missing") from None
     with file:
@@ -109,8 +106,9 @@ def open_stored(disk: Disk, meta: SnapshotMeta, name: str = "") -> Iterator[Stor
 
 
 def _checked(name: str, file: BinaryIO, checksum: int, expected: int) -> Iterator[bytes]:
-    piece = file.read(PIECE_BYTES)
-    while following := file.read(PIECE_BYTES):
+    size = min(PIECE_BYTES, thresholds.current.snapshot_piece_bytes)
+    piece = file.read(size)
+    while following := file.read(size):
         checksum = crc32(piece, checksum)
         yield piece
         piece = following

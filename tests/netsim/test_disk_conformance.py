@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
 import pytest
 
 from netsim.world import World, run
 from raftkv.base.host import Disk
+from raftkv.base.large_files import LargeFiles, large_files, replace_in_pieces
 from raftkv.base.linux.host import OsDisk
+from raftkv.server.unsynced import UnsyncedDisk
+from tests.raftkv.thresholds import shrink
 
 Case = Callable[[Disk], Awaitable[None]]
 
@@ -102,6 +106,37 @@ async def a_closed_file_refuses(disk: Disk) -> None:
         file.truncate(0)
 
 
+async def a_large_file_is_replaced_whole_or_not_at_all(disk: Disk) -> None:
+    async def pieces(*, fail: bool) -> AsyncIterator[bytes]:
+        for letter in (b"a", b"b", b"c"):
+            yield letter * 5
+        assert (disk.read("state"), disk.read("state.tmp")) == (b"old", b"aaaaabbbbbccccc")
+        if fail:
+            raise EOFError
+
+    await disk.replace("state", b"old")
+    with pytest.MonkeyPatch.context() as patch:
+        shrink(patch, snapshot_piece_bytes=1)
+        with pytest.raises(EOFError):
+            await replace_in_pieces(disk, "state", pieces(fail=True), lambda: b"XY")
+        assert (disk.names(), disk.read("state")) == (["state"], b"old")
+        await disk.replace("state.tmp", b"left over from a crash")
+        await replace_in_pieces(disk, "state", pieces(fail=False), lambda: b"XY")
+    assert (disk.names(), disk.read("state")) == (["state"], b"XYaaabbbbbccccc")
+
+
+async def a_file_is_read_in_pieces_even_after_its_deletion(disk: Disk) -> None:
+    await disk.replace("state", b"ab" * 1000)
+    with large_files(disk).open_reading("state") as file:
+        assert file.read(3) == b"aba"
+        disk.delete("state")
+        assert file.seek(0, os.SEEK_END) == 2000
+        file.seek(1)
+        assert file.read(5000) == b"b" + b"ab" * 999
+    with pytest.raises(FileNotFoundError):
+        large_files(disk).open_reading("state")
+
+
 CASES: list[Case] = [
     names_are_sorted,
     appended_bytes_are_read_back,
@@ -112,6 +147,8 @@ CASES: list[Case] = [
     renaming_moves_and_overwrites,
     an_open_file_survives_its_name,
     a_closed_file_refuses,
+    a_large_file_is_replaced_whole_or_not_at_all,
+    a_file_is_read_in_pieces_even_after_its_deletion,
 ]
 
 
@@ -123,6 +160,23 @@ async def test_the_operating_systems_disk(case: Case, tmp_path: Path) -> None:
 @pytest.mark.parametrize("case", CASES)
 def test_the_simulated_disk(case: Case) -> None:
     async def scenario(world: World) -> None:
-        await case(world.host("a").disk("data"))
+        disk = world.host("a").disk("data")
+        assert isinstance(disk, LargeFiles)
+        await case(disk)
 
     run(1, scenario)
+
+
+@pytest.mark.parametrize("case", CASES[-2:])
+async def test_a_disk_with_only_the_released_methods(case: Case, tmp_path: Path) -> None:
+    disk = UnsyncedDisk(OsDisk(tmp_path))
+    assert not isinstance(disk, LargeFiles)
+    await case(disk)
+
+
+async def test_the_released_method_for_large_files_still_works(tmp_path: Path) -> None:
+    async def pieces() -> AsyncIterator[bytes]:
+        yield b"..c"
+
+    await OsDisk(tmp_path).replace_in_pieces("state", pieces(), lambda: b"ab")
+    assert (tmp_path / "state").read_bytes() == b"abc"

@@ -33,7 +33,7 @@ class Thresholds:
     tuple_versions: int = 8
     """A key with more old versions than this keeps them in a list instead of a tuple."""
     snapshot_piece_bytes: int = MIB
-    """Bytes of a snapshot that are encoded or decoded in one step."""
+    """Bytes of a snapshot that are encoded or decoded in one step. A few such share a sync."""
 
     entry_commands: int = 1_024
     """Commands in one log entry."""
@@ -42,7 +42,7 @@ class Thresholds:
     apply_events: int = 5_000
     """Events that short deletions may produce before Raft gets a turn."""
     expiry_batch: int = 256
-    """Expired leases plus their keys that are revoked together."""
+    """Expired leases plus their keys that are revoked together, if commits are fast."""
 
     few_watches: int = 8
     """With more watches than this, a member sends events in rounds instead of immediately."""

@@ -9,7 +9,7 @@ import random
 import socket
 import ssl
 import time
-from collections.abc import AsyncIterable, Callable, Iterator
+from collections.abc import AsyncIterable, Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, BinaryIO
 from weakref import WeakValueDictionary
@@ -17,13 +17,13 @@ from weakref import WeakValueDictionary
 import trio
 
 from raftkv.base.host import Address, Disk, File, Listener, Tls
+from raftkv.base.large_files import Draft, replace_in_pieces
 from raftkv.base.linux.file import OsFile, lock_directory
 from raftkv.base.tls import verifying_context
 
 __all__ = ["OsDisk", "OsHost", "TcpListener", "TcpNet", "load_client_tls", "load_tls"]
 
 BACKLOG = 1024
-BATCH_BYTES = 4 * 1024 * 1024
 
 
 class TcpListener:
@@ -85,6 +85,29 @@ async def _bound(
     return TcpListener(sock)
 
 
+class _OsDraft:
+    """A `Draft` that writes in a thread, so that a slow disk does not block the event loop."""
+
+    def __init__(self, path: Path) -> None:
+        self._file = os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb")
+
+    async def write(self, pieces: Sequence[bytes], beginning: bytes) -> None:
+        await trio.to_thread.run_sync(self.write_blocking, pieces, beginning)
+
+    def write_blocking(self, pieces: Sequence[bytes], beginning: bytes) -> None:
+        file = self._file
+        file.writelines(pieces)
+        if beginning:
+            file.seek(0)
+            file.write(beginning)
+            file.seek(0, os.SEEK_END)
+        file.flush()
+        os.fsync(file.fileno())
+
+    def close(self) -> None:
+        self._file.close()
+
+
 class OsDisk:
     """A directory of the operating system as a `Disk`."""
 
@@ -118,49 +141,20 @@ class OsDisk:
         await trio.to_thread.run_sync(self._replace, name, data)
 
     def _replace(self, name: str, data: bytes) -> None:
-        with self._open_temporary(name) as file:
-            file.write(data)
-            self._finish(file, name)
-
-    def _open_temporary(self, name: str) -> BinaryIO:
-        path = self._directory / f"{name}.tmp"
-        return open(path, "wb", opener=lambda path, flags: os.open(path, flags, 0o600))
-
-    def _finish(self, file: BinaryIO, name: str) -> None:
-        file.flush()
-        os.fsync(file.fileno())
-        (self._directory / f"{name}.tmp").rename(self._directory / name)
+        temporary = self._directory / f"{name}.tmp"
+        with contextlib.closing(_OsDraft(temporary)) as draft:
+            draft.write_blocking([data], b"")
+        temporary.rename(self._directory / name)
         self._sync_directory()
 
     async def replace_in_pieces(
         self, name: str, pieces: AsyncIterable[bytes], beginning: Callable[[], bytes]
     ) -> None:
-        """Write a large file atomically. At the end, `beginning` overwrites the first bytes.
+        """Write a large file atomically. At the end, `beginning` overwrites the first bytes."""
+        await replace_in_pieces(self, name, pieces, beginning)
 
-        It syncs as it goes, since one long sync would delay those of a log on the same disk.
-        """
-
-        def write(batch: list[bytes], is_last: bool) -> None:
-            file.writelines(batch)
-            if is_last:
-                file.seek(0)
-                file.write(beginning())
-                self._finish(file, name)
-            else:
-                file.flush()
-                os.fdatasync(file.fileno())
-
-        try:
-            with self._open_temporary(name) as file:
-                batch, size = [], 0
-                async for piece in pieces:
-                    batch.append(piece)
-                    if (size := size + len(piece)) >= BATCH_BYTES:
-                        await trio.to_thread.run_sync(write, batch, False)
-                        batch, size = [], 0
-                await trio.to_thread.run_sync(write, batch, True)
-        finally:
-            self.delete(f"{name}.tmp")
+    def open_draft(self, name: str) -> Draft:
+        return _OsDraft(self._directory / name)
 
     def open_reading(self, name: str) -> BinaryIO:
         """Open a large file for reading in pieces. Raises FileNotFoundError."""

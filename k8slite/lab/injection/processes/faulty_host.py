@@ -6,13 +6,14 @@ import errno
 import os
 import time
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from typing import Any
 
 import trio
 
 from raftkv.base.host import Disk, File
+from raftkv.base.large_files import Draft
 from raftkv.base.linux.host import OsDisk, OsHost
 
 __all__ = ["FaultyHost"]
@@ -80,12 +81,28 @@ class _Disk(OsDisk):
     def open_append(self, name: str) -> File:
         return _File(super().open_append(name), self._host)
 
+    def open_draft(self, name: str) -> Draft:
+        return _Draft(super().open_draft(name), self._host)
+
     async def replace(self, name: str, data: bytes) -> None:
         self._host.check_room()
         await self._host.slowly(partial(super().replace, name, data))
 
     async def sync_directory(self) -> None:
         await self._host.slowly(super().sync_directory)
+
+
+class _Draft:
+    def __init__(self, draft: Draft, host: FaultyHost) -> None:
+        self._draft = draft
+        self._host = host
+
+    async def write(self, pieces: Sequence[bytes], beginning: bytes) -> None:
+        self._host.check_room()
+        await self._host.slowly(partial(self._draft.write, pieces, beginning))
+
+    def close(self) -> None:
+        self._draft.close()
 
 
 class _File:
