@@ -62,7 +62,10 @@ log = logging.getLogger(__name__)
 
 CHUNK_BYTES = 64 * 1024  # larger reads would allocate and free memory by a system call each time
 QUIET_SECONDS = 1.0
-"""Silence before `hello` is sent, and then before other members are asked for the leader."""
+"""Silence before `hello` is sent, and then before other members are asked for the leader.
+
+A member answers `hello` without a quorum, so elections do not matter. The second wait is at least
+two round trips."""
 ANSWER_SHARE = 0.2
 """After a longer silence, a new request gets this share of that time before `hello` follows it."""
 ALARM_TOLERANCE = 0.02
@@ -70,7 +73,7 @@ ALARM_TOLERANCE = 0.02
 LOOK_AGAIN_SECONDS = 0.2
 """A polling interval, which limits no request and so suits any network."""
 SILENCE_SECONDS = 6.0
-"""Silence after which the connection is closed in any case."""
+"""Silence after which the connection is closed in any case: several of the longest round trips."""
 HELLO = 1
 """The id of the first request."""
 CONNECT_SECONDS = 5.0
@@ -101,6 +104,7 @@ class Announcement(NamedTuple):
     term: int
     leader: int
     address: str
+    election_seconds: float = 0.0  # 0: not told
 
 
 class PushTarget(Protocol):
@@ -415,7 +419,7 @@ class Connection:
             for watch in watches:
                 watch.canceled(error)
         elif kind == LEADER_PUSH and self._on_announcement is not None:
-            announcement = Announcement(*content[:3])
+            announcement = Announcement(*content[:4])
             self.announced_term = announcement.term
             self._on_announcement(self, announcement)
 

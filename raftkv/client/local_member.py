@@ -30,6 +30,7 @@ SILENCE_SECONDS: Final = 40.0
 CONNECT_SECONDS: Final = 20.0
 BACKOFF_SECONDS, BACKOFF_SECONDS_MAX = 1.0, 120.0
 BACKOFF_FACTOR, BACKOFF_JITTER = 1.6, 0.2
+"""These are the fixed values of kube-apiserver and gRPC, which this client imitates."""
 CONNECTION_LOST: Final = "rpc error: code = Unavailable desc = error reading from server: EOF"
 
 

@@ -32,9 +32,9 @@ OTHER_STORE: Final = (
     "new client"
 )
 SUCCESSION_SECONDS: Final = 3.0
-"""For how long the original must be without a leader, if any of its members answers.
-
-The client does not know the election timeout, so this is three times the default one."""
+"""For how long the original must be without a leader, if any of its members answers."""
+SUCCESSION_ELECTIONS: Final = 3
+"""The same in election timeouts, if that is longer."""
 LOOK_AGAIN_SECONDS: Final = 0.2
 """A polling interval, which limits no request and so suits any network."""
 
@@ -121,12 +121,18 @@ class Recognition:
         known = {*self._left, *self._store.incarnations.values()}
         return known.isdisjoint(theirs.incarnations.values()) and bool(known & {*theirs.ancestors})
 
-    async def follow(self, restored: Restored, ask: Callable[[], Awaitable[list[bool]]]) -> None:
+    async def follow(
+        self,
+        restored: Restored,
+        ask: Callable[[], Awaitable[list[bool]]],
+        election_seconds: float = 0.0,
+    ) -> None:
         """Switch to a restored store, or raise `restored` if the original still has a leader.
 
         `ask` tells, for each member of the original that answers, whether it knows one.
         """
-        deadline = trio.current_time() + stretched(SUCCESSION_SECONDS)
+        seconds = max(SUCCESSION_SECONDS, SUCCESSION_ELECTIONS * election_seconds)
+        deadline = trio.current_time() + stretched(seconds)
         while (answers := await ask()) and self._is_successor(restored.store):
             if any(answers):
                 raise restored

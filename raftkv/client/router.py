@@ -25,7 +25,7 @@ from raftkv.client.connection import (
 )
 from raftkv.client.login import FORWARDED_TOKEN, NEEDS_LOGIN, Login
 from raftkv.client.selection import UNREACHABLE, MemberSelector
-from raftkv.client.session import RETRY_SECONDS, Session, SessionWriter
+from raftkv.client.session import RETRY_ELECTIONS, RETRY_SECONDS, Session, SessionWriter
 from raftkv.errors import (
     KvError,
     LeaderChanged,
@@ -58,7 +58,7 @@ class Router(MemberSelector):
         rng: random.Random,
         nursery: trio.Nursery,
         quiet_seconds: float = QUIET_SECONDS,
-        retry_seconds: float = RETRY_SECONDS,
+        retry_seconds: float | None = None,
         silence_seconds: float = SILENCE_SECONDS,
         connect_seconds: float = CONNECT_SECONDS,
         idle_seconds: float = 0.0,
@@ -66,10 +66,12 @@ class Router(MemberSelector):
     ) -> None:
         limits = quiet_seconds, silence_seconds, idle_seconds
         super().__init__(endpoints, net, tls, rng, nursery, limits, connect_seconds, login)
-        self._writer = (
-            SessionWriter(self._send_write, self.read, retry_seconds) if retry_seconds else None
-        )
+        retry = self._default_retry_seconds if retry_seconds is None else retry_seconds
+        self._writer = SessionWriter(self._send_write, self.read, retry) if retry else None
         self._cancelled_writes = 0
+
+    def _default_retry_seconds(self) -> float:
+        return max(RETRY_SECONDS, RETRY_ELECTIONS * self._election_seconds)
 
     async def call(
         self,

@@ -54,14 +54,18 @@ AVOID_SECONDS = 2.0
 
 An announcement ends it early, so it does not depend on how long an election takes."""
 SUBSCRIBE_SECONDS = 0.05
-"""The delay before a client connects to all its endpoints, which a one-off command never needs."""
+"""The delay before a client connects to all its endpoints, which a one-off command never needs.
+
+It only saves connections, so it suits any network."""
 HEAD_START_SECONDS = 0.2
 """The further delay if no endpoint has answered yet, since the first answer decides the store.
 
 No round trip is known yet. If it is too short, a nearer endpoint answers first, and nothing fails.
 """
 RECONNECT_SECONDS = 0.5
-"""The shortest time between two attempts to subscribe to the announcements of one endpoint."""
+"""The shortest time between two attempts to subscribe to the announcements of one endpoint.
+
+Like the next constant, it limits the rate of attempts, not how long one may take."""
 RECONNECT_SECONDS_MAX = 8.0
 """The longest such time, for an endpoint that has never accepted a connection."""
 CONFIRM_SECONDS = 0.05
@@ -101,6 +105,7 @@ class MemberSelector:
         self._leader: Address | None = None
         self._announced = (0, 0)  # recognition epoch and term of the newest announcement
         self._announced_leader = 0
+        self._election_seconds = 0.0  # as announced
         self._interruptible: dict[trio.CancelScope, None] = {}
         self._ping_at = trio.current_time() + KEEPALIVE_SECONDS
         self._uses = 0  # how often a connection was asked for
@@ -295,10 +300,11 @@ class MemberSelector:
 
     def _follow(self, source: Connection, announcement: Announcement) -> None:
         """Redirect all requests for the leader, unless the announcement is outdated."""
-        term, leader, advertised = announcement
+        term, leader, advertised, election_seconds = announcement
         epoch = self.recognition.epoch
         if source.epoch != epoch or (epoch, term) <= self._announced:
             return
+        self._election_seconds = election_seconds or self._election_seconds
         deposed = self._announced_leader
         self._announced, self._announced_leader = (epoch, term), leader
         # An address that works is better than the advertised one, which may not be reachable.
@@ -335,7 +341,7 @@ class MemberSelector:
         try:
             return await self._connect_checked(address, is_binding)
         except Restored as restored:
-            await self.recognition.follow(restored, self._ask_for_leaders)
+            await self.recognition.follow(restored, self._ask_for_leaders, self._election_seconds)
         return await self._connect_checked(address, is_binding)
 
     async def _connect_checked(self, address: Address, is_binding: bool = False) -> Connection:

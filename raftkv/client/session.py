@@ -25,7 +25,9 @@ from raftkv.wire.protocol import ONCE, SESSIONS, VERSION
 __all__ = ["RETRY_SECONDS", "Session", "SessionWriter"]
 
 RETRY_SECONDS = 10.0
-"""For how long a write whose response was lost is repeated. An election takes far less."""
+"""For how long a write whose response was lost is repeated by default."""
+RETRY_ELECTIONS = 5
+"""The same in election timeouts, if that is longer. It allows for one split vote."""
 
 Send = Callable[[tuple[Any, ...]], Awaitable[Any]]
 
@@ -57,7 +59,9 @@ class Session:
 class SessionWriter:
     """Sends writes in a session and retries them. Any number of tasks may use it at once."""
 
-    def __init__(self, send: Send, repeat: Send, retry_seconds: float) -> None:
+    def __init__(
+        self, send: Send, repeat: Send, retry_seconds: float | Callable[[], float]
+    ) -> None:
         """Wrap two senders: after a lost response, `send` raises and `repeat` tries again."""
         self._send = send
         self._repeat = repeat
@@ -87,7 +91,8 @@ class SessionWriter:
     async def resolve(self, numbered: tuple[Any, ...], lost: UnknownOutcome) -> Any:
         """Repeat a write that may have been applied. Raises `lost` if that remains unknown."""
         self.unresolved += 1
-        with trio.move_on_after(self._retry_seconds):
+        seconds = self._retry_seconds
+        with trio.move_on_after(seconds() if callable(seconds) else seconds):
             try:
                 result = await self._repeat(numbered)
             except (SessionExpired, NoSpace, RequestTooLarge, AuthError) as error:

@@ -31,6 +31,7 @@ __all__ = ["cluster_methods"]
 log = logging.getLogger(__name__)
 
 ASK_SECONDS: Final = 0.5
+"""The limit for another member's status, or half an election timeout if that is longer."""
 IDS_TRIED: Final = 64
 SCHEMES: Final[dict[bool | None, str]] = {True: "https", False: "http"}
 MemberMessage: Final = MESSAGES["Member"]

@@ -29,6 +29,7 @@ __all__ = ["concurrency_methods"]
 DEFAULT_TTL: Final = 60
 """The TTL of the lease that is made for a request without one. Nobody renews that lease."""
 WITHDRAW_SECONDS: Final = 2.0
+"""The limit for deleting a candidate's key, or two election timeouts if that is longer."""
 
 
 def concurrency_methods(member: Member) -> dict[str, Method]:

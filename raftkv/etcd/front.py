@@ -43,6 +43,7 @@ log = logging.getLogger(__name__)
 
 CONNECTIONS_MAX: Final = 4_096
 ACCEPT_PAUSE_SECONDS: Final = 0.1
+"""It waits for a free file descriptor, so the network does not matter."""
 GREETING_SECONDS: Final = 10.0
 """No round trip is known yet. This allows for a TLS handshake at two seconds each."""
 HTTP_LIMITS: Final = http.Limits(request_bytes=4 * 1024 * 1024)

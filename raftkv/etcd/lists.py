@@ -24,6 +24,7 @@ __all__ = ["Lists"]
 POLL_SECONDS: Final = 0.05
 """A polling interval, which limits no request and so suits any network."""
 RENEW_SECONDS: Final = 1.0
+"""Between two renewals of a pin. A slower renewal only makes the next one follow at once."""
 STALL_SECONDS: Final = 30.0
 """Any progress restarts this time, so a slow network does not exhaust it."""
 RangeResponse: Final = MESSAGES["RangeResponse"]

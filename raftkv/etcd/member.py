@@ -57,7 +57,7 @@ REQUEST_SECONDS: Final = 5.0
 POLL_SECONDS: Final = 0.02
 """A polling interval, which limits no request and so suits any network."""
 APPLY_SECONDS: Final = 0.001
-"""Interval of checking whether this member has caught up."""
+"""Interval of checking whether this member has caught up. It limits no request either."""
 WAITING_BYTES_MAX: Final = 256 * 1024 * 1024
 """Of the requests that wait for the leader. Further ones are refused."""
 REQUEST_BYTES: Final = 16 * 1024

@@ -20,6 +20,7 @@ CHECKS: Final = {
     "/readyz": ("data_corruption", "serializable_read", "linearizable_read", "non_learner"),
 }
 READ_SECONDS: Final = 3.0
+"""The limit for a health check's read, or an election timeout if that is longer."""
 
 
 class Monitoring:

@@ -186,6 +186,11 @@ class Lessor:
         """Whether some leases that `due` has returned are not revoked yet."""
         return bool(self._revoking)
 
+    @property
+    def revoking(self) -> int:
+        """The number of those leases."""
+        return len(self._revoking)
+
     def due(self, now: float, budget: float = math.inf) -> list[int]:
         """Return the expired leases, sorted. Each is returned once, unless its revocation fails.
 

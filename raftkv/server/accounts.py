@@ -96,7 +96,7 @@ class Accounts:
             raise TooManyRequests(f"{QUEUE_MAX} passwords are waiting to be checked already")
         self._jobs.append((caller, request_id, job))
         if len(self._jobs) == 1:
-            assert self.nursery is not None
+            assert self.nursery is not None  # It is set before any request can be read.
             self.nursery.start_soon(self._work)
 
     def _change(self, caller: Caller, request_id: int, request: list[Any]) -> None:

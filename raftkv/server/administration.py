@@ -9,7 +9,7 @@ import attrs
 import trio
 
 from raftkv.base.kv.commands import MemberChange
-from raftkv.errors import InvalidRequest, KvError
+from raftkv.errors import KvError
 from raftkv.raft.errors import RaftError
 from raftkv.server.config import ServerConfig
 from raftkv.server.connections import Session
@@ -57,23 +57,12 @@ class Administration:
 
     def move_leader(self, session: Session, request_id: int, to: int) -> None:
         def transfer() -> None:
-            refusal = self.replica.refusal()
-            if refusal is not None:
+            if (refusal := self.replica.refusal()) is not None:
                 session.fail(request_id, refusal)
-                return
-            try:
-                self._transfer(to)
-            except RaftError as error:
-                session.fail(request_id, InvalidRequest(f"leadership can't be moved: {error}"))
             else:
-                session.reply(request_id, [])
+                self.replica.handovers.ask(session, request_id, to)
 
         self.replica.inbox.call(transfer)
-
-    def _transfer(self, to: int) -> None:
-        self.replica.node.transfer_leadership(to)
-        # The successor has one election timeout to catch up, and one to win.
-        self.replica.announcements.handing_over(2 * self.config.election_seconds)
 
     async def hand_over(self) -> None:
         """Transfer leadership to the member that is furthest ahead, and wait a while for that."""
@@ -84,7 +73,7 @@ class Administration:
 
         def transfer() -> None:
             with contextlib.suppress(RaftError):
-                self._transfer(successor)
+                replica.handovers.begin(successor)
 
         with trio.move_on_after(HANDOVER_ELECTIONS * self.config.election_seconds):
             while replica.is_leader:

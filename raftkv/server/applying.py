@@ -128,7 +128,9 @@ class Applier:
 
     def replace_machine(self, machine: Machine, index: int) -> None:
         """Switch to a state machine from a snapshot that covers all waiting entries."""
-        assert not self.is_within_command
+        assert not self.is_within_command  # The replica finishes the command first.
+        # The core accepts only a snapshot beyond its commit index, so no state is rolled back.
+        assert index > self.index
         self.machine, self.index = machine, index
         self._waiting.clear()
         self._leasing.replace_machine(machine)
@@ -139,6 +141,7 @@ class Applier:
     def _apply(self, entries: list[Entry]) -> Steps[None]:
         machine, compacted = self.machine, self.machine.store.compact_revision
         for entry in entries:
+            # The core hands out each committed entry once and in order.
             assert entry.index == self.index + 1
             batch = self._pending.take(entry.index, entry.term)
             if entry.kind != NORMAL or not entry.data:
@@ -155,6 +158,8 @@ class Applier:
             self.index, self.term = entry.index, entry.term
             self._reporter.applied(entry, machine)
         self.entries += len(entries)
+        # The machine refuses to compact a future revision or an already compacted one.
+        assert compacted <= machine.store.compact_revision <= machine.revision
         self._tell_watches()
         if machine.store.compact_revision > compacted:
             self._watches.compacted(machine.store.compact_revision)

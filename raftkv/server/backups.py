@@ -1,7 +1,7 @@
 """Backups for clients: a consistent copy of the state machine, sent in pieces.
 
 Owns: at most one backup per connection. The client requests each piece, so a slow client costs no
-memory except for old versions that the store must keep. A backup ends after `OPEN_SECONDS`.
+memory except for old versions that the store must keep. An abandoned backup expires.
 Synchronous: runs in the replica's task.
 """
 
@@ -18,6 +18,7 @@ from raftkv.mvcc.machine import Machine
 __all__ = ["Backups"]
 
 OPEN_SECONDS = 600.0
+"""A backup ends if no piece is read for this long, which exceeds any round trip."""
 OPEN_MAX = 4
 PIECE_BYTES = 256 * 1024
 
@@ -27,6 +28,7 @@ class Backup:
     pieces: Generator[bytes, None, None]
     first: bytes
     until: float
+    was_read: bool = False  # since the last `expire`
 
 
 class Backups:
@@ -46,9 +48,9 @@ class Backups:
         """The next piece as `[bytes]`, empty at the end. Raises InvalidRequest if none is open."""
         backup = self._open.get(session)
         if backup is None:
-            raise InvalidRequest("no backup is open on this connection; it may have taken too long")
+            raise InvalidRequest("no backup is open on this connection; it may have expired")
         gathered, size = [backup.first], len(backup.first)
-        backup.first = b""
+        backup.first, backup.was_read = b"", True
         while size < PIECE_BYTES:
             piece = next(backup.pieces, None)
             if piece is None:
@@ -65,5 +67,8 @@ class Backups:
             backup.pieces.close()
 
     def expire(self, now: float) -> None:
-        for session in [each for each, backup in self._open.items() if backup.until < now]:
-            self.close(session)
+        for session, backup in list(self._open.items()):
+            if backup.was_read:  # Each piece takes a round trip, so the total time has no limit.
+                backup.was_read, backup.until = False, now + OPEN_SECONDS
+            elif backup.until < now:
+                self.close(session)

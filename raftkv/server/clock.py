@@ -54,6 +54,7 @@ class Clock:
             count = min(self._spare, 1 + int((now - self._next) / self._seconds))
             self._next += count * self._seconds
             self._spare -= count
+            assert self._spare >= 0  # The core gets only the ticks at which it would do nothing.
             self._slept += count
             self._measure()
 

@@ -13,7 +13,7 @@ from raftkv.server.inbox import Inbox, Proposal, ReplyTo
 __all__ = ["Compactor", "Retention"]
 
 PERIOD_SECONDS: Final = 5.0
-"""Between two compactions by the number of revisions."""
+"""Between two compactions by the number of revisions. Nothing waits for it."""
 SAMPLES: Final = 10
 """Compaction by time happens this often within the retention, so up to a tenth more is kept."""
 

@@ -250,7 +250,7 @@ class Sessions:
                     stream = await listener.accept()
                 except OSError as error:  # out of file descriptors, or the client has disconnected
                     log.warning("accept failed error=%s", error)
-                    await trio.sleep(0.1)
+                    await trio.sleep(0.1)  # a local shortage, on any network
                     continue
                 if self._count >= SESSIONS_MAX:
                     log.warning("connection refused sessions=%d", self._count)
@@ -261,7 +261,7 @@ class Sessions:
 
     def attach(self, stream: trio.abc.Stream, first: bytes = b"") -> None:
         """Serve a connection from elsewhere, of which `first` has been read. Raises OSError."""
-        assert self._nursery is not None
+        assert self._nursery is not None  # `serve` has set it.
         if self._count >= SESSIONS_MAX:
             raise OSError(errno.EMFILE, f"{SESSIONS_MAX} connections are open already")
         self._count += 1
@@ -297,7 +297,7 @@ class Sessions:
                 await self._read_all(session, first)
                 with trio.move_on_after(FAREWELL_SECONDS):
                     while not session.outbox.idle:  # e.g. the error that ended the session
-                        await trio.sleep(0.01)
+                        await trio.sleep(0.01)  # only polls
                 nursery.cancel_scope.cancel()
         finally:
             self._count -= 1

@@ -29,7 +29,7 @@ PROPOSALS_MAX = 16_384
 READS_MAX = 16_384
 MESSAGES_MAX = 8_192
 CALLS_MAX = 1_024
-TICKS_MAX = 2
+TICKS_MAX = 2  # Further ticks that a busy replica has missed must not start an election.
 PIECE_BYTES = 128 * 1024
 """Size of a piece of messages for a member that catches up. Counted in bytes, because syncing after
 every few small messages would be too slow."""

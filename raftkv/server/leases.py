@@ -5,22 +5,31 @@ entry, so proposals of a deposed leader have no effect.
 
 Expired leases are revoked in small batches, and the next batch is proposed only when the previous
 one has been applied. Other requests therefore wait for one batch at most. A fixed rate would do
-that too, but would let expired leases pile up when clients grant them faster.
+that too, but would let expired leases pile up when clients grant them faster. A batch grows
+with the commit latency, so that a slow network or disk does not slow down expiry.
 """
 
 from __future__ import annotations
 
-from typing import Any
+from collections import deque
+from typing import Any, Final
 
 import attrs
 
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.commands import Command, LeaseCommand
+from raftkv.base.starvation import stretched
 from raftkv.mvcc.leases import Lessor
 from raftkv.mvcc.machine import Machine
 from raftkv.server.inbox import Inbox, Proposal, Read, ReplyTo
 
 __all__ = ["LeaseManager"]
+
+BATCH_SECONDS: Final = 0.005
+"""A batch may have `expiry_batch` for each such time that a commit takes. Applying that many costs
+less, so other requests wait for the batch no longer than for their own commit."""
+GROWTH_MAX: Final = 32
+LATENCY_SAMPLES: Final = 8
 
 
 @attrs.define(eq=False, slots=True)
@@ -32,6 +41,10 @@ class LeaseManager(ReplyTo):
     election_seconds: float
     lessor: Lessor = attrs.field(init=False)
     now: float = 0.0
+    _proposed_at: float | None = attrs.field(default=None, init=False)
+    _latencies: deque[float] = attrs.field(
+        factory=lambda: deque(maxlen=LATENCY_SAMPLES), init=False
+    )
 
     def __attrs_post_init__(self) -> None:
         self.lessor = Lessor(self.machine.leases)
@@ -46,21 +59,31 @@ class LeaseManager(ReplyTo):
 
     def demote(self) -> None:
         self.lessor.demote()
+        self._proposed_at = None
 
     def applied(self, command: Command, now: float) -> None:
+        was_revoking = self.lessor.revoking
         self.lessor.applied(command, now)
+        if self._proposed_at is not None and self.lessor.revoking < was_revoking:
+            self._latencies.append(now - self._proposed_at)  # until the batch's first revocation
+            self._proposed_at = None
         if command[0] == "lease_revoke":
-            self._revoke_next_batch()
+            self._revoke_next_batch(now)
 
-    def _revoke_next_batch(self) -> None:
-        if not self.lessor.is_revoking:
-            for lease_id in self.lessor.due(self.now, thresholds.current.expiry_batch):
-                self._propose(self, lease_id, ("lease_revoke", lease_id))
+    def _revoke_next_batch(self, now: float) -> None:
+        if self.lessor.is_revoking:
+            return
+        # The minimum ignores single slow commits, and those that a large batch has slowed down.
+        growth = int(min(self._latencies, default=0) / stretched(BATCH_SECONDS))
+        budget = thresholds.current.expiry_batch * min(max(1, growth), GROWTH_MAX)
+        for lease_id in self.lessor.due(self.now, budget):
+            self._proposed_at = now
+            self._propose(self, lease_id, ("lease_revoke", lease_id))
 
     def tick(self, now: float) -> None:
         """Propose revocations and checkpoints that are due."""
         self.now = now
-        self._revoke_next_batch()
+        self._revoke_next_batch(now)
         for lease_id, remaining in self.lessor.checkpoints(now):
             self._propose(IGNORED, lease_id, ("lease_checkpoint", lease_id, remaining))
 

@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 
 WAITING_MAX: Final = 16
 WAIT_SECONDS_MIN: Final = 2.0
-"""Long enough for a slow sync, and short enough for the usual client to hear a refusal."""
+"""A change waits for an election timeout, but at least this long, which allows for a slow sync."""
 PROMOTION_PATIENCE: Final = 3
 """How much longer than a request an automatic promotion waits, before it probes again."""
 
@@ -61,6 +61,7 @@ class MemberChanges:
 
     def ask(self, proposal: Proposal, listening: bool) -> None:
         """Queue a membership change request on the leader. Raises KvError."""
+        assert self._node.role is Role.LEADER  # Otherwise the replica has refused the request.
         self._access.check(proposal.session, proposal.command)
         if len(self._waiting) >= WAITING_MAX:
             raise TooManyRequests
@@ -127,5 +128,8 @@ def apply_special(machine: Machine, entry: Entry, batch: Batch | None) -> None:
         result, _ = machine.execute(command)
         log.info("membership changed %s", command)
     if batch is not None:
+        # Empty entries have no proposer, and `_propose` gives each change an entry of its own.
+        assert entry.kind == MEMBERSHIP
+        assert len(batch.proposals) == 1
         for session, request_id, _ in batch.proposals:
             session.reply(request_id, result)

@@ -58,7 +58,7 @@ log = logging.getLogger(__name__)
 OUTBOX_MAX = 4_096
 BACKOFF_MIN_SECONDS = 0.02
 BACKOFF_MAX_SECONDS = 1.0  # These limit the rate of attempts, not how long one may take.
-CONNECT_SECONDS = 5.0
+CONNECT_SECONDS = 5.0  # For a peer's greeting, unless the configured `connect_seconds` is longer.
 REQUEST_STREAMS_MAX = 4
 """Of one peer. It needs one, and a second while it replaces one that has stalled."""
 GUESTS_MAX = 16
@@ -253,7 +253,7 @@ class Peers:
 
     async def _keep_offering(self, peer: Peer) -> None:
         """Keep one stream open on which the peer can reach us without certificates."""
-        assert self._nursery is not None
+        assert self._nursery is not None  # `run` sets it before its tasks take a step.
         while True:
             try:
                 async with contextlib.AsyncExitStack() as stack:
@@ -329,7 +329,7 @@ class Peers:
                     stream = await listener.accept()
                 except OSError as error:
                     log.warning("accept failed error=%s", error)
-                    await trio.sleep(0.1)
+                    await trio.sleep(0.1)  # a local shortage, on any network
                     continue
                 nursery.start_soon(self._serve_one, secured(stream, self.encryption.listening))
 

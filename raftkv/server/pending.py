@@ -55,6 +55,7 @@ class Pending:
     def add(self, index: int, batch: Batch) -> None:
         older = self._batches.get(index)
         if older is not None:  # truncated from our log, but another member may still commit it
+            assert older.term < batch.term  # A leader never overwrites its own log.
             fail(older.proposals, LeaderChanged())
         self._batches[index] = batch
 
@@ -101,6 +102,7 @@ class Pending:
     # --- reads ----------------------------------------------------------------------------------
 
     def add_reads(self, read_id: int, reads: list[Read]) -> None:
+        assert read_id not in self._reads  # Otherwise an older round could confirm these reads.
         self._reads[read_id] = reads
 
     def confirmed(self, read_id: int, index: int) -> None:

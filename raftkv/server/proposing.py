@@ -8,6 +8,7 @@ from raftkv.errors import ProposalDropped
 from raftkv.mvcc.commands import AUTHORIZED
 from raftkv.mvcc.machine import Machine
 from raftkv.raft import errors as raft_errors
+from raftkv.raft.effects import Role
 from raftkv.raft.node import RaftNode
 from raftkv.server.access import Access
 from raftkv.server.entries import entries_of
@@ -27,6 +28,7 @@ class Proposer:
     quota_bytes: int
 
     def propose(self, proposals: list[Proposal], machine: Machine, applied_term: int) -> None:
+        assert self.node.role is Role.LEADER  # Otherwise the replica has refused the proposals.
         head = []
         if machine.auth.enabled:
             if applied_term != self.node.term:  # It may not know all keys of a lease yet.

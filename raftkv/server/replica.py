@@ -50,6 +50,7 @@ from raftkv.server.batching import Batching, CommitNotifier
 from raftkv.server.catch_up import CatchUp
 from raftkv.server.clock import Clock
 from raftkv.server.corruption import CorruptionChecker
+from raftkv.server.handovers import Handovers
 from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.leases import LeaseManager
 from raftkv.server.member_changes import MemberChanges
@@ -100,7 +101,8 @@ class Replica:
         self.machine = machine
         self.inbox = Inbox()
         self.pending = Pending()
-        self.announcements = Announcements()
+        self.announcements = Announcements(election_seconds)
+        self.handovers = Handovers(node, self.announcements, election_seconds)
         self._batching = Batching()
         self.watches = WatchStreams(machine)
         self.leasing = LeaseManager(machine, self.inbox, election_seconds)
@@ -182,6 +184,8 @@ class Replica:
                 await self._snapshots.finish(node)
                 continue
             if self._snapshots.due(self.applied):
+                # A half-applied command would be in the snapshot, and be replayed after it too.
+                assert not self.applier.is_busy
                 self._snapshots.begin(node, self.applied, self.machine)
             await self._wait()
 
@@ -214,6 +218,7 @@ class Replica:
             self._ticked()
         self._look_at_leadership()
         self._changes.advance(self.machine, self.applied)
+        self.handovers.advance()
         if inbox.proposals and self._enough(len(inbox.proposals)):
             proposals, inbox.proposals = inbox.proposals, []
             self._propose(proposals)
@@ -242,6 +247,9 @@ class Replica:
         leader's own vote for its entries, wait for the sync.
         """
         node, wal = self.node, self._wal
+        assert self._sync_since is None  # Only `run` calls this, so batches never overlap.
+        # A stored entry may be overwritten only while it is uncommitted, and so not yet applied.
+        assert not effects.entries or effects.entries[0].index > self.applied
         if effects.snapshot is not None:
             await self._install(effects)
         else:
@@ -261,6 +269,7 @@ class Replica:
         if not at_once:
             self._yield_processor()  # if members share processors, the leader may wait for ours
             self._settle(effects)
+        assert effects.must_sync or not effects.entries  # They count as durable from here on.
         node.persisted(effects)
 
     def _settle(self, effects: Effects) -> None:
@@ -392,6 +401,7 @@ class Replica:
             if self.sync_stall > self._election_seconds:  # Refuse the operator's requests too.
                 self.inbox.run_calls()
                 self._changes.advance(self.machine, self.applied)
+                self.handovers.advance()
             refuse_waiting(self.inbox, self.refusal() or NoLeader())
 
     def _ticked(self) -> None:
@@ -434,7 +444,7 @@ class Replica:
     async def _install(self, effects: Effects) -> None:
         """Make the leader's snapshot durable, then replace the state machine by it."""
         snapshot = effects.snapshot
-        assert snapshot is not None
+        assert snapshot is not None  # `_carry_out` has checked that.
         while self.applier.is_within_command:
             self.applier.advance([])
             await trio.lowlevel.checkpoint()

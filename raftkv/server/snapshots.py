@@ -45,6 +45,7 @@ SMALL_BYTES = 1024 * 1024
 """Up to this size, a snapshot is always made after `every_entries`."""
 
 STALE_SECONDS = 60.0
+"""It only trades memory against snapshots. A follower that lags for longer still catches up."""
 
 BACKLOG_FACTOR = 4
 """The entries that are kept for a member that catches up may be this many times the snapshot."""
@@ -116,6 +117,9 @@ class Snapshots:
 
     def begin(self, node: RaftNode, applied: int, machine: Machine) -> None:
         """Capture the state at index `applied`, for `run` to write as a snapshot."""
+        # `due` is false until `finish` has run, so no job or result is overwritten.
+        assert self._job is None
+        assert self.stored is None
         meta = node.snapshot_meta(applied)
         if meta is None:
             return
@@ -138,7 +142,7 @@ class Snapshots:
 
     async def _write(self) -> None:
         """Encode and store a snapshot. Within `run`, variables would keep its bytes alive."""
-        assert self._job is not None
+        assert self._job is not None  # `run` has checked that, and only this task takes jobs.
         (meta, first, pieces), self._job = self._job, None
 
         async def data() -> AsyncIterator[bytes]:
@@ -159,7 +163,7 @@ class Snapshots:
 
     async def finish(self, node: RaftNode) -> None:
         """Record the snapshot that `run` has stored, and delete the log before it."""
-        assert self.stored is not None
+        assert self.stored is not None  # The replica calls this only for a stored snapshot.
         (meta, size), self.stored = self.stored, None
         self._making = False
         if meta.index <= self.index:  # a newer snapshot came from the leader
@@ -173,6 +177,7 @@ class Snapshots:
             keep //= 2  # Large entries would take more memory than the state.
         keep = max(keep, meta.index - self._first_needed(node, meta.index - keep))
         self._stale_until = 0
+        assert keep >= 0  # Only entries that the recorded snapshot covers are deleted.
         node.compact(meta, keep)
         await self._wal.release(max(0, meta.index - keep))
         log.info("snapshot index=%d bytes=%d", meta.index, size)
@@ -209,6 +214,8 @@ class Snapshots:
 
     async def adopt(self, name: str, meta: SnapshotMeta, size: int) -> None:
         """Make the file of a snapshot from the leader valid. Raises StorageFailed."""
+        # Our own snapshots hold committed entries, and the core accepts only one beyond those.
+        assert meta.index > self.index
         try:
             self._disk.rename(name, snapshots.name_of(meta))
             await self._disk.sync_directory()

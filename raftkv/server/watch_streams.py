@@ -57,7 +57,9 @@ log = logging.getLogger(__name__)
 WATCHES_PER_SESSION_MAX = 10_000
 REFERENCE_BYTES = 8
 RECEIVER_SECONDS = 0.0001
-"""The pause after a round, per connection written to: 100 ms for a thousand."""
+"""The pause after a round, per connection written to: 100 ms for a thousand.
+
+It shares out CPU time, so the network does not matter."""
 PUSH_HEAD = b"\x95\x00"  # an array of 5 whose first item is 0
 PACKED_EVENTS = pack(EVENTS)
 
@@ -217,6 +219,7 @@ class WatchStreams:
 
     def notify_in_steps(self, events: LargeRevision) -> Steps[None]:
         """Send a large revision. No command may be applied between the steps."""
+        assert not self._is_notifying  # The applier runs the steps of one command at a time.
         self._tell()
         self._is_notifying = True
         yield from self._send_in_steps(self._route((yield from self.hub.notify_in_steps(events))))
@@ -255,6 +258,7 @@ class WatchStreams:
 
     def replace_machine(self, machine: Machine) -> None:
         """Switch to an installed snapshot. Watches continue at their revision."""
+        assert not self._is_notifying  # A snapshot is installed only between two commands.
         self._tell()
         for watch in self.hub.replace_machine(machine):
             self._lag(watch.id)
@@ -353,6 +357,7 @@ class WatchStreams:
     def compacted(self, revision: int) -> None:
         """Move watches past a compaction, so that they can still resume at another member."""
         self._tell()
+        assert revision <= self.hub.revision  # It is applied, and `_tell` has sent all up to it.
         for stream in self._streams.values():
             if stream.bookmark is not None and stream.bookmark < revision:
                 self._send_bookmark(stream)
@@ -362,6 +367,7 @@ class WatchStreams:
             return
         revision = self.hub.progress((stream.watch.id,))
         if revision is not None and revision > stream.bookmark:
+            assert stream.watch.synced  # The hub reports no progress while events are missing.
             stream.bookmark = revision
             stream.session.outbox.add([0, stream.client_id, BOOKMARK_PUSH, revision])
 
@@ -379,6 +385,8 @@ class WatchStreams:
 
     def _remove(self, watch_id: int) -> None:
         stream = self._streams.pop(watch_id)
+        # `create` refuses a client's ID while it is in use, so the two tables mirror each other.
+        assert stream.session.watches[stream.client_id] == watch_id
         del stream.session.watches[stream.client_id]
         self.hub.remove(watch_id)
         self._behind.pop(watch_id, None)

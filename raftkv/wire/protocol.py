@@ -73,8 +73,10 @@ up to 1.2 lack "watch_leader". `hello` must be the first request on a connection
 | `[0, watch id, "progress", revision]` | every event up to `revision` was sent before this |
 | `[0, watch id, "bookmark", revision]` | like progress, but only for resuming the watch |
 | `[0, watch id, "canceled", error]` | the watch is over |
-| `[0, 0, "leader", [term, member id, client address]]` | that member has won an election |
+| `[0, 0, "leader", [term, member id, client address, timeout]]` | that member has won an election |
 | `[0, 0, "handover", seconds]` | this leader expects to announce a successor within that time |
+
+`timeout` is the sender's election timeout in seconds. Releases up to 1.3 leave it out.
 
 An event is `[type, kv, previous kv or nil]`, type "put" or "delete". The events of one revision are
 never split over two pushes. If several watches of a connection get the same events, an array of

@@ -2,6 +2,7 @@
 
 import contextlib
 
+import attrs
 import pytest
 import trio
 
@@ -10,8 +11,13 @@ from bench.compare.simulated_failover import Case, fail_over
 from raftkv.client import open_client
 from raftkv.client.election import open_lock
 from raftkv.client.watch import Watch
+from raftkv.errors import InvalidRequest
+from raftkv.mvcc.machine import Machine
+from raftkv.server.backups import Backups
 from tests.raftkv.thresholds import shrink
 from tests.sim.members import cluster
+from tests.sim.test_strangers import backup_of, restore_at
+from tests.waiting import until
 
 
 @contextlib.contextmanager
@@ -97,3 +103,68 @@ def test_a_distant_holder_has_released_its_lock_when_the_block_ends():
                     assert not await near.get(held.key)
 
     netsim.run(0, scenario)
+
+
+def with_election_seconds(seconds):
+    def configure(members):
+        for name, config in members.configs.items():
+            members.configs[name] = attrs.evolve(config, tick_seconds=seconds / 10)
+
+    return configure
+
+
+def test_a_write_is_retried_for_as_long_as_a_configured_election_takes():
+    async def scenario(world):
+        async with cluster(world, configure=with_election_seconds(20)) as (members, kv):
+            await trio.sleep(1)
+            world.pause(members.leader())
+            revision = await kv.put(b"k", b"")
+            assert (await kv.get(b"k")).create_revision == revision
+
+    netsim.run(0, scenario)
+
+
+def test_a_client_does_not_leave_for_a_restored_copy_during_a_long_election():
+    async def scenario(world):
+        async with cluster(world, 5, configure=with_election_seconds(60)) as (members, kv):
+            await trio.sleep(30)  # until the members have published their incarnations
+            backup = await backup_of(kv)
+            assert members.leader() == "m1"
+            first_in_turn = 2 + -members.running["m1"].term % 4
+            for name in (f"m{first_in_turn}", "m1"):
+                world.crash(name, power=False)
+            copy = await restore_at(world, members, backup, "copy")
+            await kv.put(b"for the original", b"")
+            assert not copy.range(b"for the original").count
+
+    netsim.run(0, scenario)
+
+
+def test_a_slow_commit_does_not_slow_down_the_expiry_of_many_leases(monkeypatch):
+    shrink(monkeypatch, expiry_batch=4)
+
+    async def scenario(world):
+        async with cluster(world) as (members, kv):
+            async with trio.open_nursery() as nursery:
+                for _ in range(200):
+                    nursery.start_soon(kv.lease_grant, 2)
+            leader = members.running["m1"].replica
+            entries = leader.committed_entries
+            with distant(world, "m1", 0.075):
+                await until(lambda: not leader.machine.leases)
+            assert leader.committed_entries - entries <= 8  # 50 at a fixed size
+
+    netsim.run(0, scenario)
+
+
+def test_a_backup_may_take_long_but_expires_when_it_is_abandoned():
+    machine, backups = Machine(), Backups()
+    for number in range(6):
+        machine.apply(["put", b"%d" % number, bytes(1024 * 1024), 0, False])
+    backups.open(1, machine, 0)
+    for now in (500, 1000, 1500):
+        assert backups.read(1) != [b""]
+        backups.expire(now)
+    backups.expire(2200)
+    with pytest.raises(InvalidRequest, match="no backup is open"):
+        backups.read(1)

@@ -7,7 +7,7 @@ import pytest
 from raftkv.errors import RequestTooLarge
 from raftkv.mvcc import scans
 from raftkv.mvcc.machine import Machine
-from raftkv.mvcc.steps import LargeRevision, finish
+from raftkv.mvcc.steps import LargeRevision, finish, slices
 from raftkv.mvcc.watchers import WatchHub
 from tests.raftkv.thresholds import TINY, shrink
 
@@ -153,3 +153,8 @@ def test_check_effort_refuses_a_transaction_that_would_examine_too_many_keys(mon
     for long in (read(), read(limit=1, revision=2), compare(">"), ["txn", [], [], [read()]]):
         with pytest.raises(RequestTooLarge, match="at most 10 keys"):
             scans.check_effort(machine.store, long)
+
+
+def test_the_released_name_of_the_step_size_still_sets_it(monkeypatch):
+    monkeypatch.setattr("raftkv.mvcc.steps.STEP", 2)
+    assert list(slices("abcde")) == ["ab", "cd", "e"]
