@@ -13,12 +13,19 @@ from k8slite.api.fencing import Claim
 from k8slite.api.kinds import CONFIG_MAPS, LEASES, Kind
 from k8slite.api.status import ApiError, service_unavailable
 from k8slite.client.api import Api
-from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
+from k8slite.client.leader import (
+    Decision,
+    LeaderElectionConfig,
+    LeaderState,
+    next_lease,
+    run_leader_elected,
+)
 from raftkv.base.starvation import stretching
 from tests.k8slite.client.fake_api import Claimed, FakeApi
 from tests.k8slite.client.world import MemoryHost
 
 KEY = "kube-system/manager"
+STAMP, LATER_STAMP = "2023-11-14T22:13:20.000000Z", "2023-11-14T22:13:21.000000Z"
 
 
 class Link:
@@ -340,3 +347,41 @@ async def test_a_restarted_leader_leaves_a_lengthened_lease_to_the_standby(
         await trio.sleep(20)
         assert (two.running, restarted.running, restarted.terms) == (True, False, [])
         nursery.cancel_scope.cancel()
+
+
+class SlowLink(Link):
+    """Delays each read on its way to the API server by `seconds`."""
+
+    seconds = 0.0
+
+    async def get(self, *args, **kwargs):
+        await trio.sleep(self.seconds)
+        return await self.api.get(*args, **kwargs)
+
+
+@pytest.mark.parametrize("delay", [1.5, 3, 4.9])
+async def test_a_slow_read_does_not_make_a_standby_take_the_lease_early(autojump_clock, delay):
+    api = FakeApi()
+    holder, standby = Candidate("a", api), Candidate("b", api)
+    standby.link = SlowLink(api)
+    async with trio.open_nursery() as nursery:
+        await api.create(LEASES, next_lease(holder.config, Decision.CREATE, None, STAMP))
+        standby.link.seconds = delay
+        nursery.start_soon(standby.main)
+        await trio.sleep(delay - 0.01)
+        standby.link.seconds = 0
+        await api.update(
+            LEASES, next_lease(holder.config, Decision.RENEW, api.read(LEASES, KEY), LATER_STAMP)
+        )
+        await trio.sleep(holder.config.lease_seconds)
+        assert not standby.running
+        await trio.sleep(2 * standby.config.retry_seconds)
+        assert standby.running
+        nursery.cancel_scope.cancel()
+
+
+def test_a_lease_lasts_at_least_as_long_as_its_holder_believes():
+    config = LeaderElectionConfig(
+        name="manager", identity="a", lease_seconds=2.4, renew_seconds=2.3, retry_seconds=1
+    )
+    assert next_lease(config, Decision.CREATE, None, STAMP)["spec"]["leaseDurationSeconds"] == 3
