@@ -7,11 +7,13 @@ process. Safety is checked during `FAULTS_SECONDS`; then the majority must make 
 
 from __future__ import annotations
 
+import contextlib
 from collections import Counter
 from collections.abc import Sequence
 from functools import partial
 
 import attrs
+import pytest
 import trio
 
 from k8slite.lab.store_checkers.agreement import Agreement
@@ -27,9 +29,10 @@ from netsim.swarm import Fault, carry_out, core_only, draw_plan
 from netsim.world import Outcome, World, run
 from raftkv.client import open_client
 from raftkv.client.types import FROM_KEY
-from raftkv.errors import NotApplied, UnknownOutcome
+from raftkv.errors import Compacted, NotApplied, UnknownOutcome
 from raftkv.raft.messages import Entry
 from raftkv.server import Server
+from tests.raftkv.thresholds import shrink
 from tests.sim.damage import Vandal
 from tests.sim.members import Members, observed, replayed
 from tests.sim.workload import ALL_KEYS, Caller, LeaseHolder, Watcher
@@ -39,6 +42,7 @@ __all__ = ["Report", "plan_of", "play"]
 FAULTS_SECONDS = 10.0
 LIVENESS_SECONDS = 60.0
 CLIENTS = 3
+COMPACTION_ERRORS = (Compacted, NotApplied, UnknownOutcome)
 
 
 class NoProgress(AssertionError):
@@ -79,7 +83,9 @@ def play(
     rng = stream(seed, "wires")
     links = LinkSettings(latency=rng.uniform(0.0002, 0.02), jitter=rng.uniform(0, 0.02))
     story = _Story(plan)
-    with observed(story.agreement, story.reached, story.log):
+    with pytest.MonkeyPatch.context() as patch, observed(story.agreement, story.reached, story.log):
+        if stream(seed, "pieces").random() < 0.5:  # so that faults strike within a snapshot file
+            shrink(patch, snapshot_piece_bytes=2_000)
         return run(seed, story.tell, links=links, trace_to=trace_to)
 
 
@@ -117,6 +123,7 @@ class _Story:
                 faults.start_soon(vandal.run, FAULTS_SECONDS / 4)
                 faults.start_soon(carry_out, world, self.plan, members.leader)
                 faults.start_soon(self._pause_clients, world)
+                faults.start_soon(self._compact_behind_a_watcher, world, members)
             self.reached.update(fault.kind for fault in self.plan)
             lost = vandal.struck
             async with core_only(world, world.rng("core"), members.names, lost) as core:
@@ -164,6 +171,22 @@ class _Story:
             await trio.sleep(rng.random() * FAULTS_SECONDS)
             world.resume(client)
             self.reached["a client stopped"] += 1
+
+    async def _compact_behind_a_watcher(self, world: World, members: Members) -> None:
+        """Disconnect a watcher, and compact what it misses.
+
+        Bookmarks keep a connected watch ahead of compactions, so other faults rarely end one.
+        """
+        rng = world.rng("absence")
+        if rng.random() < 0.3:
+            await trio.sleep(rng.random() * FAULTS_SECONDS / 2)
+            absent, present = rng.sample(self.callers, 2)
+            with world.isolate(f"c{absent.number}"):
+                for name in members.names:
+                    world.reset_connections(f"c{absent.number}", name)
+                await trio.sleep(2)
+                with trio.move_on_after(2), contextlib.suppress(*COMPACTION_ERRORS):
+                    await present.kv.compact(await present.kv.current_revision())
 
     async def _blackout(self, world: World, members: Members, core: list[str]) -> None:
         """Cut the power of all members at once: acknowledged writes are on the core's disks."""
