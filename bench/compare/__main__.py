@@ -30,6 +30,7 @@ def build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m bench.compare", description=__doc__)
     add = parser.add_argument
     add("commit", metavar="COMMIT", help="a commit, tag or branch of this repository")
+    add("newer", nargs="?", metavar="NEWER", help="a commit to use in place of this checkout")
     add(
         "--only",
         type=names_among(NAMES),
@@ -47,11 +48,12 @@ def build_parser() -> argparse.ArgumentParser:
 
 async def measure(options: argparse.Namespace, rows: list[dict[str, Any]]) -> dict[str, Any]:
     """Add the results of each part to `rows`. Raises BenchFailed."""
-    names = (options.commit, "this checkout")
+    names = (options.commit, options.newer or "this checkout")
     with tempfile.TemporaryDirectory(prefix="k8slite-compare-") as directory:
+        second = Path(directory, "b")
         trees = (
             copy_commit(options.commit, Path(directory, "a")),
-            copy_checkout(Path(directory, "b")),
+            copy_commit(options.newer, second) if options.newer else copy_checkout(second),
         )
         for part in options.only:
             if part == failovers.NAME:
@@ -64,7 +66,11 @@ async def measure(options: argparse.Namespace, rows: list[dict[str, Any]]) -> di
                 for figure, value in (await PARTS[part](trees[side], options.seconds)).items():
                     values[figure][side].append(value)
             rows += [compared(figure, *sides) for figure, sides in values.items()]
-    return {"commit": options.commit, "results": rows}
+    return _results(options, rows)
+
+
+def _results(options: argparse.Namespace, rows: list[dict[str, Any]]) -> dict[str, Any]:
+    return {"commit": options.commit, "newer": options.newer, "results": rows}
 
 
 def main(words: list[str]) -> int:
@@ -79,7 +85,7 @@ def main(words: list[str]) -> int:
         partial(measure, options, rows),
         report,
         options.output,
-        so_far=lambda: {"commit": options.commit, "results": rows},
+        so_far=partial(_results, options, rows),
     )
 
 

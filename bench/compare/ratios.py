@@ -62,9 +62,10 @@ def compared(figure: Figure, before: Sequence[float], now: Sequence[float]) -> d
 def report(results: Mapping[str, Any]) -> str:
     """Format the results table, followed by a line that names any regressions."""
     rows, commit = results["results"], results["commit"]
+    newer = results.get("newer") or "this checkout"
     worse = [row["what"] for row in rows if row["verdict"] == WORSE]
     return (
-        f"# this checkout against {commit}; RATIO is NOW / BEFORE, ± the furthest of the rounds\n"
+        f"# {newer} against {commit}; RATIO is NOW / BEFORE, ± the furthest of the rounds\n"
         + table(COLUMNS, [_shown(row) for row in rows])
         + f"Worse than {commit} beyond the noise: {'; '.join(worse) or 'nothing'}\n"
     )

@@ -53,6 +53,7 @@ CASES: Final = [
     for case in (
         Case(fault),
         Case(fault, size=5, round_trip=0.075),
+        Case(fault, round_trip=0.15),
         Case(fault, round_trip=0.2, heartbeat=0.025, election_ticks=120),
         Case(fault, size=7, round_trip=0.3, election_ticks=30),
         Case(fault, fsync=0.1),
@@ -145,6 +146,9 @@ async def _open_store(
             faults.enter_context(world.slow_disk(name, case.fsync))
         endpoints = [Address(name, 2379) for name in names]
         async with open_client(endpoints, client.net, rng=client.rng) as kv:
+            # Watches stay with the member that answers first, which must be the one that fails.
+            with world.delay("client", "m2", case.round_trip):
+                await kv.put(b"busy", b"")
             yield servers, kv
 
 
