@@ -21,6 +21,7 @@ from raftkv.base.streams import only_error
 from raftkv.client import types
 from raftkv.client.connection import CONNECT_SECONDS, QUIET_SECONDS, SILENCE_SECONDS, ConnectionLost
 from raftkv.client.login import Login
+from raftkv.client.session import RETRY_SECONDS
 from raftkv.client.types import KeyValue, RangeResult, TxnResult
 from raftkv.client.users import UserRequests
 from raftkv.client.watch import Watch
@@ -385,7 +386,7 @@ async def open_client(
     tls: Tls | None = None,
     rng: random.Random,
     quiet_seconds: float = QUIET_SECONDS,
-    retry_seconds: float | None = None,
+    retry_seconds: float = RETRY_SECONDS,
     silence_seconds: float = SILENCE_SECONDS,
     connect_seconds: float = CONNECT_SECONDS,
     idle_seconds: float = 0.0,
@@ -403,7 +404,7 @@ async def open_client(
 
     A write whose response is lost is repeated for up to `retry_seconds`, and is still applied at
     most once. Only then it raises UnknownOutcome. 0: use no session, and raise it at once.
-    The default is 10 seconds, or five of the store's election timeouts if that is longer.
+    Unless it is below the default, it grows to five of the store's election timeouts.
 
     With `user` and `password`, it logs in whenever the store asks for that.
 

@@ -58,7 +58,7 @@ class Router(MemberSelector):
         rng: random.Random,
         nursery: trio.Nursery,
         quiet_seconds: float = QUIET_SECONDS,
-        retry_seconds: float | None = None,
+        retry_seconds: float = RETRY_SECONDS,
         silence_seconds: float = SILENCE_SECONDS,
         connect_seconds: float = CONNECT_SECONDS,
         idle_seconds: float = 0.0,
@@ -66,12 +66,16 @@ class Router(MemberSelector):
     ) -> None:
         limits = quiet_seconds, silence_seconds, idle_seconds
         super().__init__(endpoints, net, tls, rng, nursery, limits, connect_seconds, login)
-        retry = self._default_retry_seconds if retry_seconds is None else retry_seconds
-        self._writer = SessionWriter(self._send_write, self.read, retry) if retry else None
+        self._retry_seconds = retry_seconds
+        self._writer = (
+            SessionWriter(self._send_write, self.read, self._retry_limit) if retry_seconds else None
+        )
         self._cancelled_writes = 0
 
-    def _default_retry_seconds(self) -> float:
-        return max(RETRY_SECONDS, RETRY_ELECTIONS * self._election_seconds)
+    def _retry_limit(self) -> float:
+        if self._retry_seconds < RETRY_SECONDS:  # The caller prefers a quick error.
+            return self._retry_seconds
+        return max(self._retry_seconds, RETRY_ELECTIONS * self._election_seconds)
 
     async def call(
         self,
