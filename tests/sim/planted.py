@@ -157,10 +157,11 @@ FOUND_BY: dict[str, tuple[int, str]] = {
     "fsync is skipped": (1, "WalDamaged"),
     "a watch loses an event": (0, "WatchViolation"),
     "a watch shows events twice": (0, "WatchViolation"),
-    "an unknown outcome is called a refusal": (29, "RevisionViolation"),
+    # Rare. Try seeds whose plan makes the leader of three members deaf to its peers for seconds.
+    "an unknown outcome is called a refusal": (3851, "RevisionViolation"),
     "renewals of leases are forgotten": (3, "LeaseViolation"),
     "a snapshot comes without its leases": (7, "Disagreement"),
-    "the client repeats writes of unknown outcome": (29, "RevisionViolation"),
+    "the client repeats writes of unknown outcome": (4, "RevisionViolation"),
     "progress is told too early": (0, "WatchViolation"),
     "a wiped member is listened to": (8, "AssertionError"),
     "damage is cut off as a torn tail is": (50, "AssertionError"),
