@@ -14,12 +14,12 @@ from k8slite.lab.base.user_code import error_text, place_of
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.crashes import crashes
-from k8slite.lab.checkers.diagnosis.explaining import diagnosed
+from k8slite.lab.checkers.diagnosis.explaining import diagnosed, own_causes
 from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.checkers.leniencies import leniencies
-from k8slite.lab.checkers.limits.limit import Outage
+from k8slite.lab.checkers.limits.limit import Limit, Outage
 from k8slite.lab.checkers.log_excerpts import log_excerpt
 from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
@@ -92,7 +92,18 @@ def _judge(journal: Journal) -> Verdict:
         caveats.append(str(limit))
     facts = (journal.duration, run.world, run.seed, run.command)
     verdict = Verdict(run.name, checks, journal.derived(failovers), *facts, caveats)
+    if verdict.result is Result.PASS:
+        verdict = evolve(verdict, caveats=[*_unlimited_errors(journal, checkers), *caveats])
     return _with_leniencies(_with_crash(verdict, journal), journal)
+
+
+def _unlimited_errors(journal: Journal, checkers: Sequence[Checker]) -> Iterator[str]:
+    """Describe a Service's avoidable errors, if the run passes because nothing limits them."""
+    limited = {load for e in checkers if isinstance(e, Limit) for load in e.loads(journal)}
+    for load in (each for each in journal.of(LoadStarted) if each.load not in limited):
+        for cause in own_causes(journal, load)[:1]:
+            count = f"{cause.requests:,} of {len(journal.ops[load.load]):,} requests"
+            yield f"{count} of {load.load} failed without an `errors` limit: {cause.text}"
 
 
 def _with_leniencies(verdict: Verdict, journal: Journal) -> Verdict:

@@ -20,7 +20,7 @@ class ServiceEndpoints(NamedTuple):
     pods: Sequence[str] = ()
     """The ready pods. A very large Service lists none."""
     unprobed: Sequence[str] = ()
-    """The ready pods that have no readiness or startup probe that connects to a port."""
+    """The ready pods whose server has no readiness or startup probe that connects to a port."""
 
 
 class PodTerminating(NamedTuple):
@@ -29,14 +29,14 @@ class PodTerminating(NamedTuple):
     t: float
     pod: str
     pre_stop: bool = False
-    """Whether it has a preStop hook."""
+    """Whether a container that serves has a preStop hook."""
     evicted: bool = False
     budgets: Sequence[str] = ()
     """The PodDisruptionBudgets that cover it."""
 
 
 class PodStopped(NamedTuple):
-    """The containers of a terminating pod have ended. `code` is their highest exit code."""
+    """The serving containers of a terminating pod have ended, with at most this exit code."""
 
     t: float
     pod: str

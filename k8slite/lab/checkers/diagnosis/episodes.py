@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Sequence
 from typing import Final, NamedTuple
 
 from k8slite.lab.checkers.windows import Interval
-from k8slite.lab.journal import Journal, Op, Readiness
+from k8slite.lab.journal import FaultSpan, Journal, Op, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.failovers import STOPS
 from k8slite.lab.journal.service_records import ServiceEndpoints, Unschedulable
 
 LAG_SECONDS: Final = 1.5
 """How long a change usually takes to reach the API from a kubelet, or a proxy from the API."""
+POD_SUFFIX: Final = re.compile(r"(-[4-9bcdf]{6,10})?-\w{5}$|-\d+$")
+"""What a controller appends to its own name: a template's hash and a random part, or an ordinal."""
 
 
 class Episode(NamedTuple):
@@ -62,10 +66,30 @@ def _readiness(journal: Journal) -> dict[str, list[Readiness]]:
     return found
 
 
+def usual_count(journal: Journal, service: ServiceHistory) -> int:
+    """How many ready endpoints the Service had before the steps, or else at most."""
+    before = service.at(journal.phase("steps") or 0.0).ready
+    return before or max(each.ready for each in service.states)
+
+
+def lost_nodes(journal: Journal, span: FaultSpan) -> set[str]:
+    """The nodes that a fault has stopped, or has cut off until they were not ready."""
+    states = (state_at(journal, name, span.end) for name in span.fault.targets)
+    is_stop = span.fault.kind in STOPS
+    return {e.name for e in states if e.kind == "node" and (is_stop or e.state != "ready")}
+
+
 def state_at(journal: Journal, name: str, t: float) -> Readiness:
     """The state of a pod or node at a time."""
     earlier = (e for e in reversed(journal.derived(_readiness).get(name, ())) if e.t <= t)
     return next(earlier, Readiness(t, "pod", name, "gone"))
+
+
+def siblings_at(journal: Journal, pods: Collection[str], t: float) -> list[Readiness]:
+    """The states of all pods that are named after the same workloads as these pods."""
+    stems = {POD_SUFFIX.sub("", pod) for pod in pods}
+    names = (name for name in journal.derived(_readiness) if POD_SUFFIX.sub("", name) in stems)
+    return [state_at(journal, name, t) for name in names]
 
 
 def was_ready_between(journal: Journal, pod: str, start: float, stop: float) -> bool:
@@ -75,10 +99,11 @@ def was_ready_between(journal: Journal, pod: str, start: float, stop: float) -> 
 
 def unschedulable(journal: Journal, pods: Collection[str], t: float) -> list[Diagnosis]:
     """Diagnose the first of these pods, or of their replacements, that had no node at `t`."""
-    for each in journal.of(Unschedulable):
+    # A StatefulSet reuses names, so only the latest record of a name describes the pod at `t`.
+    for each in {each.pod: each for each in journal.of(Unschedulable) if each.t <= t}.values():
         state = state_at(journal, each.pod, t)
         is_related = any(pod in pods for pod in (each.pod, *each.siblings))
-        if each.t <= t and is_related and state.state != "gone" and not state.place:
+        if is_related and state.state != "gone" and not state.place:
             text = f"{short(each.pod)} could not be scheduled ({each.text.rstrip('.')})"
             fix = "keep spare capacity, or relax the constraint that the scheduler names"
             return [Diagnosis("unschedulable", text, fix)]

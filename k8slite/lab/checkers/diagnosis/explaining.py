@@ -13,8 +13,10 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
     Episode,
     ServiceHistory,
+    lost_nodes,
     services_of,
     short,
+    siblings_at,
     state_at,
     unschedulable,
 )
@@ -25,7 +27,8 @@ from k8slite.lab.checkers.windows import Interval, due_in, merged, without
 from k8slite.lab.journal import Journal, LoadStarted, Op, Step
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.failovers import STOPS
-from k8slite.lab.journal.service_records import REFUSED, STATUS, DrainBlocked
+from k8slite.lab.journal.fault_records import MAINTENANCE
+from k8slite.lab.journal.service_records import REFUSED, STATUS, DrainBlocked, Unschedulable
 from k8slite.lab.journal.verdict import Check, Subject, Violation
 
 SHARE_MIN: Final = 0.15
@@ -34,6 +37,8 @@ CONTRAST: Final = 3.0
 """How much more often than at calm times requests must fail in an episode, to rule out chance."""
 RECONNECT_SECONDS: Final = 10.0
 DIAGNOSES_MAX: Final = 3
+NEVER_REFUSE: Final = ("delay", "bandwidth", "drop", "slow-disk", "skew")
+"""The faults that cannot make a pod refuse a connection."""
 
 
 def diagnosed(check: Check, journal: Journal) -> Check:
@@ -44,8 +49,7 @@ def diagnosed(check: Check, journal: Journal) -> Check:
     if violation.requests:
         found = _of_requests(journal, violation.requests)
     elif violation.pods:
-        restarts = (e for e in journal.derived(unrequested_restarts) if e.pod in violation.pods)
-        found = [*unschedulable(journal, violation.pods, journal.duration), *causes_of(restarts)]
+        found = _of_workload(journal, violation.pods)
     else:
         found = list(_of_drain(journal, violation.t))
     details = violation.details
@@ -56,6 +60,26 @@ def diagnosed(check: Check, journal: Journal) -> Check:
     )
 
 
+def own_causes(journal: Journal, load: LoadStarted) -> list[Diagnosis]:
+    """The causes of a load's failures that lie in its own Service, and that could be avoided."""
+    own = journal.derived(services_of).get(load.options.get("service", ""))
+    failed = [op for op in journal.ops.get(load.load, ()) if op.outcome != "ok"]
+    if not (own and failed):
+        return []
+    episodes = (*outages(journal, own), *turnover(journal, own, failed))
+    texts = {each.text for episode in episodes for each in episode.diagnoses}
+    return [each for each in _of_requests(journal, failed) if each.text in texts]
+
+
+def _of_workload(journal: Journal, pods: Sequence[str]) -> list[Diagnosis]:
+    """Explain why a workload is not ready at the end. Pods that have recovered are no reason."""
+    states = [state_at(journal, pod, journal.duration) for pod in pods]
+    down = [e.name for e in states if e.state == "unready"]
+    suspects = down or [e.name for e in states if e.state == "ready"]  # they may be flapping
+    restarts = (each for each in journal.derived(unrequested_restarts) if each.pod in suspects)
+    return [*unschedulable(journal, pods, journal.duration), *causes_of(restarts)]
+
+
 def _of_drain(journal: Journal, t: float) -> Iterator[Diagnosis]:
     for each in [each for each in journal.of(DrainBlocked) if each.t == t][:1]:
         text = (
@@ -64,18 +88,22 @@ def _of_drain(journal: Journal, t: float) -> Iterator[Diagnosis]:
         )
         # Our own drain has uncordoned the node by the time that it fails.
         pending = unschedulable(journal, [each.pod], t - LAG_SECONDS)
-        fix = "" if pending else "let the budget allow one disruption, or add a replica"
-        yield from (Diagnosis("drainBlocked", text, fix), *pending)
+        fix = "let the budget allow one disruption, or add a replica"
+        if any(e.state == "unready" for e in siblings_at(journal, [each.pod], t - LAG_SECONDS)):
+            fix = "find out why the other replicas are not ready"
+        yield from (Diagnosis("drainBlocked", text, "" if pending else fix), *pending)
 
 
-def _meanwhile(journal: Journal, violation: Violation) -> Iterator[str]:
-    """Describe the outages at the time of a violation, which nothing ties to them."""
+def _meanwhile(journal: Journal, violation: Violation) -> list[str]:
+    """Describe the troubles at the time of a violation, which nothing ties to them."""
     steps = (each.t for each in journal.of(Step) if each.error and each.end == violation.t)
-    start = next(steps, violation.t)
+    start, found = next(steps, violation.t), list[Diagnosis]()
     for service in journal.derived(services_of).values():
         for episode in outages(journal, service):
             if episode.start <= violation.t and episode.stop >= start:
-                yield from (f"At the same time, {each.text}." for each in episode.diagnoses)
+                found += episode.diagnoses
+    found += unschedulable(journal, [each.pod for each in journal.of(Unschedulable)], violation.t)
+    return [f"At the same time, {text}." for text in dict.fromkeys(each.text for each in found)]
 
 
 def _of_requests(journal: Journal, offending: Sequence[Op]) -> list[Diagnosis]:
@@ -116,16 +144,19 @@ def _episodes(journal: Journal, load: str, ops: Sequence[Op], bad: set[Op]) -> I
         yield from _unnoticed_faults(journal, own)
     elif any(each.load == load and each.app for each in journal.of(LoadStarted)):
         return  # an application's clients connect to its pods, and not to a Service
-    for other in services.values() if load in names else ():
-        if not own or own.pods.isdisjoint(other.pods):
-            yield from _of_dependency(journal, other, ops, bad)
+    if load in names:
+        others = [e for e in services.values() if not own or own.pods.isdisjoint(e.pods)]
+        yield from _of_dependencies(journal, others, ops, bad)
     for span in journal.faults:
         places = {
             e for pod in journal.hit_pods for e in (pod, state_at(journal, pod, span.start).place)
         }
         hits_pods = span.fault.aims & places or any(each.pods for each in span.evidence)
-        if span.fault.kind != "maintenance" and hits_pods:
-            yield Episode(span.start, max(span.end, span.start + 2 * LAG_SECONDS))
+        if span.fault.kind != MAINTENANCE and hits_pods:
+            other = Episode(span.start, max(span.end, span.start + 2 * LAG_SECONDS))
+            yield (
+                other._replace(symptom=_was_accepted) if span.fault.kind in NEVER_REFUSE else other
+            )
     if own:
         yield from turnover(journal, own, [op for op in ops if op in bad])
 
@@ -146,29 +177,39 @@ def _is_unanswered(op: Op) -> bool:
 
 def _unnoticed_faults(journal: Journal, service: ServiceHistory) -> Iterator[Episode]:
     """Yield the periods in which a pod was stopped by a fault, and was still an endpoint."""
-    for span in (each for each in journal.faults if each.fault.kind in STOPS):
+    for span in journal.faults:
         state = service.at(span.start)
+        down = span.fault.targets if span.fault.kind in STOPS else lost_nodes(journal, span)
         for pod in state.pods:
             node = state_at(journal, pod, span.start).place
-            if {pod, node}.isdisjoint(span.fault.targets):
+            if {pod, node}.isdisjoint(down):
                 continue
             text = f"{short(pod)} was down, but got requests until Kubernetes noticed"
             found = Diagnosis("notNoticed", text, "retry in the client, with a timeout", True)
-            if span.fault.kind == "pause" and pod in state.unprobed and node not in span.fault.aims:
+            removed = service.removal_of(pod, span.start)
+            is_frozen = span.fault.kind == "pause" and node not in down
+            if is_frozen and pod in state.unprobed and removed > span.end:
                 text = f"{short(pod)} stayed in the Service while it was frozen"
                 found = Diagnosis("notNoticed", text, PROBE, True)
-            stop = min(span.end, service.removal_of(pod, span.start)) + LAG_SECONDS
-            yield Episode(span.start, stop, [found], _is_unanswered)
+            yield Episode(span.start, min(span.end, removed) + LAG_SECONDS, [found], _is_unanswered)
 
 
-def _of_dependency(
-    journal: Journal, other: ServiceHistory, ops: Sequence[Op], bad: set[Op]
+def _of_dependencies(
+    journal: Journal, others: Sequence[ServiceHistory], ops: Sequence[Op], bad: set[Op]
 ) -> Iterator[Episode]:
-    """Yield the outages of another Service during which most requests failed, and not before."""
-    for episode in outages(journal, other):
+    """Yield the outages of other Services during which most requests failed, and not before."""
+
+    def coincides(episode: Episode) -> bool:
         during = due_in(ops, [Interval(episode.start + LAG_SECONDS, episode.stop - LAG_SECONDS)])
         before = due_in(ops, [Interval(episode.start - RECONNECT_SECONDS, episode.start)])
-        if not _rate(before, bad) < 0.5 < _rate(during, bad):
+        return _rate(before, bad) < 0.5 < _rate(during, bad)
+
+    suspects = [(e, other) for other in others for e in outages(journal, other) if coincides(e)]
+    for episode, other in sorted(suspects, key=lambda pair: pair[0].start):
+        # Nothing tells which of two Services that went down together is the one that is needed.
+        rivals = (e for e, service in suspects if service.pods.isdisjoint(other.pods))
+        if any(e.start < episode.start + LAG_SECONDS and e.stop > episode.start for e in rivals):
+            yield episode._replace(diagnoses=(), symptom=_was_accepted)
             continue
         yield episode._replace(symptom=_was_accepted)
         after = due_in(ops, [Interval(episode.stop + RECONNECT_SECONDS, math.inf)])

@@ -2,23 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby
-from typing import Final
+from typing import Final, NamedTuple
 
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
     Episode,
     ServiceHistory,
+    lost_nodes,
     short,
+    siblings_at,
     state_at,
     unschedulable,
+    usual_count,
     was_ready_between,
 )
-from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
+from k8slite.lab.checkers.diagnosis.restarts import (
+    SPARES_CONTAINERS,
+    causes_of,
+    unrequested_restarts,
+)
 from k8slite.lab.journal import FaultSpan, Journal, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.failovers import STOPS
+from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.service_records import PodTerminating, Unschedulable
 from k8slite.lab.journal.verdict import seconds
 
@@ -27,38 +35,71 @@ SPREAD: Final = "spread the replicas over {}s with topologySpreadConstraints or 
 BUDGET: Final = "add a PodDisruptionBudget with maxUnavailable: 1"
 
 
+class _Gap(NamedTuple):
+    """A time in which a Service had no ready endpoint."""
+
+    service: ServiceHistory
+    start: float
+    stop: float
+    leavers: Sequence[set[str]]
+    """The ready pods after each of the departures that led to it, the earliest first."""
+    replicas: int
+    """How many endpoints the Service usually has."""
+
+    @property
+    def seen(self) -> float:
+        """When the reason is in the journal. Pods and endpoints come through separate watches."""
+        return min(self.start + LAG_SECONDS / 3, self.stop)
+
+    @property
+    def text(self) -> str:
+        return f"{self.service.name} had no ready endpoint for {seconds(self.stop - self.start)}"
+
+    def because(
+        self, reason: str, fix: str = "", cause: str = "noEndpoints", *, slow: bool = False
+    ) -> Diagnosis:
+        return Diagnosis(cause, f"{self.text}, because {reason}", fix, slow)
+
+    def who(self, pods: Collection[str]) -> str:
+        if len(pods) == 1:
+            return "its only replica" if self.replicas == 1 else "its last ready replica"
+        if len(pods) < self.replicas:
+            return f"its last {len(pods)} ready replicas"
+        return f"all {len(pods)} replicas" if len(pods) == self.replicas else "all its replicas"
+
+    def who_was(self, pods: Collection[str]) -> str:
+        return f"{self.who(pods)} {'was' if len(pods) == 1 else 'were'}"
+
+
 def outages(journal: Journal, service: ServiceHistory) -> Iterator[Episode]:
     """Yield an episode for each time that the Service lost all of its pods."""
     gaps = list(_gaps(journal, service))
     for span in journal.faults:
         if diagnosis := _all_in_one_place(journal, service, span):
-            stop = max([span.end, *(b for a, b, _ in gaps if span.start <= a <= span.end)])
+            stop = max([span.end, *(e.stop for e in gaps if span.start <= e.start <= span.end)])
             pending = _pending(journal, service.pods, span.start, stop)
             yield Episode(span.start, stop + LAG_SECONDS, [diagnosis, *pending])
-    for start, stop, pods in gaps:
-        lack = f"{service.name} had no ready endpoint for {seconds(stop - start)}"
-        why = _reasons(journal, lack, pods, start, stop)
-        why += _pending(journal, pods, start, stop)
-        yield Episode(start - LAG_SECONDS, stop + LAG_SECONDS, why)
+    for gap in gaps:
+        why = [*_reasons(journal, gap), *_pending(journal, gap.leavers[0], gap.start, gap.stop)]
+        yield Episode(gap.start - LAG_SECONDS, gap.stop + LAG_SECONDS, why)
 
 
-def _gaps(journal: Journal, service: ServiceHistory) -> Iterator[tuple[float, float, set[str]]]:
-    """Yield the times without a ready endpoint, with the pods whose departure led to each."""
-    pods, start = set[str](), None
+def _gaps(journal: Journal, service: ServiceHistory) -> Iterator[_Gap]:
+    leavers, start, replicas = list[set[str]](), None, usual_count(journal, service)
     for is_up, same in groupby(service.states, key=lambda each: each.ready > 0):
         states = list(same)
         if not is_up:
-            start = states[0].t if pods else None
+            start = states[0].t if leavers else None
             continue
         if start is not None:
-            yield start, states[0].t, pods
-        pods, start = set(), None
-        for each in reversed(states):
-            if not pods <= set(each.pods):
+            yield _Gap(service, start, states[0].t, leavers, replicas)
+        leavers, start = [], None
+        for pods in (set(each.pods) for each in reversed(states)):
+            if not pods or (leavers and not leavers[0] <= pods):
                 break
-            pods = set(each.pods)
+            leavers.insert(0, pods)
     if start is not None:
-        yield start, journal.duration, pods
+        yield _Gap(service, start, journal.duration, leavers, replicas)
 
 
 def _all_in_one_place(
@@ -66,10 +107,8 @@ def _all_in_one_place(
 ) -> Diagnosis | None:
     pods = service.at(span.start).pods
     nodes = {state_at(journal, pod, span.start).place for pod in pods}
-    zones = {state_at(journal, node, span.start).place for node in nodes}
-    is_cut_off = any(state_at(journal, node, span.end).state != "ready" for node in nodes)
-    is_lost = span.fault.kind in STOPS or is_cut_off
-    if not (pods and is_lost and nodes <= set(span.fault.targets)):
+    # If other replicas were down already, the placement of the remaining ones is not the mistake.
+    if not pods or len(pods) < usual_count(journal, service) or nodes - lost_nodes(journal, span):
         return None
     if len(pods) == 1:
         text = f"the only replica of {service.name} ran on {min(nodes)}, which was lost"
@@ -79,62 +118,109 @@ def _all_in_one_place(
         return Diagnosis(
             "sameNode", f"{text} on {min(nodes)}, which was lost", SPREAD.format("node")
         )
-    other_zones = {each.place for each in journal.of(Readiness) if each.kind == "node"} - {
-        "",
-        *zones,
-    }
-    if len(zones) == 1 and min(zones) and other_zones:
+    zones = {state_at(journal, node, span.start).place for node in nodes}
+    all_zones = {each.place for each in journal.of(Readiness) if each.kind == "node" and each.place}
+    if len(zones) == 1 and zones < all_zones:
         text += f" in the zone {min(zones)}, whose nodes were lost"
         return Diagnosis("sameZone", text, SPREAD.format("zone"))
     return None
 
 
-def _reasons(
-    journal: Journal, lack: str, pods: set[str], start: float, stop: float
-) -> list[Diagnosis]:
-    """Explain why these pods had all left the Service by `start`."""
-
-    def because(
-        reason: str, fix: str = "", cause: str = "noEndpoints", *, slow: bool = False
-    ) -> list[Diagnosis]:
-        return [Diagnosis(cause, f"{lack}, because {reason}", fix, slow)]
-
-    who = "its only replica" if len(pods) == 1 else f"all {len(pods)} replicas"
-    were = f"{who} {'was' if len(pods) == 1 else 'were'}"
-    seen = min(start + LAG_SECONDS / 3, stop)  # pods and endpoints come through separate watches
-    for span in journal.faults:
-        places = ({pod, state_at(journal, pod, start).place} for pod in pods)
-        is_near = span.start <= start <= span.end + 2 * LAG_SECONDS
-        if (
-            is_near
-            and span.fault.kind != "maintenance"
-            and all(e & span.fault.aims for e in places)
-        ):
-            reason = f"{were} hit by the {span.fault.kind} fault"
-            if len(pods) == 1:
-                return because(reason, REPLICATE, "singleReplica", slow=span.once)
-            return because(reason, slow=True)
-    # A StatefulSet reuses names, so a deletion counts only if the pod has not been ready since.
-    ends = {e.pod: e for e in journal.of(PodTerminating) if e.pod in pods and e.t <= seen}
-    ended = [e for e in ends.values() if not was_ready_between(journal, e.pod, e.t, start)]
-    if len(ended) == len(pods):
-        if not all(each.evicted for each in ended):
-            fix = "use a rolling update with maxUnavailable: 0, or more replicas in a StatefulSet"
-            return because(f"{were} terminated before a replacement was ready", fix)
-        if budgets := ended[-1].budgets:
-            reason = f"{were} evicted, which the PodDisruptionBudget {budgets[0]} allowed"
-            return because(reason, f"{REPLICATE}, and make the budget keep one", "weakBudget")
-        fix = BUDGET if len(pods) > 1 else f"{REPLICATE}, and {BUDGET}"
-        return because(f"{were} evicted, with no PodDisruptionBudget", fix, "noBudget")
-    restarts = journal.derived(unrequested_restarts)
-    causes = causes_of(e for e in restarts if e.pod in pods and start - 1 <= e.t <= stop + 1)
-    events = (e for e in journal.of(PodEvent) if e.reason == "Unhealthy" and e.t >= start - 2)
-    if not causes and pods <= {e.pod for e in events if e.text.startswith("Readiness")}:
-        fix = "keep shared dependencies out of the readiness probe, if it checks any"
-        return because(f"{who} failed the readiness probe", fix, "readinessProbe", slow=True)
-    states = (state_at(journal, pod, seen) for pod in sorted(pods)[:3])
+def _reasons(journal: Journal, gap: _Gap) -> list[Diagnosis]:
+    """Explain why the pods left the Service. Direct evidence precedes a fault that was active."""
+    if found := _left_out(journal, gap):
+        return [found]
+    faults = [
+        span
+        for span in journal.faults
+        if span.start <= gap.start <= span.end + 2 * LAG_SECONDS and span.fault.kind != MAINTENANCE
+    ]
+    fatal = [e for e in faults if e.fault.kind in STOPS or e.fault.kind not in SPARES_CONTAINERS]
+    # Earlier pods may have left for another reason, such as a rollout before a drain.
+    for pods in gap.leavers:
+        ends = _terminations(journal, gap, pods)
+        found = _evicted(gap, ends) or _hit(journal, gap, pods, fatal) or _deleted(gap, ends)
+        if found:
+            return [found]
+    pods, restarts = gap.leavers[0], journal.derived(unrequested_restarts)
+    during = (e for e in restarts if e.pod in pods and gap.start - 1 <= e.t <= gap.stop + 1)
+    if causes := causes_of(during):
+        return [*causes, Diagnosis("noEndpoints", gap.text, "", True)]
+    for pods in gap.leavers:
+        if found := _hit(journal, gap, pods, faults) or _marked_unready(journal, gap, pods):
+            return [found]
+    states = (state_at(journal, pod, gap.seen) for pod in sorted(gap.leavers[0])[:3])
     listed = ", ".join(f"{short(each.name)}: {each.reason or each.state}" for each in states)
-    return [*causes, Diagnosis("noEndpoints", lack if causes else f"{lack} ({listed})", "", True)]
+    return [Diagnosis("noEndpoints", f"{gap.text} ({listed})", "", True)]
+
+
+def _left_out(journal: Journal, gap: _Gap) -> Diagnosis | None:
+    """Find a pod that stayed Ready without being an endpoint, while no fault could delay that."""
+    later = gap.seen + 2 * LAG_SECONDS
+    faults = (span for span in journal.faults if span.fault.kind != MAINTENANCE)
+    if later > gap.stop or any(e.start <= later and e.end >= gap.start for e in faults):
+        return None
+    states, begin = siblings_at(journal, gap.leavers[0], later), journal.phase("steps") or 0.0
+    for pod in (each.name for each in states if each.state == "ready" and each.t <= gap.start):
+        if pod not in gap.leavers[-1] and state_at(journal, pod, begin).state != "gone":
+            continue  # it may be left out by design, as a database's standby is
+        fix = "check the Service's selector, and that the pod has the port that targetPort names"
+        return gap.because(f"{short(pod)} was Ready but not an endpoint", fix, "noMatch")
+    return None
+
+
+def _terminations(journal: Journal, gap: _Gap, pods: set[str]) -> list[PodTerminating]:
+    """The deletions of these pods before the gap, or none unless all pods were deleted."""
+    ends = {e.pod: e for e in journal.of(PodTerminating) if e.pod in pods and e.t <= gap.seen}
+    # A StatefulSet reuses names, so a deletion counts only if the pod has not been ready since.
+    ended = [e for e in ends.values() if not was_ready_between(journal, e.pod, e.t, gap.start)]
+    return sorted(ended, key=lambda each: each.t) if len(ended) == len(pods) else []
+
+
+def _evicted(gap: _Gap, ends: Sequence[PodTerminating]) -> Diagnosis | None:
+    if not ends or not all(each.evicted for each in ends):
+        return None
+    evicted = f"{gap.who_was([each.pod for each in ends])} evicted"
+    first = "" if max(gap.replicas, len(ends)) > 1 else f"{REPLICATE}, and "
+    if budgets := ends[-1].budgets:
+        reason = f"{evicted}, which the PodDisruptionBudget {budgets[0]} allowed"
+        return gap.because(reason, f"{first}make the budget keep one replica", "weakBudget")
+    return gap.because(f"{evicted}, with no PodDisruptionBudget", first + BUDGET, "noBudget")
+
+
+def _deleted(gap: _Gap, ends: Sequence[PodTerminating]) -> Diagnosis | None:
+    if not ends or any(each.evicted for each in ends):
+        return None
+    reason = f"{gap.who_was([e.pod for e in ends])} terminated before a replacement was ready"
+    fix = "use a rolling update with maxUnavailable: 0, or more replicas in a StatefulSet"
+    return gap.because(reason, fix)
+
+
+def _hit(
+    journal: Journal, gap: _Gap, pods: set[str], faults: Sequence[FaultSpan]
+) -> Diagnosis | None:
+    places = [{pod, state_at(journal, pod, gap.start).place} for pod in pods]
+    for span in faults:
+        if all(each & span.fault.aims for each in places):
+            reason = f"{gap.who_was(pods)} hit by the {span.fault.kind} fault"
+            if gap.replicas == len(pods) == 1:
+                return gap.because(reason, REPLICATE, "singleReplica", slow=span.once)
+            return gap.because(reason, slow=True)
+    return None
+
+
+def _marked_unready(journal: Journal, gap: _Gap, pods: set[str]) -> Diagnosis | None:
+    nodes = [state_at(journal, state_at(journal, pod, gap.start).place, gap.seen) for pod in pods]
+    if all(each.kind == "node" and each.state != "ready" for each in nodes):
+        names = " and ".join(sorted({each.name for each in nodes}))
+        return gap.because(f"{gap.who(pods)} ran on {names}, which became NotReady", slow=True)
+    # An Event that repeats has only the time of its last occurrence.
+    events = (e for e in journal.of(PodEvent) if e.reason == "Unhealthy" and e.t >= gap.start - 2)
+    if pods <= {each.pod for each in events if each.text.startswith("Readiness")}:
+        fix = "keep shared dependencies out of the readiness probe, if it checks any"
+        reason = f"{gap.who(pods)} failed the readiness probe"
+        return gap.because(reason, fix, "readinessProbe", slow=True)
+    return None
 
 
 def _pending(journal: Journal, pods: Collection[str], start: float, stop: float) -> list[Diagnosis]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import re
+import math
 from collections import Counter, deque
 from collections.abc import Collection
 from typing import Final
@@ -10,15 +10,21 @@ from typing import Final
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
-from k8slite.lab.journal import JournalWriter, Record, Step
+from k8slite.lab.journal import FaultStarted, JournalWriter, LogLine, Record, Step
 from k8slite.lab.journal import service_records as r
+from k8slite.lab.journal.fault_records import MAINTENANCE
+from k8slite.lab.objects.draining import is_drained
+from k8slite.lab.objects.servers import is_probed, servers_of
 from k8slite.lab.objects.states import why_unschedulable
 from k8slite.lab.runner.observers.pods import PodObserver, containers_of
+from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
+from k8slite.lab.targets.tasks import DRAIN
 
 SERVICE_NAME: Final = "kubernetes.io/service-name"
 SLICES: Final = {"labels": f"{SERVICE_NAME} notin (kubernetes,kube-dns),{SERVICE_NAME}"}
 ZONE: Final = "topology.kubernetes.io/zone"
+HEADLESS: Final = "service.kubernetes.io/headless"
 NAMED_MAX: Final = 100
 SIBLINGS_MAX: Final = 20
 
@@ -32,8 +38,14 @@ class AvailabilityObserver:
         """The ready pods, by Service and by slice."""
         self._ready: dict[str, list[str]] = {}
         self._budgets: dict[str, Obj] = {}
+        self._ports: dict[str, set[int]] = {}
+        """The ports at which each pod has been an endpoint."""
         self._cordoned: dict[str, float] = {}
-        """When each node was last cordoned."""
+        """Until when each node was cordoned."""
+        self._draining: Collection[str] = ()
+        """The pods that the latest maintenance task evicts, if it is a drain."""
+        self._refused = -math.inf
+        """When a command last printed that a budget forbids an eviction."""
         self._zones: dict[str, str] = {}
         self._siblings: dict[str, deque[str]] = {}
 
@@ -41,18 +53,23 @@ class AvailabilityObserver:
         namespace = meta.namespace(obj)
         service = f"{namespace}/{meta.labels(obj).get(SERVICE_NAME)}"
         slices = self._slices.setdefault(service, {})
+        ports = {each.get("port") for each in obj.get("ports") or ()}
+        # A pod that lacks the named target ports is listed without ports, and gets no traffic.
+        endpoints = obj.get("endpoints") if ports or HEADLESS in meta.labels(obj) else ()
         slices[meta.name(obj)] = {
             f"{namespace}/{each.get('targetRef', {}).get('name') or each['addresses'][0]}"
-            for each in obj.get("endpoints") or ()
+            for each in endpoints or ()
             if each.get("conditions", {}).get("ready") is not False
         }
+        for key in slices[meta.name(obj)]:
+            self._ports.setdefault(key, set()).update(ports)
         if deleted:
             del slices[meta.name(obj)]
         ready = sorted(set[str]().union(*slices.values()))
         if ready != self._ready.get(service):
             self._ready[service], named = ready, ready if len(ready) <= NAMED_MAX else []
-            known = self._pods.pods
-            unprobed = [key for key in named if key in known and not _is_probed(known[key])]
+            known = (self._pods.pods[key] for key in named if key in self._pods.pods)
+            unprobed = [meta.key(e) for e in known if not any(map(is_probed, self._servers(e)))]
             now = self._journal.now()
             self._journal.write(r.ServiceEndpoints(now, service, len(ready), named, unprobed))
 
@@ -65,7 +82,9 @@ class AvailabilityObserver:
         self._zones[meta.name(node)] = meta.labels(node).get(ZONE, "")
         if deleted:
             del self._zones[meta.name(node)]
-        if _is_cordoned(node) and not (old and _is_cordoned(old)):
+        if _is_cordoned(node):
+            self._cordoned[meta.name(node)] = math.inf
+        elif old and _is_cordoned(old):
             self._cordoned[meta.name(node)] = self._journal.now()
 
     def saw_pod(self, old: Obj | None, pod: Obj, deleted: bool) -> None:
@@ -80,13 +99,14 @@ class AvailabilityObserver:
             siblings.append(key)
             return
         if meta.deleting(pod) and not meta.deleting(old):
-            hooks = (each.get("lifecycle", {}).get("preStop") for each in pod["spec"]["containers"])
+            hooks = (each.get("lifecycle", {}).get("preStop") for each in self._servers(pod))
             reason = (meta.get_condition(pod, "DisruptionTarget") or {}).get("reason")
             budgets = [meta.name(each) for each in self._budgets_of(pod)]
             write(r.PodTerminating(t, key, any(hooks), reason == "EvictionByEvictionAPI", budgets))
-        if meta.deleting(pod) and _runs(old) and not _runs(pod):
-            ends = (each.get("state", {}).get("terminated", {}) for each in containers_of(pod))
-            write(r.PodStopped(t, key, max((each.get("exitCode", 0) for each in ends), default=0)))
+        if meta.deleting(pod):
+            self._note_stop(old, pod)
+        if deleted:
+            self._ports.pop(key, None)
         before = {each["name"]: each.get("restartCount", 0) for each in containers_of(old)}
         for each in containers_of(pod):
             if each.get("restartCount", 0) > before.get(each["name"], 0):
@@ -94,20 +114,45 @@ class AvailabilityObserver:
                 how = ended.get("exitCode", 0), ended.get("reason", "")
                 write(r.ContainerRestarted(t, key, each["name"], *how))
 
+    def _servers(self, pod: Obj) -> list[Obj]:
+        return servers_of(pod, self._ports.get(meta.key(pod), ()))
+
+    def _note_stop(self, old: Obj, pod: Obj) -> None:
+        """Record that a terminating pod has stopped serving, even if a sidecar still runs."""
+        names = {each["name"] for each in self._servers(pod)}
+        before, now = (
+            [each.get("state", {}) for each in containers_of(version) if each["name"] in names]
+            for version in (old, pod)
+        )
+        if any("running" in each for each in before) and not any("running" in e for e in now):
+            code = max((each.get("terminated", {}).get("exitCode", 0) for each in now), default=0)
+            self._journal.write(r.PodStopped(self._journal.now(), meta.key(pod), code))
+
     def saw_record(self, record: Record) -> None:
         """After a failed drain, ours or kubectl's, record the budgets that stood in its way."""
-        if type(record) is not Step or not record.error:
-            return
-        if not re.search("drain|evict", f"{record.text} {record.error}"):
-            return
-        nodes = {node for node, t in self._cordoned.items() if t >= record.t}
-        for key, pod in self._pods.pods.items():
-            is_left = pod["spec"].get("nodeName") in nodes and not meta.deleting(pod)
-            for budget in self._budgets_of(pod) if is_left else ():
-                status = budget.get("status") or {}
-                if not status.get("disruptionsAllowed"):
-                    counts = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
-                    self._journal.write(r.DrainBlocked(record.end, key, meta.name(budget), *counts))
+        if type(record) is FaultStarted and record.kind == MAINTENANCE:
+            self._draining = record.targets if record.text.split()[1] == DRAIN else ()
+        elif type(record) is LogLine and record.source == "command":
+            self._refused = record.t if "disruption budget" in record.text else self._refused
+        elif type(record) is Step and record.error:
+            for pod in self._left_by(record):
+                for budget in self._budgets_of(pod):
+                    status = budget.get("status") or {}
+                    if not status.get("disruptionsAllowed"):
+                        counts = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
+                        names = meta.key(pod), meta.name(budget)
+                        self._journal.write(r.DrainBlocked(record.end, *names, *counts))
+
+    def _left_by(self, step: Step) -> list[Obj]:
+        """The pods that a failed step has tried to evict in vain."""
+        nodes = {node for node, until in self._cordoned.items() if until >= step.t}
+        pods = PodInfo.of([pod for pod in self._pods.pods.values() if not meta.deleting(pod)])
+        left = [pod for pod in pods if pod.node in nodes and is_drained(pod)]
+        if step.kind == MAINTENANCE:
+            return [pod.obj for pod in left if pod.key in self._draining]
+        # kubectl also gives up for other reasons. A command that timed out has left no output.
+        has_hung = DRAIN in step.text and "did not end" in step.error
+        return [pod.obj for pod in left] if has_hung or self._refused >= step.t else []
 
     def nodes_to_hit(self, pods: Collection[str], *, whole_zone: bool) -> list[str]:
         """Choose the node or zone with most of these pods, and return its nodes.
@@ -136,19 +181,6 @@ class AvailabilityObserver:
 
 def _is_cordoned(node: Obj) -> bool:
     return bool(node.get("spec", {}).get("unschedulable"))
-
-
-def _runs(pod: Obj) -> bool:
-    return any("running" in each.get("state", {}) for each in containers_of(pod))
-
-
-def _is_probed(pod: Obj) -> bool:
-    return any(
-        way in container.get(probe, ())
-        for container in pod["spec"]["containers"]
-        for probe in ("readinessProbe", "startupProbe")
-        for way in ("httpGet", "tcpSocket", "grpc")
-    )
 
 
 def _workload_of(pod: Obj) -> str:

@@ -1,0 +1,34 @@
+"""Tells a pod's serving containers from its sidecars. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+
+from k8slite.api.meta import Obj
+
+
+def servers_of(pod: Obj, ports: Collection[int]) -> list[Obj]:
+    """The containers that may listen on these ports.
+
+    Declaring a port is optional. If no container mentions one of these, those that mention other
+    ports are taken for sidecars.
+    """
+    containers: list[Obj] = pod["spec"]["containers"]
+    certain = [each for each in containers if not _ports_of(each).isdisjoint(ports)]
+    return certain or [each for each in containers if ports and not _ports_of(each)] or containers
+
+
+def is_probed(container: Obj) -> bool:
+    """Whether a container becomes ready only after a probe has connected to it."""
+    return any(_network_probes(container, "readinessProbe", "startupProbe"))
+
+
+def _ports_of(container: Obj) -> set[int | str]:
+    probes = _network_probes(container, "readinessProbe", "startupProbe", "livenessProbe")
+    declared = {each["containerPort"] for each in container.get("ports") or ()}
+    return declared | {each["port"] for each in probes}
+
+
+def _network_probes(container: Obj, *fields: str) -> Iterator[Obj]:
+    for probe in (container.get(field) or {} for field in fields):
+        yield from (probe[way] for way in ("httpGet", "tcpSocket", "grpc") if way in probe)

@@ -1,0 +1,108 @@
+"""The journal tells serving containers from sidecars, and blocking budgets from others."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from k8slite.lab.journal import FaultStarted, JournalWriter, LogLine, Step
+from k8slite.lab.journal import service_records as r
+from k8slite.lab.runner.observers.availability import HEADLESS, SERVICE_NAME, AvailabilityObserver
+
+APP = {"name": "app", "ports": [{"name": "http", "containerPort": 80}]}
+PROBED = {"readinessProbe": {"httpGet": {"port": "http"}}}
+SIDECAR = {
+    "name": "proxy",
+    "readinessProbe": {"httpGet": {"port": 15021}},
+    "lifecycle": {"preStop": {"sleep": {"seconds": 5}}},
+}
+
+
+def pod(name, *containers, states=(), **metadata):
+    owners = [{"controller": True, "kind": "ReplicaSet"}]
+    metadata |= {"name": name, "namespace": "a", "uid": name, "labels": {"app": name}}
+    statuses = [{"name": e["name"], "state": s} for e, s in zip(containers, states, strict=False)]
+    return {
+        "metadata": {**metadata, "ownerReferences": owners},
+        "spec": {"nodeName": "node-1", "containers": list(containers)},
+        "status": {"phase": "Running", "containerStatuses": statuses},
+    }
+
+
+class Cluster:
+    def __init__(self, *pods):
+        self.records, journal = [], JournalWriter(None, lambda: 0.0)
+        journal.listeners.append(self.records.append)
+        known = SimpleNamespace(pods={f"a/{each['metadata']['name']}": each for each in pods})
+        self.observer = AvailabilityObserver(journal, known)
+
+    def serve(self, ports=({"port": 80},), labels=()):
+        labels = {SERVICE_NAME: "web", **dict.fromkeys(labels, "")}
+        metadata = {"name": "web-x", "namespace": "a", "labels": labels}
+        endpoints = [{"targetRef": {"name": "web"}}]
+        self.observer.saw_slice(
+            None, {"metadata": metadata, "ports": ports, "endpoints": endpoints}, False
+        )
+        return self.records.pop()
+
+
+@pytest.mark.parametrize(
+    ("containers", "unprobed"),
+    [
+        ([APP | PROBED], []),
+        ([APP | PROBED, SIDECAR], []),
+        ([APP, SIDECAR], ["a/web"]),
+        ([{"name": "app"}, SIDECAR], ["a/web"]),
+        ([{"name": "app", "startupProbe": {"tcpSocket": {"port": 81}}}], []),
+    ],
+)
+def test_only_a_probe_of_the_serving_container_counts(containers, unprobed):
+    assert Cluster(pod("web", *containers)).serve().unprobed == unprobed
+
+
+@pytest.mark.parametrize(("labels", "ready"), [([], 0), ([HEADLESS], 1)])
+def test_a_pod_without_the_named_port_is_no_endpoint(labels, ready):
+    assert Cluster(pod("web", APP)).serve(None, labels).ready == ready
+
+
+def test_a_sidecar_lends_a_terminating_server_neither_its_hook_nor_its_life():
+    runs, ended = {"running": {}}, {"terminated": {"exitCode": 143}}
+    old = pod("web", APP, SIDECAR, states=[runs, runs])
+    new = pod("web", APP, SIDECAR, states=[ended, runs], deletionTimestamp="now")
+    cluster = Cluster(old)
+    cluster.serve()
+    cluster.observer.saw_pod(old, new, False)
+    assert cluster.records == [
+        r.PodTerminating(0, "a/web", budgets=[]),
+        r.PodStopped(0, "a/web", 143),
+    ]
+
+
+KUBECTL = Step(1, 9, "run kubectl drain node-1", "exit code 1", kind="run")
+REFUSAL = LogLine(9, "command", "Cannot evict pod as it would violate the pod's disruption budget.")
+OURS = Step(1, 9, "maintenance drain", "it cannot finish", kind="maintenance")
+
+
+@pytest.mark.parametrize(
+    ("records", "budgets"),
+    [
+        ([REFUSAL, KUBECTL._replace(text="run ./patch-node")], ["db", "web"]),
+        ([KUBECTL._replace(error="it did not end within 2m")], ["db", "web"]),
+        ([LogLine(9, "command", "cannot delete Pods with local storage"), KUBECTL], []),
+        ([FaultStarted(1, 0, "maintenance", "maintenance drain node-1", ["a/web"]), OURS], ["web"]),
+        ([FaultStarted(1, 0, "maintenance", "maintenance upgrade", ["a/web"]), OURS], []),
+    ],
+)
+def test_a_budget_blocked_a_drain_only_if_the_drain_tried_to_evict_its_pod(records, budgets):
+    cluster = Cluster(pod("db", APP), pod("web", APP))
+    observer = cluster.observer
+    observer.saw_node(
+        None, {"metadata": {"name": "node-1"}, "spec": {"unschedulable": True}}, False
+    )
+    for name in ("db", "web"):
+        spec = {"selector": {"matchLabels": {"app": name}}}
+        observer.saw_budget(
+            None, {"metadata": {"name": name, "namespace": "a"}, "spec": spec}, False
+        )
+    for record in records:
+        observer.saw_record(record)
+    assert [each.budget for each in cluster.records] == budgets
