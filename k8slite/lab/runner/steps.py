@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -36,6 +37,8 @@ NOTE_SECONDS: Final = 10.0
 OUTPUT_LINES_MAX: Final = 50
 NAMED_MAX: Final = 3
 SILENCING: Final = ("kill", "pause", "restart", "power-loss", "partition", "lose-disk", "corrupt")
+CROSSED: Final = re.compile(r"(?m)^ *✗ (?:'[^'\n]+' \S+=|[\w{][^\n]*?\.{2,}: ).*")
+"""A threshold that k6 reports as crossed. After a signal, its exit code does not show that."""
 WAITS: Final[Mapping[type, str]] = {s.Wait: "sleep", s.WaitUntil: "wait"}
 
 
@@ -82,8 +85,10 @@ def _recorded(result: CommandResult, journal: JournalWriter) -> str:
     lines = result.output.strip().splitlines()[-OUTPUT_LINES_MAX:]
     for line in lines:
         journal.write(LogLine(journal.now(), "command", line))
-    has_failed = result.code and not result.stopped
-    return ": ".join([f"exit code {result.code}", *lines[-1:]]) if has_failed else ""
+    if result.stopped:
+        crossed = CROSSED.search(result.output)
+        return f"a threshold was crossed: {' '.join(crossed[0].split())}" if crossed else ""
+    return ": ".join([f"exit code {result.code}", *lines[-1:]]) if result.code else ""
 
 
 @attrs.define
@@ -137,10 +142,8 @@ class _Steps:
         began, text = self.journal.now(), describe_step(step)
         self.journal.write(StepStarted(began, text))
         result = await self.world.run_command(step.command, self.directory, self.over)
-        error, cause = (
-            _recorded(result, self.journal),
-            Cause.STOPPED.value if result.stopped else "",
-        )
+        error = _recorded(result, self.journal)
+        cause = Cause.STOPPED.value if result.stopped and not error else ""
         self.journal.write(Step(began, self.journal.now(), text, error, cause, "run"))
         ended.set()
         if error:

@@ -29,13 +29,17 @@ class ApplicationLeader(Checker):
         for app, states in states_of(journal).items():
             first = next((n for n, state in enumerate(states) if state.leaders), None)
             if first is not None:
-                yield evolve(self._check(journal, states[first:]), name=f"leader/{app}")
+                together = time_with(states, journal.duration, several=True)
+                check = self._check(journal, states[first:], together)
+                if together and len(states[-1].leaders) < 2:
+                    caveat = f"{app} had two leaders at once for {seconds(together)}"
+                    check = evolve(check, caveat=caveat)
+                yield evolve(check, name=f"leader/{app}")
 
-    def _check(self, journal: Journal, states: Sequence[AppState]) -> Check:
+    def _check(self, journal: Journal, states: Sequence[AppState], together: float) -> Check:
         last, healed = states[-1], journal.phase("recovery")
         if last.unknown and not last.leaders:  # an answer may be late as the run ends
             last = next((state for state in reversed(states) if state.settled), last)
-        together = time_with(states, journal.duration, several=True)
         measured = [
             Measurement("changes", len(list(successions(states)))),
             Measurement("two at once", together, "seconds"),
@@ -43,12 +47,9 @@ class ApplicationLeader(Checker):
         ]
         if is_elected_by_lease(journal, last.app):
             del measured[1]
-            together = 0.0
         names = " and ".join(pod.partition("/")[2] for pod in last.leaders)
         if len(last.leaders) == 1:
-            check = self.conclude(f"{names} is the leader of {last.app} at the end", (), measured)
-            caveat = f"{last.app} had two leaders at once for {seconds(together)}"
-            return evolve(check, caveat=caveat if together else "")
+            return self.conclude(f"{names} is the leader of {last.app} at the end", (), measured)
         if not last.leaders and any(outage.is_permanent for outage in Outage.entries(journal)):
             return self.skip("the scenario expects an outage until the end")
         if healed is None or not journal.completed or (last.unknown and not last.leaders):

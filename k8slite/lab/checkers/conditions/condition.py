@@ -89,7 +89,22 @@ class Condition(Expectation):
             first = " ".join(bad[0].seen.replace("\n", ": ", 1).split())[:200]
             remark = f"{len(bad)} failed, the first at {bad[0].t:.2f}s ({first})"
         last = next(each.seen for each in reversed(probes) if each.ok)
-        return self.conclude(f"{what}: {last}", (), measured, doubt, remark)
+        check = self.conclude(f"{what}: {last}", (), measured, doubt, remark)
+        return evolve(check, caveat=self._blind_spot(journal, all_))
+
+    def _blind_spot(self, journal: Journal, probes: Sequence[Probe]) -> str:
+        """Say for how long a condition that must always hold could not be probed, if at all."""
+        if self.sometimes or self.window == "after":
+            return ""
+        parts = unexcused(journal, intervals(journal, self.window, strict=True))
+        blind = sum(
+            max(0.0, min(each.t, stop) - max(_began(each), start))
+            for each in probes
+            if each.blind and each.t - _began(each) > STALL_SECONDS
+            for start, stop in parts
+        )
+        text = f"{self.description} could not be probed for {seconds(blind)}"
+        return text if blind > STALL_SECONDS else ""
 
     def _failure(
         self, journal: Journal, what: str, wrong: list[Probe], measured: list[Measurement]

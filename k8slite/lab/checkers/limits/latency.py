@@ -63,7 +63,8 @@ class Latency(Limit):
         for name, quantile, most in self.quantiles if ops else ():
             value = max(_at(each, quantile) for each in samples)
             is_open = value <= most < _at(worst, quantile)
-            measured.append(Measurement(name, value, "seconds", most, ended=not is_open))
+            is_bound = is_open or math.isinf(_at(worst, quantile))
+            measured.append(Measurement(name, value, "seconds", most, ended=not is_bound))
             if is_open:
                 doubt = (
                     f"{worst.count(math.inf):,} requests of {where} got no answer, so {name} is "

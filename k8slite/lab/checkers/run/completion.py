@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 
 from attrs import evolve
@@ -9,7 +10,7 @@ from attrs import evolve
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import Journal, Step
 from k8slite.lab.journal.causes import cause_of
-from k8slite.lab.journal.fault_records import TaskFailed
+from k8slite.lab.journal.fault_records import StepStarted, TaskFailed
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Violation
 
 
@@ -50,6 +51,10 @@ def _unfinished(journal: Journal) -> Iterator[str]:
             yield f"the background step `{step.text}` was stopped before it had a result"
         elif step.cause == Cause.STOPPED:
             yield f"the steps after `{step.text}` were skipped"
+    ended = Counter(step.text for step in journal.of(Step))
+    if journal.completed and not any(step.error for step in journal.of(Step)):
+        for text in Counter(each.text for each in journal.of(StepStarted)) - ended:
+            yield f"the step `{text}` was cancelled before it had a result"
     errors = {each.id: each.error for each in journal.of(TaskFailed)}
     for span in journal.faults:
         if span.fault.id in errors:

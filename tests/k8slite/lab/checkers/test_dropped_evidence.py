@@ -3,8 +3,9 @@
 import pytest
 
 from k8slite.lab.checkers import judge
-from k8slite.lab.journal import AppState, FaultStarted, Journal, Op, Phase, Readiness, Step
-from k8slite.lab.journal.fault_records import TaskFailed
+from k8slite.lab.experiments.comparison.figures import figures_of
+from k8slite.lab.journal import AppState, FaultStarted, Journal, Op, Phase, Probe, Readiness, Step
+from k8slite.lab.journal.fault_records import StepStarted, TaskFailed
 from k8slite.lab.journal.records import UNANSWERED
 from tests.k8slite.lab.checkers.test_starved_runs import starved
 from tests.k8slite.lab.journals import RECORDS, judged, of, troubles
@@ -28,6 +29,7 @@ def failing(start, stop, error="status 500", took=0.01):
         ([Step(1, 20, "run k6", "", "stopped", "run")], "`run k6` was stopped before"),
         ([Step(1, 2, "wait", "", "stopped", "wait")], "the steps after `wait` were skipped"),
         ([TaskFailed(7, 0, "exit code 2")], "failed (exit code 2)"),
+        ([StepStarted(1, "run k6")], "`run k6` was cancelled before it had a result"),
     ],
 )
 def test_the_last_line_of_a_pass_reports(records, words):
@@ -75,3 +77,23 @@ def test_a_starved_run_keeps_its_evidence():
 def test_a_busy_machine_is_not_blamed_for_a_mistake_in_the_setup():
     step = Step(0, 1, "not ready", "exit code 2: usage", "broken")
     assert "busy" not in judged(*starved(stop=20), step, drop=of(Phase, name="steps")).headline
+
+
+def test_two_leaders_are_reported_also_if_an_outage_until_the_end_is_expected():
+    states = [*OVERLAP[:2], AppState(18, "db", PODS, ())]
+    assert "two leaders" in judged(*states, expect=[{"outage": {"window": "after"}}]).headline
+
+
+def test_a_pass_says_for_how_long_a_condition_could_not_be_probed():
+    probes = [Probe(3, 0, True, began=2.9), Probe(13, 0, False, began=3, blind=True)]
+    verdict = judged(*probes, expect=[{"object": {"ref": "pod/a", "window": "always"}}])
+    assert (verdict.result, "pod/a could not be probed for 10s" in verdict.headline) == (
+        "pass",
+        True,
+    )
+
+
+def test_a_comparison_does_not_take_the_timeout_for_a_percentile():
+    journal = Journal(map(failing(3, 6, UNANSWERED, 1), RECORDS))
+    figures = {(e.of, e.metric): value for e, value in figures_of(journal, judge(journal)).items()}
+    assert (figures["http", "p99"], figures["http", "p50"] < 1) == (None, True)

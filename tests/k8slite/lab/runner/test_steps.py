@@ -198,3 +198,21 @@ async def test_a_fault_that_is_still_being_injected_has_not_ended(autojump_clock
     events = await SlowWorld().run({"parallel": [pause(1, name="first", **{"for": "2s"}), later]})
     times = {text: t for t, text in events}
     assert times["+node-2"] >= times["-node-1"] == 7
+
+
+@pytest.mark.parametrize(
+    ("summary", "errors"),
+    [
+        ("    ✗ 'rate<0.01' rate=4.00%", ["a threshold was crossed: ✗ 'rate<0.01' rate=4.00%"]),
+        ("  ✗ http_req_failed....: 4%", ["a threshold was crossed: ✗ http_req_failed....: 4%"]),
+        ("  ✓ http_req_failed....: 0% ✓ 0 ✗ 180\n  ✗ status is 200", []),
+    ],
+)
+async def test_a_stopped_k6_fails_by_its_thresholds(summary, errors, world, autojump_clock):
+    async def run_command(command, directory, stop):
+        await stop.wait()
+        return CommandResult(105, f"summary\n{summary}\ntest run was aborted", stopped=True)
+
+    world.run_command = run_command
+    await world.run({"run": {"command": "k6 run a.js", "background": True}}, {"wait": "1s"})
+    assert world.errors == errors
