@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import difflib
 import functools
 import os
@@ -19,6 +20,7 @@ from k8slite.lab.base.user_code import as_invalid, is_ours
 from k8slite.lab.checkers.table import CHECKERS
 from k8slite.lab.clusters.base.manifests import KUSTOMIZATIONS, read_manifests
 from k8slite.lab.scenario.format import scenario_from
+from k8slite.lab.scenario.headers import hide_headers
 from k8slite.lab.scenario.parameters import Parameters, text_of
 from k8slite.lab.scenario.plugins import admit, load_plugins
 from k8slite.lab.scenario.values import Scenario, WantedCluster
@@ -81,7 +83,8 @@ def include_from(
     if name.startswith(SHIPPED_PREFIX):
         paths = {SHIPPED_PREFIX + each.stem: each for each in _files_in(SHIPPED / "manifests")}
         path = paths[choice(*paths).read(name)]
-    if _is_or_has(path, "Chart.yaml") or path.suffix == ".tgz":
+    is_built = _is_or_has(path, *KUSTOMIZATIONS)
+    if not is_built and (_is_or_has(path, "Chart.yaml") or path.suffix == ".tgz"):
         chart = shlex.quote(os.path.join(".", name.removesuffix("Chart.yaml")))
         raise Invalid(
             f"{name} is a Helm chart: install it with a setup command, such as "
@@ -89,7 +92,7 @@ def include_from(
         )
     found = []
     try:
-        if _is_or_has(path, *KUSTOMIZATIONS):
+        if is_built:
             return _built(path, read, parameters)
         for file in _files_in(path) if path.is_dir() else [path]:
             for document in read_documents(file):
@@ -227,6 +230,19 @@ def read_scenarios(
     `name` can also be that of a shipped scenario. Raises BadFile.
     """
     path = find_file(name)
+    try:
+        return _scenarios_of(path, extensions, settings)
+    except BadFile as error:
+        # The message quotes the file, which has not been read far enough to know its passwords.
+        with contextlib.suppress(OSError):
+            if path.is_file():
+                error.args = (hide_headers(str(error), path.read_text(errors="replace")),)
+        raise
+
+
+def _scenarios_of(
+    path: Path, extensions: Sequence[type], settings: Mapping[str, str] | None
+) -> list[tuple[Scenario, Document]]:
     try:
         documents = read_documents(path)
     except OSError as error:
