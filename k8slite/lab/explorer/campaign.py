@@ -112,10 +112,8 @@ class Campaign:
         try:
             return await self._learn(quiet)
         except (NoBaseline, FailsWithoutFault) as error:
-            # An operator that got as far as the deletion has worked in its namespaces.
-            has_worked = (
-                isinstance(error, FailsWithoutFault) and error.bug.oracle == "clean-deletion"
-            )
+            # An operator that stays alive and breaks another rule has worked in its namespaces.
+            has_worked = isinstance(error, FailsWithoutFault) and error.bug.oracle != "alive"
             if has_worked or not (self.isolated and cause is FIXED_PORT):
                 raise
         self.isolated, self.exclusive = False, True
