@@ -11,21 +11,14 @@ from itertools import pairwise
 from typing import Final
 
 from k8slite.cluster.timings import REALISTIC
-from k8slite.grammar.fields import duration_text
 from k8slite.lab.checkers.limits.failover import LEASES
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.journal import FaultSpan, Journal, LoadStarted, PodEvent, Readiness, Step
 from k8slite.lab.journal.failovers import failovers
-from k8slite.lab.journal.leniency import Leniency
+from k8slite.lab.journal.leniency import Leniency, shortened
 from k8slite.lab.journal.realism_records import ApiClients, ClusterSettings, VolumeMoved
 from k8slite.lab.journal.verdict import Subject
 
-TIMEOUTS: Final = {
-    "node_grace": "node failure detection",
-    "toleration": "pod eviction",
-    "leader_lease": "scheduler and controller failover",
-    "proxy_sync": "Service updates",
-}
 ETCD_REQUEST_SECONDS: Final = 5 + 2 * REALISTIC.raft_election
 FAILOVERS: Final = {
     "store_failover": (
@@ -54,11 +47,7 @@ def leniencies(journal: Journal) -> list[Leniency]:
     settings, found = journal.of(ClusterSettings)[0], []
     felt = set(_felt_timeouts(journal, begin, {name: real for name, _, real in settings.timeouts}))
     if timeouts := tuple(each for each in settings.timeouts if each[0] in felt):
-        figures = ", ".join(
-            f"{TIMEOUTS[name]} {duration_text(ours)} instead of {duration_text(real)}"
-            for name, ours, real in timeouts
-        )
-        found.append(Leniency("timeouts", f"timeouts were shortened ({figures})", timeouts))
+        found.append(shortened(timeouts))
     for protection, (prefix, text) in FAILOVERS.items():
         spans = (span for span in journal.faults if _takes_down(journal, span, prefix))
         is_felt = any(_used_api(journal, span.start, span.end) for span in spans)

@@ -67,6 +67,8 @@ __all__ = [
 Listener = Callable[[Record], None]
 
 PLAIN_PROCESSES: Final = "pods are plain processes, without image files or mounts"
+VERDICTS: Final = logging.getLogger("k8slite.verdicts")
+"""Gets the passes that had help. The pytest plugin shows them."""
 
 # The journal has what the clients of the load would complain of.
 for _package in ("k8slite", "raftkv"):
@@ -88,7 +90,9 @@ class Outcome:
         return self.verdict.result is Result.PASS
 
     def __repr__(self) -> str:
-        return f"<{self.verdict.name}: {self.verdict.result}: {self.verdict.reason}>"
+        verdict = self.verdict
+        told = verdict.headline if self and verdict.caveats else verdict.reason
+        return f"<{verdict.name}: {verdict.result}: {told}>"
 
     @property
     def is_interrupted(self) -> bool:
@@ -316,6 +320,8 @@ def run_scenario(
     outcome = experiment.run(None if report is None else Path(report))
     if outcome.is_interrupted:
         raise KeyboardInterrupt
+    if outcome and outcome.verdict.leniencies:  # an assertion that holds prints nothing
+        VERDICTS.warning("PASS %s: %s", outcome.verdict.name, outcome.verdict.headline)
     return outcome
 
 

@@ -161,9 +161,7 @@ class Sweep:
                 print(f"  {printable(text)}")
             print(f"It fails with {printable(shrunk.verdict.reason)}")
             print(f"Repeat it with: {shrunk.command}\n")
-        summary = ", but ".join(
-            filter(None, [_counts(verdicts), leniency_caveat(_leniencies(verdicts))])
-        )
+        summary = ", but ".join(filter(None, [_counts(verdicts), "; ".join(_caveats(verdicts))]))
         print(f"{gravest.result.upper()} {printable(gravest.name)}: {summary}")
         if self.report is not None:
             print(f"Report of seed {gravest.seed}: {(self.report / 'report.html').absolute()}")
@@ -174,6 +172,7 @@ class Sweep:
         report = self.report and str(self.report / "report.html")
         fields: dict[str, Any] = {**gravest.to_json(), "seeds": seeds, "report": report}
         fields["leniencies"] = [each.to_json() for each in _leniencies(verdicts)]
+        fields["caveats"] = list(dict.fromkeys([*gravest.caveats, *_caveats(verdicts)]))
         fields["shrunk"] = shrunk and {
             "file": str(shrunk.file),
             "faults": shrunk.faults,
@@ -196,6 +195,15 @@ def _free_name(directory: Path, stem: str, text: str) -> str:
 def _leniencies(verdicts: Sequence[Verdict]) -> list[Leniency]:
     passed = (each for each in verdicts if each.result is Result.PASS)
     return list(dict.fromkeys(each for verdict in passed for each in verdict.leniencies))
+
+
+def _caveats(verdicts: Sequence[Verdict]) -> list[str]:
+    """What the passes must not hide: the first caveat of each check, and the leniencies."""
+    first: dict[str, str] = {}
+    for verdict in (each for each in verdicts if each.result is Result.PASS):
+        for check in (each for each in verdict.checks if each.caveat):
+            first.setdefault(check.name, f"with seed {verdict.seed}, {check.caveat}")
+    return [*first.values(), *filter(None, [leniency_caveat(_leniencies(verdicts))])]
 
 
 def _counts(verdicts: Sequence[Verdict]) -> str:

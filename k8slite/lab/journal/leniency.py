@@ -3,9 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
+from typing import Any, Final
 
 from attrs import frozen
+
+from k8slite.grammar.fields import duration_text
+
+TIMEOUTS: Final = {
+    "node_grace": "node failure detection",
+    "toleration": "pod eviction",
+    "leader_lease": "scheduler and controller failover",
+    "proxy_sync": "Service updates",
+}
 
 
 @frozen
@@ -25,7 +34,19 @@ class Leniency:
         return {"kind": self.kind, "text": self.text, "timeouts": timeouts}
 
 
+def shortened(timeouts: Iterable[tuple[str, float, float]]) -> Leniency:
+    """The leniency of these timeouts, as `ClusterSettings` lists them."""
+    distinct = tuple(dict.fromkeys(timeouts))
+    figures = ", ".join(
+        f"{TIMEOUTS.get(name, name)} {duration_text(ours)} instead of {duration_text(real)}"
+        for name, ours, real in distinct
+    )
+    return Leniency("timeouts", f"timeouts were shortened ({figures})", distinct)
+
+
 def leniency_caveat(leniencies: Iterable[Leniency]) -> str:
     """Combine the leniencies of any number of runs into one sentence, or "" if there are none."""
-    listed = ", and ".join(dict.fromkeys(each.text for each in leniencies))
+    all_ = list(leniencies)
+    merged = shortened(timeout for each in all_ for timeout in each.timeouts)
+    listed = ", and ".join(dict.fromkeys((merged if e.timeouts else e).text for e in all_))
     return listed and f"{listed}: use --realistic to test without this help"

@@ -16,6 +16,7 @@ from k8slite.lab.journal import (
     Readiness,
     Step,
 )
+from k8slite.lab.journal.leniency import leniency_caveat, shortened
 from k8slite.lab.journal.realism_records import ApiClients, VolumeMoved
 from k8slite.lab.report.results.junit import junit_xml
 from k8slite.lab.runner.observers.realism import record_settings
@@ -23,6 +24,7 @@ from k8slite.lab.search.directory import merge, save_part
 from k8slite.lab.search.results import Part
 from k8slite.lab.search.schedule import Schedule
 from k8slite.lab.search.trials import Trial, trial_of
+from k8slite.testing.verdicts import LOGGER
 from tests.k8slite.lab.journals import RECORDS, judged
 
 START = [
@@ -88,7 +90,7 @@ def test_the_verdict_junit_and_a_saved_search_give_the_figures_and_the_flag(tmp_
 
 
 @pytest.mark.slow
-def test_a_volume_that_leaves_its_zone_is_reported():
+def test_a_volume_that_leaves_its_zone_is_reported(caplog):
     def pod(node):
         spec = {
             "nodeSelector": {"kubernetes.io/hostname": node},
@@ -112,3 +114,12 @@ def test_a_volume_that_leaves_its_zone_is_reported():
         "steps": [{"delete": pod("node-1")}, {"apply": pod("node-2")}, {"wait": "2s"}],
     }
     assert "a volume followed" in run_scenario(scenario, simulate=True).verdict.headline
+    (logged,) = (each.getMessage() for each in caplog.records if each.name == LOGGER)
+    assert "a volume followed" in logged
+
+
+def test_many_runs_give_each_figure_once():
+    eviction, updates = ("toleration", 5, 300), ("proxy_sync", 0.1, 1)
+    caveat = leniency_caveat([shortened([eviction]), shortened([eviction, updates])])
+    assert "(pod eviction 5s instead of 5m, Service updates 100ms instead of 1s):" in caveat
+    assert caveat.count("pod eviction") == 1
