@@ -60,6 +60,7 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line(
         "markers", "k8slite(**options): options of `k8slite up` for the fixture k8slite"
     )
+    config.pluginmanager.import_plugin("k8slite.testing.verdicts")
 
 
 @pytest.fixture(scope="session")

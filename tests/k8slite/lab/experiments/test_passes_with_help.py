@@ -54,7 +54,7 @@ def test_an_outcome_shows_its_help(verdicts):
 @pytest.mark.long
 def test_the_summary_of_pytest_names_the_tests_that_had_help(tmp_path):
     (tmp_path / "test_mine.py").write_text(TESTS)
-    command = [sys.executable, "-m", "pytest", "-q", "-p", "k8slite.testing.verdicts"]
+    command = [sys.executable, "-m", "pytest", "-q"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
     lines = [each for each in done.stdout.splitlines() if "test_mine" in each]
     assert lines == ["test_mine.py::test_helped: PASS a: with help"]
