@@ -9,7 +9,6 @@ import contextlib
 import os
 import signal
 import subprocess
-import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -17,6 +16,7 @@ import attrs
 import trio
 
 from raftkv.base.host import Address
+from raftkv.base.serve_command import serve_command
 from tests.needs import is_privileged
 from tests.raftkv.server.support import free_addresses
 
@@ -129,15 +129,14 @@ async def open_members(
     """Start `count` members, and end them on exit. Their logs remain."""
     ids = range(1, count + 1)
     addresses = free_addresses(2 * count)
-    peers = ",".join(f"m{id_}={addresses[id_ - 1]}" for id_ in ids)
+    peers = {f"m{id_}": addresses[id_ - 1] for id_ in ids}
     small_disks = is_privileged()
     processes = {}
     for id_ in ids:
         client, data = addresses[count + id_ - 1], directory / f"m{id_}"
         data.mkdir()
-        command = [sys.executable, "-m", "raftkv.cli", "serve", "--name", f"m{id_}"]
-        command += ["--data-dir", str(data), "--client-listen", str(client), "--peers", peers]
-        processes[id_] = Process(id_, data, client, [*command, *options])
+        command = serve_command(data, *options, name=f"m{id_}", peers=peers, client_listen=client)
+        processes[id_] = Process(id_, data, client, command)
     try:
         if small_disks:
             _mount(processes)

@@ -9,7 +9,7 @@ from pathlib import Path
 import trio
 
 from raftkv.base.linux.host import OsHost
-from raftkv.base.python import module_command
+from raftkv.base.serve_command import PROGRAM, serve_command
 from raftkv.bench.processes import (
     BenchFailed,
     CpuSets,
@@ -26,7 +26,6 @@ from raftkv.wire.protocol import VERSION
 
 __all__ = ["BenchFailed", "environment", "leader_of", "open_members", "read_all"]
 
-PROGRAM = tuple(module_command("raftkv.cli"))
 LOOK_AGAIN_SECONDS = 0.005
 ANSWER_SECONDS = 3.0
 PAGE_KEYS = 10_000
@@ -52,18 +51,20 @@ async def open_members(
     listens = [f"127.0.0.1:{port}" for port in ports[:size]]
     endpoints = [f"127.0.0.1:{port}" for port in ports[size:]]
     async with wires.open(listens) as seen:
-        peers = ",".join(f"{name}={where}" for name, where in zip(names, seen, strict=True))
-        commands = []
-        for name, listen, endpoint in zip(names, listens, endpoints, strict=True):
-            command = [*program, "serve", "--name", name]
-            command += ["--data-dir", str(directory / name)]
-            command += (
-                ["--listen-client-urls", f"http://{endpoint}"]
-                if grpc
-                else ["--client-listen", endpoint]
+        peers = dict(zip(names, seen, strict=True))
+        commands = [
+            serve_command(
+                directory / name,
+                *(["--listen-client-urls", f"http://{endpoint}"] if grpc else []),
+                *options,
+                program=program,
+                name=name,
+                client_listen="" if grpc else endpoint,
+                peers=peers if size > 1 else None,
+                peer_listen=listen if size > 1 else "",
             )
-            command += ["--peers", peers, "--peer-listen", listen] if size > 1 else []
-            commands.append([*command, *options])
+            for name, listen, endpoint in zip(names, listens, endpoints, strict=True)
+        ]
         async with open_processes(
             "raftkv-grpc" if grpc else "raftkv",
             endpoints,

@@ -19,11 +19,11 @@ from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError, Method
 from raftkv.base.host import parse_address
 from raftkv.base.linux.host import TcpNet
+from raftkv.base.serve_command import serve_command
 from raftkv.bench.load.observing import status_of
 from raftkv.bench.load.sources import key_of, values
 from raftkv.bench.processes import BenchFailed, Running, free_ports, last_line
 from raftkv.bench.stores.etcd import find_etcd
-from raftkv.bench.stores.members import PROGRAM
 from raftkv.bench.stores.table import leader_of
 
 __all__ = ["find_etcdctl", "open_operator"]
@@ -94,10 +94,10 @@ class Operator:
         client, peer = (f"127.0.0.1:{port}" for port in free_ports(2))
         told = await self._etcdctl("member", "add", "new", "--peer-urls", f"http://{peer}")
         members = re.findall(r'ETCD_INITIAL_CLUSTER="(.*)"', told)[0]
-        command = (
-            [find_etcd(), "--logger", "zap"] if running.store == "etcd" else [*PROGRAM, "serve"]
-        )
-        command += ["--name", "new", "--data-dir", str(running.directory / "new")]
+        data = running.directory / "new"
+        command = serve_command(data, name="new")
+        if running.store == "etcd":
+            command = [find_etcd(), "--logger", "zap", "--name", "new", "--data-dir", str(data)]
         for flag, address in (
             ("--listen-client-urls", client),
             ("--advertise-client-urls", client),

@@ -5,6 +5,7 @@ import json
 import signal
 import subprocess
 
+from raftkv.base.serve_command import serve_command
 from tests.ports import free_port
 from tests.raftkv.cli.support import COMMAND, PATIENCE, ROOT, environment, raftkv
 from tests.waiting import eventually
@@ -31,7 +32,7 @@ class Store:
 
     def start(self, *names, source=ROOT, with_peers=True, flags=()):
         for name in names or self.names:
-            command = [*COMMAND, "serve", "--name", name, "--data-dir", self.directory / name]
+            command = serve_command(self.directory / name, program=COMMAND, name=name)
             command += ["--listen-client-urls", f"{self.scheme}://{self.clients[name]}"]
             if with_peers:
                 command += ["--initial-cluster", self.initial_cluster]

@@ -12,6 +12,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from raftkv.base.serve_command import serve_command
 from raftkv.cli import main
 from tests.raftkv.server.support import free_addresses
 
@@ -63,8 +64,9 @@ class Member:
     def __init__(self, directory: Path, *arguments: str) -> None:
         self.client = str(free_addresses(1)[0])
         self.log = directory.with_suffix(".log")
-        self.command = [*COMMAND, "serve", "--data-dir", str(directory)]
-        self.command += ["--client-listen", self.client, *arguments]
+        self.command = serve_command(
+            directory, *arguments, program=COMMAND, client_listen=self.client
+        )
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:

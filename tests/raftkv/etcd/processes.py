@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from raftkv.base.serve_command import serve_command
 from tests.ports import free_port
 
 __all__ = ["EtcdMembers", "Members", "etcd", "etcd_members", "etcdctl", "raftkv", "wait_port"]
@@ -143,15 +144,21 @@ def raftkv(
     directory.mkdir(exist_ok=True)
     numbers = range(1, members + 1)
     peers = {n: free_port() for n in numbers}
-    given = ",".join(f"m{n}=127.0.0.1:{port}" for n, port in peers.items())
+    given = {f"m{n}": f"127.0.0.1:{port}" for n, port in peers.items()}
     addresses = Members()
     with contextlib.ExitStack() as stack:
         for n in numbers:
             client, front = free_port(), free_port()
-            command = [sys.executable, *program, "serve", "--name", f"m{n}", "--campaign"]
-            command += ["--data-dir", str(directory / f"m{n}"), "--peers", given]
-            command += ["--client-listen", f"127.0.0.1:{client}"]
-            command += ["--etcd-listen", f"127.0.0.1:{front}", *flags]
+            command = serve_command(
+                directory / f"m{n}",
+                "--campaign",
+                *flags,
+                program=[sys.executable, *program],
+                name=f"m{n}",
+                peers=given,
+                client_listen=f"127.0.0.1:{client}",
+                etcd_listen=f"127.0.0.1:{front}",
+            )
             stack.enter_context(running(command, directory / f"m{n}.log", client, front))
             addresses.append(f"127.0.0.1:{front}")
             addresses.native.append(f"127.0.0.1:{client}")

@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from raftkv.base.serve_command import serve_command
 from tests.certificates import Authority
 from tests.ports import free_port
 from tests.raftkv.etcd.processes import Members, etcd, etcdctl, raftkv
@@ -205,10 +206,8 @@ def test_members_come_and_go(members: Members, tmp_path: Path) -> None:
         etcdctl(members, "member", "add", "m5", url)
     with pytest.raises(AssertionError, match="can only promote a learner member which is in sync"):
         etcdctl(members, "member", "promote", "4")
-    join = ",".join(members.native)
-    command = [sys.executable, "-m", "raftkv.cli", "serve", "--name", "m4", "--join", join]
-    command += ["--data-dir", str(tmp_path / "m4"), "--client-listen", f"127.0.0.1:{client}"]
-    command += ["--etcd-listen", f"127.0.0.1:{front}"]
+    listens = {"client_listen": f"127.0.0.1:{client}", "etcd_listen": f"127.0.0.1:{front}"}
+    command = serve_command(tmp_path / "m4", name="m4", join=members.native, **listens)
     with open(tmp_path / "m4.log", "wb") as log:
         process = subprocess.Popen(command, stderr=log)
     try:
