@@ -166,7 +166,7 @@ TABLES: Final = {
     "failures": Table(
         command="raftkv bench --sizes 3,5,7 --failures --seconds 1",
         trial="--sizes 5 --rounds 1",
-        seconds=240,
+        seconds=330,
         show=decision.show,
     ),
 }

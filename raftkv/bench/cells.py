@@ -8,8 +8,9 @@ from __future__ import annotations
 import contextlib
 import os
 import time
-from collections.abc import Sequence
-from statistics import fmean
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from statistics import fmean, median
 from typing import Any
 
 import attrs
@@ -20,7 +21,9 @@ from raftkv.bench.latency import merged, quantiles_ms
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
 from raftkv.bench.load.sources import KEY_BYTES, count_of, key_of
 from raftkv.bench.processes import START_SECONDS, BenchFailed, Running
-from raftkv.bench.stores.members import read_all
+from raftkv.bench.stores.clients import Stored, open_cluster_client
+from raftkv.bench.stores.failovers import killed
+from raftkv.bench.stores.survey import Answer, read_members, survey
 from raftkv.bench.stores.table import leader_of
 
 __all__ = ["Cell", "LoadOptions", "figures", "load", "run_queue"]
@@ -82,36 +85,55 @@ class Cell:
     """What the leader has written to sockets and files, for each request."""
     waiting_share: float = 0.0
     """The share of the time in which an average member waited for a CPU."""
+    elections: int | None = 0
+    """The unplanned elections during all attempts. None if no member would tell its term."""
+    leader: str = ""
+    round_trip_ms: float = 0.0
+    """The round trip from the load to the leader."""
+    unloaded_ms: float = 0.0
+    """The latency of a lone request, which caps the throughput of a fixed number of clients."""
+    load_busy_share: float = 0.0
+    """The share of the time in which the busiest load process used a CPU or waited for one."""
 
 
 async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
-    """Run the load. Raises BenchFailed on any failure, including a lost acknowledged put."""
-    queue = run_queue()
+    """Run the load. Raises BenchFailed on any failure, including a lost acknowledged put.
+
+    An attempt in which a request fails, or none is answered, is repeated and counted.
+    """
+    queue, surveys, versions = run_queue(), [], Counter[str]()
+    if options.kill_leader:
+        versions.update({k.decode(): v.version for k, v in (await _copies(running))[0].items()})
     for attempt in range(1, ATTEMPTS + 1):
         with trio.fail_after(START_SECONDS):
             leader = await leader_of(running)
+        surveys.append(await survey(running))
         before, began = await running.usage(), time.monotonic()
-        killed_at, summaries = await _generate(running, leader, clients, options)
-        after, seconds = await running.usage(), time.monotonic() - began
-        errors = [error for each in summaries for error in each["errors"]]
-        if not errors:
+        async with contextlib.AsyncExitStack() as restarts:
+            killed_at, summaries = await _generate(running, leader, clients, options, restarts)
+            after, seconds = await running.usage(), time.monotonic() - began
+        if options.kill_leader:
+            versions.update(summaries[0]["sent"])
+        if not (problem := _problem(summaries, options)):
             break
         if attempt == ATTEMPTS:
             where = ", ".join(running.endpoints)
-            raise BenchFailed(f"requests to {running.store} at {where} failed: {errors[0]}")
+            raise BenchFailed(f"requests to {running.store} at {where} failed: {problem}")
     asked = max(sum(each["requests_in_all"] for each in summaries), 1)
     spent = [end.since(begin) for begin, end in zip(before, after, strict=True)]
     cpu_us = [round(1e6 * each.cpu_seconds / asked, 1) for each in spent]
-    counts = merged(each["histogram_us"] for each in summaries)
+    elections = _elections(surveys[0], await survey(running), planned=int(options.kill_leader))
+    # The load sends requests to any member of a running etcd, which may not be its leader.
+    led = next((n for n, answer in surveys[-1].items() if answer.status.is_leader), None)
     if options.kill_leader:
-        await check_nothing_lost(running, summaries[0]["acknowledged"])
+        await check_nothing_lost(running, summaries[0]["acknowledged"], versions)
     return Cell(
         running.store,
         len(running.endpoints),
         clients,
         options,
         sum(each["requests"] for each in summaries),
-        counts,
+        merged(each["histogram_us"] for each in summaries),
         cpu_us,
         [round(each.memory_bytes / 1e6, 1) for each in after],
         queue,
@@ -120,7 +142,47 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
         cpu_us[leader] if cpu_us else 0.0,
         spent[leader].written_bytes / asked if spent else 0.0,
         sum(each.waited_seconds for each in spent) / seconds / len(running.endpoints),
+        elections=elections,
+        leader="" if led is None else running.name_of(led),
+        round_trip_ms=0.0 if led is None else surveys[-1][led].round_trip_ms,
+        unloaded_ms=1000 * min(each["unloaded_seconds"] for each in summaries),
+        load_busy_share=max(each["busy_share"] for each in summaries),
     )
+
+
+def _problem(summaries: Sequence[dict[str, Any]], options: LoadOptions) -> str:
+    """Say why an attempt is unusable, or return an empty string."""
+    errors: list[str] = [error for each in summaries for error in each["errors"]]
+    if not any(each["requests"] for each in summaries):
+        errors.append(f"no request was answered within {options.seconds:g} s; raise --seconds")
+    elif not quantiles_ms(merged(each["histogram_us"] for each in summaries))["p50_ms"]:
+        errors.append(f"no request was due within {options.seconds:g} s; raise --seconds")
+    return errors[0] if errors else ""
+
+
+def _elections(before: dict[int, Answer], after: dict[int, Answer], planned: int) -> int | None:
+    """Count the unplanned elections between two surveys. Each election starts a new term."""
+    if not (before and after):
+        return None
+    first, last = (max(each.status.term for each in found.values()) for found in (before, after))
+    return max(last - first - planned, 0)
+
+
+def circumstances(cells: Sequence[Cell]) -> dict[str, Any]:
+    """Collect what a reader needs to judge the figures of these loads. See `report.caveats`."""
+    elections = [cell.elections for cell in cells if cell.elections is not None]
+    trips = [cell.round_trip_ms for cell in cells if cell.round_trip_ms]
+    unloaded = [cell.unloaded_ms for cell in cells if cell.unloaded_ms]
+    busy = [cell.load_busy_share for cell in cells if cell.clients == cells[-1].clients]
+    return {
+        "clients": cells[-1].clients,
+        "elections": sum(elections) if elections else None,
+        "repeated": sum(cell.repeated for cell in cells),
+        "leaders": sorted({cell.leader for cell in cells if cell.leader}),
+        "round_trip_ms": round(median(trips), 2) if trips else None,
+        "unloaded_ms": round(median(unloaded), 2) if unloaded else None,
+        "load_busy_share": round(median(busy), 2),
+    }
 
 
 def figures(cells: Sequence[Cell]) -> dict[str, Any]:
@@ -154,7 +216,7 @@ def figures(cells: Sequence[Cell]) -> dict[str, Any]:
         **_by_round(cells),
         "run_queue": max(cell.run_queue for cell in cells),
         "waiting_share": round(fmean(cell.waiting_share for cell in cells), 3),
-        "repeated": sum(cell.repeated for cell in cells),
+        **circumstances(cells),
         **({"gap_ms": gaps[len(gaps) // 2], "gaps_ms": gaps, "lost": 0} if gaps else {}),
     }
 
@@ -176,7 +238,11 @@ def _by_round(cells: Sequence[Cell]) -> dict[str, Any]:
 
 
 async def _generate(
-    running: Running, leader: int, clients: int, options: LoadOptions
+    running: Running,
+    leader: int,
+    clients: int,
+    options: LoadOptions,
+    restarts: contextlib.AsyncExitStack,
 ) -> tuple[float, list[dict[str, Any]]]:
     """Run the load processes. Returns when the leader was killed, and their summaries."""
     first = (leader + options.skip) % len(running.endpoints)
@@ -217,15 +283,16 @@ async def _generate(
         begun = [(await child.said())["counting_from"] for child in children]
         if options.kill_leader:
             await trio.sleep(begun[0] + options.seconds / 2 - time.monotonic())
-            killed_at = await _kill_leader(running)
+            killed_at = await _kill_leader(running, restarts)
         summaries = [await child.said() for child in children]
     return killed_at, summaries
 
 
-async def _kill_leader(running: Running) -> float:
+async def _kill_leader(running: Running, restarts: contextlib.AsyncExitStack) -> float:
+    """Kill the leader until `restarts` is left, after which its data can be checked too."""
     leader = await leader_of(running)
-    killed_at = time.monotonic()
-    await running.act(leader, "kill")
+    killed_at = time.monotonic() + running.action_delay(leader)
+    await restarts.enter_async_context(killed(running, leader))
     return killed_at
 
 
@@ -237,14 +304,32 @@ def gap(pauses: Sequence[tuple[float, float]], killed_at: float) -> float:
     return max(after)[1] - killed_at
 
 
-async def check_nothing_lost(running: Running, acknowledged: dict[str, int]) -> None:
-    """Check that each key's counter is at least the last acknowledged one. Raises BenchFailed."""
-    stored = await read_all(running, key_of(0)[:6])
-    for key, count in acknowledged.items():
-        value = stored.get(key.encode())
-        if value is None or count_of(value) < count:
-            found = "is not there" if value is None else f"is {count_of(value)}"
-            raise BenchFailed(f"{running.store} LOST put {count} of {key}: it {found}")
+async def check_nothing_lost(
+    running: Running, acknowledged: dict[str, int], versions: Mapping[str, int] | None = None
+) -> None:
+    """Check every member for lost and duplicated puts. Raises BenchFailed.
+
+    Each key's counter must be at least the last acknowledged one. `versions` has the highest
+    version that each key can have if no put was applied twice.
+    """
+    for member, copy in enumerate(await _copies(running)):
+        where = f"on {running.name_of(member)}"
+        for key, count in acknowledged.items():
+            stored = copy.get(key.encode())
+            if stored is None or count_of(stored.value) < count:
+                found = "is not there" if stored is None else f"is {count_of(stored.value)}"
+                raise BenchFailed(f"{running.store} LOST put {count} of {key}: it {found} {where}")
+        for key, most in (versions or {}).items():
+            if (stored := copy.get(key.encode())) and stored.version > most:
+                raise BenchFailed(
+                    f"{running.store} DUPLICATED a put of {key}: it has version {stored.version} "
+                    f"{where}, but at most {most} is possible"
+                )
+
+
+async def _copies(running: Running) -> list[dict[bytes, Stored]]:
+    async with open_cluster_client(running) as client:
+        return await read_members(running, client, key_of(0)[:6])
 
 
 def run_queue() -> float:

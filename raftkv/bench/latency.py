@@ -67,6 +67,11 @@ def quantiles_ms(encoded: str) -> dict[str, float]:
     return {name: at(percent) if counts else 0.0 for name, percent in PERCENTILES.items()}
 
 
+def worst_ms(encoded: str) -> float:
+    """The highest latency; 0 without values."""
+    return _highest_in(max(_decode(encoded), default=0)) / 1000
+
+
 def _bucket_of(value: int) -> int:
     dropped_bits = max(0, value.bit_length() - BUCKETS_PER_DOUBLING.bit_length())
     return dropped_bits * BUCKETS_PER_DOUBLING + (value >> dropped_bits)

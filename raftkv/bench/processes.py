@@ -125,6 +125,17 @@ class Running:
             case "thaw":
                 process.send_signal(signal.SIGCONT)
 
+    def action_delay(self, number: int) -> float:
+        """Return how many seconds an action needs to reach a member."""
+        return 0.0
+
+    def name_of(self, number: int) -> str:
+        """Name a member for the reader of the results."""
+        return f"m{number + 1}" if self.processes else self.endpoints[number]
+
+    async def restore_leader(self) -> None:
+        """Move leadership back to the first member, if its place affects the figures."""
+
     async def slow_down(self, number: int) -> None:
         """Pause a member again and again. Run this as a task for the rest of the member's life.
 

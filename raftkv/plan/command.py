@@ -35,6 +35,7 @@ from raftkv.base.cli.progress import open_progress
 from raftkv.base.own_files import ForeignFile, check_replaceable
 from raftkv.base.page import is_page
 from raftkv.bench.command import conclude, election_timeout, numbers
+from raftkv.bench.disk import data_parent, probe_disk
 from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of
 from raftkv.bench.sites.placement import place
 from raftkv.bench.sites.processes import open_placed
@@ -232,6 +233,11 @@ async def _calibrated(conditions: Conditions, given: argparse.Namespace) -> Cond
 
     A read gives the processing time of a request. The extra time of a write counts as its sync.
     """
+    if (disk := probe_disk(data_parent(given.dir))).in_memory:
+        sys.stderr.write(
+            f"warning: {disk.directory} is in memory, so the measurements leave out the disk; "
+            "choose another --dir\n"
+        )
     placement = place({"here": 3}, {}, {}, BUILT_IN)
     leader = placement.voters[0]
     async with open_placed(placement, leader, parent=given.dir) as placed:

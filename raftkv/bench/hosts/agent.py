@@ -19,17 +19,22 @@ from typing import Any, Final
 import trio
 
 from raftkv.base.nursery import open_background
+from raftkv.base.serve_command import serve_command
 from raftkv.bench.children import tell
+from raftkv.bench.disk import probe_disk
 from raftkv.bench.hosts.lines import Lines
-from raftkv.bench.processes import BenchFailed, Running, free_ports, open_processes
-from raftkv.bench.stores.members import PROGRAM
+from raftkv.bench.processes import BenchFailed, Running, TlsFiles, free_ports, open_processes
+from raftkv.bench.stores.survey import survey
 
 SILENCE_SECONDS: Final = 15.0
 """Both ends treat the connection as lost after this time. TCP alone could take hours."""
+BOOT_ID: Final = Path("/proc/sys/kernel/random/boot_id")
+"""It identifies a running kernel. Host names and machine IDs are often copied with an image."""
 
 
 class _Agent:
     _directory: Path
+    _tls: TlsFiles
     _running: Running | None = None
 
     def __init__(self, stack: contextlib.AsyncExitStack) -> None:
@@ -42,10 +47,14 @@ class _Agent:
         match request:
             case ["ping"]:
                 pass
-            case ["prepare", parent, address]:
-                return self._prepare(parent, address)
-            case ["start", endpoint, flags, pems]:
-                await self._start(endpoint, flags, pems)
+            case ["prepare", parent, address, listen]:
+                return self._prepare(parent, address, listen)
+            case ["start", settings, flags, pems]:
+                await self._start(settings, flags, pems)
+            case ["inspect"]:
+                return BOOT_ID.read_text().strip(), probe_disk(str(self._directory.parent))
+            case ["round_trips", endpoints]:
+                return await self._round_trips(endpoints)
             case ["usage"] if running:
                 return (await running.usage())[0]
             case ["act", action] if running:
@@ -57,8 +66,8 @@ class _Agent:
                 raise BenchFailed("unknown request: install the same raftkv on all machines")
         return None
 
-    def _prepare(self, parent: str, address: str) -> tuple[str, list[int]]:
-        """Create the data directory. Returns the member's IP address and two free ports."""
+    def _prepare(self, parent: str, address: str, listen: str) -> tuple[str, str, list[int]]:
+        """Create the data directory. Returns the advertised IP, the listen IP, and two ports."""
         try:
             directory = tempfile.TemporaryDirectory(prefix="raftkv-bench-", dir=parent)
         except OSError as error:
@@ -66,22 +75,42 @@ class _Agent:
         self._directory = Path(self._stack.enter_context(directory)).absolute()
         try:
             address = address or os.environ["SSH_CONNECTION"].split()[2]
-            return address, free_ports(2, address)
+            listen = listen or _listen_address(address)
+            return address, listen, free_ports(2, listen)
         except (OSError, LookupError):
             raise BenchFailed(
-                f"cannot listen at {address or 'the address of the SSH connection'}; "
-                "give one of this host's addresses as --hosts HOST=IP"
+                f"cannot listen at {listen or 'the address of the SSH connection'}; "
+                "give the host's address as --hosts HOST=IP"
             ) from None
 
-    async def _start(self, endpoint: str, flags: list[str], pems: dict[str, str]) -> None:
-        command = [*PROGRAM, "serve", "--data-dir", str(self._directory / "data"), *flags]
-        for part in ("ca", "cert", "key"):
-            path = self._directory / f"{part}.pem"
+    async def _start(
+        self, settings: dict[str, Any], flags: list[str], pems: dict[str, str]
+    ) -> None:
+        """Start the member. `settings` are keywords of `serve_command`."""
+        paths = {part: self._directory / f"{part}.pem" for part in ("ca", "cert", "key")}
+        for part, path in paths.items():
             path.write_text(pems[part])
-            command += [f"--tls-{part}", str(path)]
+            flags += [f"--tls-{part}", str(path)]
+        self._tls = TlsFiles(*map(str, paths.values()))
+        command = serve_command(self._directory / "data", *flags, **settings)
         self._running = await self._stack.enter_async_context(
-            open_processes("raftkv", [endpoint], [command], self._directory)
+            open_processes("raftkv", [settings["client_listen"]], [command], self._directory)
         )
+
+    async def _round_trips(self, endpoints: list[str]) -> list[float | None]:
+        """Time a request to each of these members, in milliseconds. None if it does not answer."""
+        others = Running("raftkv", endpoints, [], [], Path(), tls=self._tls)
+        answers = await survey(others) if endpoints else {}
+        return [answers[n].round_trip_ms if n in answers else None for n in range(len(endpoints))]
+
+
+def _listen_address(advertised: str) -> str:
+    """Return the advertised address, or the wildcard if NAT keeps it off this host's interfaces."""
+    try:
+        free_ports(0, advertised)
+    except OSError:
+        return "::" if ":" in advertised else "0.0.0.0"
+    return advertised
 
 
 async def _serve() -> None:

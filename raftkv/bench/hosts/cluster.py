@@ -17,22 +17,28 @@ from raftkv.base.nursery import open_background
 from raftkv.bench.hosts.certificates import issue
 from raftkv.bench.hosts.ssh import Host, Session, open_session
 from raftkv.bench.processes import START_SECONDS, Action, BenchFailed, Running, TlsFiles, Usage
-from raftkv.client import connect
+from raftkv.bench.sites.processes import make_leader
+from raftkv.client import KvClient, connect
 from raftkv.client.router import UNREACHABLE
 
 PING_SECONDS: Final = 1.0
 CONNECT_SECONDS: Final = 5.0
-NETWORK_ADVICE: Final = "open TCP ports 10000 to 29999, or choose an address with --hosts HOST=IP"
+NETWORK_ADVICE: Final = (
+    "open TCP ports 10000 to 29999, or give an address that all machines reach (behind NAT, the "
+    "public one) with --hosts HOST=IP"
+)
 
 
 class _Member(NamedTuple):
     session: Session
     client: Address
     peer: Address
+    listen: str
+    """The IP address at which it listens. NAT must leave the ports unchanged."""
 
 
 @attrs.define(eq=False)
-class _RemoteMembers(Running):
+class RemoteMembers(Running):
     sessions: Sequence[Session] = ()
 
     async def usage(self) -> list[Usage]:
@@ -44,6 +50,17 @@ class _RemoteMembers(Running):
     async def slow_down(self, number: int) -> None:
         await self.sessions[number].call("slow")
 
+    def action_delay(self, number: int) -> float:
+        return self.sessions[number].round_trip / 2
+
+    def name_of(self, number: int) -> str:
+        return self.sessions[number].host.name
+
+    async def restore_leader(self) -> None:
+        # Otherwise chance would give one size a nearer leader than another.
+        async with connect(*self.addresses, tls=self.contexts()) as kv:
+            await make_leader(kv, 1)
+
 
 async def check_hosts(hosts: Sequence[Host]) -> None:
     """Try all hosts at once, so that a mistake shows before any measurement. Raises BenchFailed."""
@@ -54,20 +71,21 @@ async def check_hosts(hosts: Sequence[Host]) -> None:
 @contextlib.asynccontextmanager
 async def open_on_hosts(
     hosts: Sequence[Host], options: Sequence[str] = ()
-) -> AsyncIterator[Running]:
+) -> AsyncIterator[RemoteMembers]:
     """Run fresh members with mutual TLS, and remove them at the end. Raises BenchFailed."""
     async with contextlib.AsyncExitStack() as stack:
         members = await stack.enter_async_context(_open_agents(hosts))
         pems = issue({member.client.host for member in members})
-        peers = ",".join(f"m{number}={member.peer}" for number, member in enumerate(members, 1))
+        peers = {f"m{number}": str(member.peer) for number, member in enumerate(members, 1)}
         async with trio.open_nursery() as nursery:
-            for number, member in enumerate(members, 1):
-                flags = [f"--name=m{number}", f"--peers={peers}", *options]
-                nursery.start_soon(_start, member, flags, pems)
+            for name, member in zip(peers, members, strict=True):
+                nursery.start_soon(_start, member, name, peers, options, pems)
         tls = TlsFiles(*(stack.enter_context(_in_memory(pems[n])) for n in ("ca", "cert", "key")))
         endpoints, sessions = [str(m.client) for m in members], [m.session for m in members]
         await _wait_joined(members, tls)
-        yield _RemoteMembers("raftkv", endpoints, [], [], Path(), tls=tls, sessions=sessions)
+        running = RemoteMembers("raftkv", endpoints, [], [], Path(), tls=tls, sessions=sessions)
+        await running.restore_leader()
+        yield running
 
 
 @contextlib.asynccontextmanager
@@ -77,8 +95,11 @@ async def _open_agents(hosts: Sequence[Host]) -> AsyncIterator[list[_Member]]:
 
     async def keep_session(host: Host) -> None:
         async with open_session(host) as session:
-            address, ports = await session.call("prepare", host.directory, host.address)
-            members[host] = _Member(session, *(Address(address, port) for port in ports))
+            request = "prepare", host.directory, host.address, host.listen
+            address, listen, (client, peer) = await session.call(*request)
+            members[host] = _Member(
+                session, Address(address, client), Address(address, peer), listen
+            )
             if len(members) == len(hosts):
                 ready.set()
             while True:
@@ -93,28 +114,41 @@ async def _open_agents(hosts: Sequence[Host]) -> AsyncIterator[list[_Member]]:
         yield [members[host] for host in hosts]
 
 
-async def _start(member: _Member, flags: Sequence[str], pems: dict[str, str]) -> None:
-    endpoint = str(member.client)
-    await member.session.call("start", endpoint, [*flags, f"--client-listen={endpoint}"], pems)
+async def _start(
+    member: _Member, name: str, peers: dict[str, str], flags: Sequence[str], pems: dict[str, str]
+) -> None:
+    settings = {
+        "name": name,
+        "peers": peers,
+        "advertise": str(member.client),
+        "client_listen": str(Address(member.listen, member.client.port)),
+        "peer_listen": str(Address(member.listen, member.peer.port)),
+    }
+    await member.session.call("start", settings, flags, pems)
     with trio.move_on_after(CONNECT_SECONDS), contextlib.suppress(OSError):
         return await trio.aclose_forcefully(await trio.open_tcp_stream(*member.client))
-    name = member.session.host.name
-    raise BenchFailed(f"host {name}: this machine cannot reach {endpoint}; {NETWORK_ADVICE}")
+    host = member.session.host.name
+    raise BenchFailed(f"host {host}: this machine cannot reach {member.client}; {NETWORK_ADVICE}")
 
 
 async def _wait_joined(members: Sequence[_Member], tls: TlsFiles) -> None:
-    """Wait until every member knows a leader, so that no firewall silently shrinks the cluster."""
+    """Wait until all members are connected, so that no firewall silently shrinks the cluster."""
     async with connect(*(member.client for member in members), tls=tls.load("raftkv")) as kv:
         for member in members:
-            try:
-                with trio.fail_after(START_SECONDS):
-                    while not (await kv.status(member.client))["leader"]:
-                        await trio.sleep(0.05)
-            except UNREACHABLE:
-                raise BenchFailed(
-                    f"host {member.session.host.name}: its member did not join the others; "
-                    f"{NETWORK_ADVICE}"
-                ) from None
+            problem = "its member does not answer"
+            with trio.move_on_after(START_SECONDS), contextlib.suppress(*UNREACHABLE):
+                while problem := await _why_not_joined(kv, member, members):
+                    await trio.sleep(0.05)
+            if problem:
+                raise BenchFailed(f"host {member.session.host.name}: {problem}; {NETWORK_ADVICE}")
+
+
+async def _why_not_joined(kv: KvClient, member: _Member, members: Sequence[_Member]) -> str:
+    status = await kv.status(member.client)
+    for number, other in enumerate(members, 1):
+        if other is not member and number not in status["peers_connected"]:
+            return f"it cannot reach {other.session.host.name} at {other.peer}"
+    return "" if status["leader"] else "its member did not join the others"
 
 
 @contextlib.contextmanager

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import json
+import math
 import re
 import shlex
 import subprocess
@@ -38,12 +39,17 @@ NOT_EXECUTABLE, NOT_FOUND, SSH_FAILED = 126, 127, 255
 
 
 class Host(NamedTuple):
-    """A machine that runs one member. Without an `address`, it uses the one that ssh reached."""
+    """A machine that runs one member.
+
+    Others reach the member at `address`, by default the one at which ssh arrived. It listens at
+    `listen`, by default that address, or all addresses if the host is behind NAT.
+    """
 
     name: str
     address: str
     program: str
     directory: str
+    listen: str = ""
 
 
 def parse_hosts(text: str, program: str, directory: str) -> list[Host]:
@@ -61,10 +67,13 @@ def parse_hosts(text: str, program: str, directory: str) -> list[Host]:
         if any(host.name == name for host in hosts):
             raise ValueError(f"--hosts: {name} is listed twice, but each member needs its own host")
         try:
-            address = str(ipaddress.ip_address(address)) if has_address else ""
+            ips = [str(ipaddress.ip_address(ip)) for ip in address.split("/", 1) if has_address]
         except ValueError:
-            raise ValueError(f"--hosts: {address!r} after {name}= is not an IP address") from None
-        hosts.append(Host(name, address, program, directory))
+            raise ValueError(
+                f"--hosts: {address!r} after {name}= is not an IP address, or PUBLIC_IP/LISTEN_IP"
+            ) from None
+        public, listen, *_ = *ips, "", ""
+        hosts.append(Host(name, public, program, directory, listen))
     return hosts
 
 
@@ -74,6 +83,8 @@ class Session:
     def __init__(self, host: Host, process: trio.Process, errors: IO[bytes]) -> None:
         assert process.stdio is not None
         self.host = host
+        self.round_trip = math.inf
+        """The seconds that the fastest request has taken."""
         self._process, self._errors = process, errors
         self._stream, self._lines = process.stdio, Lines(process.stdio)
         self._turn = trio.Lock()
@@ -91,9 +102,11 @@ class Session:
 
     async def call(self, *request: object) -> Any:
         async with self._exchange():
+            began = trio.current_time()
             await self._stream.send_all(json.dumps(request).encode() + b"\n")
             while not (line := await self._lines.receive()).startswith('{"result":'):
                 pass
+            self.round_trip = min(self.round_trip, trio.current_time() - began)
         return json.loads(line)["result"]
 
     async def close(self) -> None:

@@ -6,7 +6,8 @@ as a task per client would cost more than the store. Each put or get is a separa
 own response.
 
 Latency is measured from passing a request to the socket until its response is decoded. Requests
-that end during the warm-up or after the measured time are not counted.
+that end during the warm-up or after the measured time are not counted. The warm-up starts once all
+connections are open, which takes several round trips.
 """
 
 from __future__ import annotations
@@ -18,14 +19,16 @@ import selectors
 import ssl
 import sys
 import time
-from collections import deque
-from collections.abc import Iterator, Sequence
+from collections import Counter, deque
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import attrs
 
 from raftkv.base.duration import seconds_of
 from raftkv.base.host import Address, parse_address
+from raftkv.base.starvation import times_of
 from raftkv.bench.children import tell
 from raftkv.bench.latency import histogram
 from raftkv.bench.load.open_loop import Schedule
@@ -39,6 +42,13 @@ __all__ = ["Load", "Plan", "generate", "pauses"]
 WARM_UP_SECONDS = 1.0
 RETRY_SECONDS = 0.002
 PAUSE_SECONDS = 0.002
+CONNECTING_SECONDS_MAX = 0.02
+"""After reconnecting for this long, the load first reads the responses that have arrived."""
+LONE_REQUESTS, LONE_SECONDS = 3, 0.1
+"""The fastest of at least so many lone requests counts. More are sent within this time."""
+LONE_REQUEST_SECONDS_MAX = 15.0
+WARM_UP_REQUESTS = 4
+"""With a distant store, the warm-up lasts at least as long as this many requests in a row."""
 
 
 @attrs.frozen
@@ -82,10 +92,15 @@ class Load:
     latencies: list[float] = attrs.field(factory=list)
     asked: int = 0
     answered: int | None = None
-    """The number of responses within the measured time; only for a load on a schedule."""
+    """The number of responses within the measured time, if `latencies` has other requests too."""
     errors: list[str] = attrs.field(factory=list)
     moments: list[float] = attrs.field(factory=list)
     acknowledged: dict[bytes, int] = attrs.field(factory=dict)
+    sent: Counter[bytes] = attrs.field(factory=Counter)
+    unloaded_seconds: float = 0.0
+    """The latency of a lone request before a closed loop starts."""
+    busy_share: float = 0.0
+    """The share of the time in which the generator used a CPU or waited for one."""
 
     @property
     def counting_to(self) -> float:
@@ -99,6 +114,9 @@ class Load:
             "histogram_us": histogram(self.latencies),
             "pauses": pauses(self.moments),
             "acknowledged": {key.decode(): count for key, count in self.acknowledged.items()},
+            "sent": {key.decode(): count for key, count in self.sent.items()},
+            "unloaded_seconds": self.unloaded_seconds,
+            "busy_share": self.busy_share,
         }
 
 
@@ -116,20 +134,43 @@ class LoadConnection:
 
     def __init__(self, load: Load, source: Source, share: int, number: int) -> None:
         self._load = load
-        self._source = source
+        self.source = source
         self._share = share
         self._number = number  # number of the next endpoint
         self._sent_at = [0.0] * share
         self.socket: LoadSocket | None = None
 
-    def begin(self) -> LoadSocket:
-        """Connect to the next endpoint, and send each client's first request. Raises OSError."""
+    def connect(self) -> None:
+        """Connect to the next endpoint. Raises OSError."""
         plan = self._load.plan
         address = plan.endpoints[self._number % len(plan.endpoints)]
         self._number += 1
         self.socket = LoadSocket(address, plan.store, plan.tls, plan.token)
+
+    def time_lone_request(self) -> float:
+        """Send one request, and wait for its response. Raises Refused, OSError."""
+        assert self.socket is not None
+        began = time.monotonic()
+        self._ask(self.socket, [0], began)
+        with selectors.DefaultSelector() as selector:
+            selector.register(self.socket, selectors.EVENT_READ)
+            while selector.select(began + LONE_REQUEST_SECONDS_MAX - time.monotonic()):
+                if answered := self.socket.receive():
+                    self.source.answered(answered, time.monotonic())
+                    return time.monotonic() - began
+        raise Refused("no request was answered")
+
+    def begin(self) -> LoadSocket:
+        """Connect if necessary, and send each client's first request. Raises OSError."""
+        if self.socket is None:
+            self.connect()
+        assert self.socket is not None
         self._ask(self.socket, list(range(self._share)), time.monotonic())
         return self.socket
+
+    def waits(self, now: float) -> list[float]:
+        """Return how long each client has been waiting for its response."""
+        return [now - sent_at for sent_at in self._sent_at] if self.socket else []
 
     def _ask(self, socket: LoadSocket, clients: list[int], moment: float) -> None:
         if clients:
@@ -137,13 +178,13 @@ class LoadConnection:
             for client in clients:
                 sent_at[client] = moment
             self._load.asked += len(clients)
-            socket.ask(self._source.ask(clients))
+            socket.ask(self.source.ask(clients))
 
     def go_on(self) -> None:
         """Handle received data. Answered clients send their next request. Raises Refused."""
         assert self.socket is not None
         answered, moment = self.socket.receive(), time.monotonic()
-        self._source.answered(answered, moment)
+        self.source.answered(answered, moment)
         load, sent_at = self._load, self._sent_at
         if load.counting_from <= moment < load.counting_to:
             load.latencies.extend([moment - sent_at[client] for client in answered])
@@ -152,44 +193,92 @@ class LoadConnection:
     def close(self) -> None:
         if self.socket is not None:
             self.socket.close()
+            self.socket = None
 
 
-def generate(load: Load) -> None:
+def generate(load: Load, started: Callable[[], None] = lambda: None) -> None:
     """Run the load until its time is over.
 
-    This is a simple loop over sockets, as an event loop would cost more than the requests.
+    The time spent on connecting postpones `load.counting_from`, which is final when `started` is
+    called. This is a simple loop over sockets, as an event loop would cost more than the requests.
     """
-    plan = load.plan
+    plan, warm_up = load.plan, load.counting_from - time.monotonic()
     with contextlib.ExitStack() as stack:
-
-        def connect(address: Address) -> LoadSocket:
-            return stack.enter_context(
-                contextlib.closing(LoadSocket(address, plan.store, plan.tls, plan.token))
-            )
-
         try:
-            watchers = [connect(address) for address in plan.watch]
-            for watcher in watchers:
-                watcher.watch(plan.prefix.encode() + key_of(0)[:6])
-            if plan.rate:
-                sockets = map(connect, itertools.cycle(plan.endpoints))
-                sources = [_source(plan, n, plan.connections) for n in range(plan.connections)]
-                schedule = Schedule(plan.rate, load.counting_from, load.counting_to)
-                schedule.run([(next(sockets), source) for source in sources], watchers)
-                load.latencies, load.asked = schedule.latencies, schedule.asked
-                load.answered = schedule.answered_in_time
-            else:
-                _closed_loop(load, watchers, stack)
+            connections, watchers = _connect_all(load, stack)
+            if not plan.rate:
+                load.unloaded_seconds = _unloaded_seconds(connections[0])
         except (Refused, OSError) as error:
             load.errors.append(str(error))
+            started()
+            return
+        warm_up = max(warm_up, WARM_UP_REQUESTS * load.unloaded_seconds)
+        began, busy_before = time.monotonic(), _busy_seconds()
+        load.counting_from = began + warm_up
+        started()
+        try:
+            (_open_loop if plan.rate else _closed_loop)(load, connections, watchers)
+        except (Refused, OSError) as error:
+            load.errors.append(str(error))
+        load.busy_share = (_busy_seconds() - busy_before) / (time.monotonic() - began)
 
 
-def _closed_loop(load: Load, watchers: Sequence[LoadSocket], stack: contextlib.ExitStack) -> None:
+def _unloaded_seconds(connection: LoadConnection) -> float:
+    times: list[float] = []
+    while len(times) < LONE_REQUESTS or sum(times) < LONE_SECONDS:
+        times.append(connection.time_lone_request())
+    return min(times)
+
+
+def _busy_seconds() -> float:
+    return time.process_time() + times_of().waited
+
+
+def _connect_all(
+    load: Load, stack: contextlib.ExitStack
+) -> tuple[list[LoadConnection], list[LoadSocket]]:
+    """Open all connections at once, and start the watches. Raises OSError."""
+    plan = load.plan
+
+    def watch(address: Address) -> LoadSocket:
+        socket = LoadSocket(address, plan.store, plan.tls, plan.token)
+        stack.callback(socket.close)
+        socket.watch(plan.prefix.encode() + key_of(0)[:6])
+        return socket
+
+    connections = [stack.enter_context(contextlib.closing(each)) for each in _connections(load)]
+    with ThreadPoolExecutor(32) as pool:
+        watchers = list(pool.map(watch, plan.watch))
+        list(pool.map(LoadConnection.connect, connections))
+    return connections, watchers
+
+
+def _open_loop(
+    load: Load, connections: Sequence[LoadConnection], watchers: Sequence[LoadSocket]
+) -> None:
+    schedule = Schedule(load.plan.rate, load.counting_from, load.counting_to)
+    schedule.run([(each.socket, each.source) for each in connections if each.socket], watchers)
+    load.latencies, load.asked = schedule.latencies, schedule.asked
+    load.answered = schedule.answered_in_time
+
+
+def _closed_loop(
+    load: Load, connections: Sequence[LoadConnection], watchers: Sequence[LoadSocket]
+) -> None:
+    with selectors.DefaultSelector() as selector:
+        for watcher in watchers:
+            selector.register(watcher, selectors.EVENT_READ, watcher)
+        _run_clients(load, deque(connections), selector)
+    # A stall that outlasts the measurement would otherwise leave no trace in the latencies.
+    load.answered, slowest = len(load.latencies), max(load.latencies, default=0.0)
+    waits = [wait for each in connections for wait in each.waits(load.counting_to)]
+    load.latencies += [wait for wait in waits if wait > slowest]
+
+
+def _run_clients(
+    load: Load, beginning: deque[LoadConnection], selector: selectors.BaseSelector
+) -> None:
     """Run the clients until the end. With `follow`, a failed connection tries the next member."""
-    selector = stack.enter_context(selectors.DefaultSelector())
-    for watcher in watchers:
-        selector.register(watcher, selectors.EVENT_READ, watcher)
-    beginning = deque(stack.enter_context(contextlib.closing(each)) for each in _connections(load))
 
     def lost(connection: LoadConnection, error: Exception) -> None:
         if not load.plan.follow:
@@ -198,11 +287,14 @@ def _closed_loop(load: Load, watchers: Sequence[LoadSocket], stack: contextlib.E
         beginning.append(connection)
 
     while (now := time.monotonic()) < load.counting_to:
-        for connection in [beginning.popleft() for _ in range(len(beginning))]:
+        for _ in range(len(beginning)):
+            connection = beginning.popleft()
             try:
                 selector.register(connection.begin(), selectors.EVENT_READ, connection)
             except OSError as error:
                 lost(connection, error)
+            if time.monotonic() > now + CONNECTING_SECONDS_MAX:
+                break
         for key, _ in selector.select(RETRY_SECONDS if beginning else load.counting_to - now):
             try:
                 key.data.go_on() if isinstance(key.data, LoadConnection) else key.data.receive()
@@ -213,12 +305,14 @@ def _closed_loop(load: Load, watchers: Sequence[LoadSocket], stack: contextlib.E
 
 def _connections(load: Load) -> Iterator[LoadConnection]:
     plan = load.plan
-    connections = min(plan.connections, plan.clients)
+    connections = plan.connections if plan.rate else min(plan.connections, plan.clients)
     for number in range(connections):
         share = plan.clients // connections + (number < plan.clients % connections)
         if plan.follow:  # all connections go to the leader first
             keys = range(number, plan.keys, connections)
-            checked = CheckedSource(keys, plan.value_bytes, load.acknowledged, load.moments)
+            checked = CheckedSource(
+                keys, plan.value_bytes, load.acknowledged, load.moments, load.sent
+            )
             yield LoadConnection(load, checked, share, 0)
         else:
             yield LoadConnection(load, _source(plan, number, connections), share, number)
@@ -262,8 +356,7 @@ def main() -> int:
     endpoints = [parse_address(each) for each in arguments.pop("endpoints").split(",")]
     plan = Plan(endpoints=endpoints, **arguments)
     load = Load(plan, time.monotonic() + WARM_UP_SECONDS)
-    tell({"counting_from": load.counting_from})
-    generate(load)
+    generate(load, lambda: tell({"counting_from": load.counting_from}))
     tell(load.summary())
     return 0
 

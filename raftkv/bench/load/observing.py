@@ -74,7 +74,7 @@ async def observe(
 
     async def watch_memory() -> None:
         while not over.is_set():
-            sizes = [_family_bytes(process.pid) for process in running.processes]
+            sizes = [family_bytes(process.pid) for process in running.processes]
             seen.peak_bytes = max(seen.peak_bytes, *sizes)
             await trio.sleep(LOOK_SECONDS)
 
@@ -92,7 +92,7 @@ async def observe(
     return seen
 
 
-def _family_bytes(pid: int) -> int:
+def family_bytes(pid: int) -> int:
     """The resident memory of a process and its children.
 
     A child that has not started its program yet shares the memory of its parent, and is left out.

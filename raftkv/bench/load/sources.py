@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from collections import Counter
 from collections.abc import Sequence
 
 from raftkv.bench.load.protocols import Request
@@ -83,16 +84,23 @@ class CheckedSource(Source):
     """Generates puts whose values contain a counter, and records which were acknowledged.
 
     A put of a key is sent only after the previous one was answered or its connection was lost. So
-    the stored counter must never be less than the last acknowledged one.
+    the stored counter must never be less than the last acknowledged one. `sent` counts the
+    puts of each key, which its version must not exceed.
     """
 
     def __init__(
-        self, keys: range, value_bytes: int, acknowledged: dict[bytes, int], moments: list[float]
+        self,
+        keys: range,
+        value_bytes: int,
+        acknowledged: dict[bytes, int],
+        moments: list[float],
+        sent: Counter[bytes] | None = None,
     ) -> None:
         super().__init__("put", keys, (), 0)
         self._filler = b"x" * max(value_bytes - COUNT_BYTES, 0)
         self._acknowledged = acknowledged
         self._moments = moments
+        self._sent = Counter() if sent is None else sent
         self._in_flight: dict[int, tuple[bytes, int]] = {}
 
     def ask(self, clients: Sequence[int]) -> list[tuple[int, Request]]:
@@ -101,6 +109,7 @@ class CheckedSource(Source):
             self._next += 1
             key = key_of(self._keys[self._next % len(self._keys)])
             self._in_flight[client] = key, self._next
+            self._sent[key] += 1
             asked.append((client, ("put", key, b"%012d" % self._next + self._filler)))
         return asked
 

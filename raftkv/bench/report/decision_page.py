@@ -47,7 +47,8 @@ def render(results: dict[str, Any]) -> str:
     rows = [row for each in stores.values() for row in each]
     first, *more = results["advice"] or ["Measure several --sizes to compare them."]
     more += ["The run ended early."] if results.get("incomplete") else []
-    outcome = "fail" if any(row["lost"] for row in rows) else None
+    more += [f"Warning: {each}" for each in decision.warnings(results)]
+    outcome = "fail" if any(row["lost"] or row.get("duplicated") for row in rows) else None
     facts = [
         ("CPUs", str(machine["cpus"])),
         ("System", machine["system"]),
@@ -62,6 +63,7 @@ def render(results: dict[str, Any]) -> str:
         page.section(
             "Conditions",
             tag("p", decision.conditions(results), " The line on a bar spans all rounds."),
+            tag("p", decision.measured(results)),
             page.facts(facts),
         ),
         product="raftkv",

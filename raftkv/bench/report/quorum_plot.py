@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from raftkv.bench.report.caveats import NO_DISK, in_memory
 from raftkv.bench.report.plot import Panel, Series, render
 
 __all__ = ["conditions", "draw"]
@@ -58,12 +59,14 @@ def conditions(results: dict[str, Any]) -> str:
         parts.append(f"{rows[0]['reads_percent']}% reads")
     if "endpoints" in results:
         return ", ".join([*parts, f"the cluster at {', '.join(results['endpoints'])}"])
-    parts.append("every write synced by a majority" if results["fsync"] else "WITHOUT fsync")
+    synced = NO_DISK if in_memory(results) else "every write synced by a majority"
+    parts.append(synced if results["fsync"] else "WITHOUT fsync")
     if results["latency_ms"] or results["jitter_ms"]:
         latest = results["latency_ms"] + results["jitter_ms"]
         parts.append(f"{results['latency_ms']:g} to {latest:g} ms one way between members")
     hosts = ", ".join(results.get("hosts", ()))
     parts.append(f"members on {hosts}" if hosts else "all members and the load on one machine")
+    parts += [f"{' = '.join(each)} (one machine)" for each in results.get("shared_machines", ())]
     return ", ".join(parts)
 
 

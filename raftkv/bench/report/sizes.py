@@ -13,7 +13,7 @@ from itertools import pairwise
 from statistics import fmean
 from typing import Any, Final, NamedTuple
 
-from raftkv.bench.report.spread import margin
+from raftkv.bench.report.spread import margin, trimmed
 
 __all__ = ["SATURATED", "conclusion", "summary", "undecided"]
 
@@ -35,6 +35,8 @@ class Cost(NamedTuple):
     field: str
     row: Row
     before: Row
+    trim: float = 0.0
+    """The share of the best and of the worst rounds to ignore, for a figure that is a median."""
 
     def estimate(self) -> dict[str, Any]:
         """The ratio of the two figures, with its 95% interval. What is unknown is None.
@@ -50,7 +52,8 @@ class Cost(NamedTuple):
         ours, theirs = ([math.log(value) for value in values] for values in rounds)
         if min(len(ours), len(theirs)) < 2:
             return {**found, "ratio": round(ratio, 3)}
-        change, error, shown = fmean(ours) - fmean(theirs), margin(ours, theirs), math.log(ratio)
+        change = fmean(trimmed(ours, self.trim)) - fmean(trimmed(theirs, self.trim))
+        error, shown = margin(ours, theirs, trim=self.trim), math.log(ratio)
         low, high = min(change - error, shown), max(change + error, shown)
         is_clear = abs(change) > CAUTION * error and change * shown > 0
         return {

@@ -10,16 +10,27 @@ from typing import Final
 __all__ = ["NOISE", "difference", "margin", "with_spread"]
 
 NOISE: Final = "within noise"
+DISTANCE_MAX: Final = 0.5
+"""Beyond this, ± misleads: one slow round would suggest that the figure can be near zero."""
 _STUDENT: Final = (12.71, 4.3, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23)
 """Student's t for 95%, by degrees of freedom from 1 on. The last one stands for all further."""
 
 
 def with_spread(value: float, rounds: Sequence[float]) -> str:
-    """Format a figure with its distance to the furthest round: `27,488 ±4%`."""
-    shown = f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
+    """Format a figure with its distance to the furthest round: `27,488 ±4%`.
+
+    Rounds that are far apart are shown as their range instead: `10.5 (9.12-329)`.
+    """
     if len(rounds) < 2 or not value:
-        return shown
-    return f"{shown} ±{max(abs(each / value - 1) for each in rounds):.0%}"
+        return _rounded(value)
+    distance = max(abs(each / value - 1) for each in rounds)
+    if distance > DISTANCE_MAX:
+        return f"{_rounded(value)} ({_rounded(min(rounds))}-{_rounded(max(rounds))})"
+    return f"{_rounded(value)} ±{distance:.0%}"
+
+
+def _rounded(value: float) -> str:
+    return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f}"
 
 
 def difference(rounds: Sequence[float], others: Sequence[float]) -> str:
@@ -31,9 +42,23 @@ def difference(rounds: Sequence[float], others: Sequence[float]) -> str:
     return f"{fmean(rounds) / fmean(others) - 1:+.0%}"
 
 
-def margin(rounds: Sequence[float], others: Sequence[float]) -> float:
-    """Half of Welch's 95% interval for the difference of the means. Each needs two values."""
-    parts = [(variance(each) / len(each), len(each) - 1) for each in (rounds, others)]
+def trimmed(values: Sequence[float], share: float) -> list[float]:
+    """Sort the values, and drop this share of them at each end."""
+    cut = int(share * len(values))
+    return sorted(values)[cut : len(values) - cut]
+
+
+def margin(rounds: Sequence[float], others: Sequence[float], *, trim: float = 0.0) -> float:
+    """Half of Welch's 95% interval for the difference of the means. Each needs two values.
+
+    With `trim`, it is Yuen's interval for the difference of the `trimmed` means.
+    """
+    parts = []
+    for values in (rounds, others):
+        kept = trimmed(values, trim)
+        winsorized = [min(max(each, kept[0]), kept[-1]) for each in values]
+        squares = variance(winsorized) * (len(values) - 1)
+        parts.append((squares / (len(kept) * (len(kept) - 1)), len(kept) - 1))
     total = sum(part for part, _ in parts)
     freedom = total**2 / sum(part**2 / n for part, n in parts) if total else math.inf
     student = _STUDENT[max(int(min(freedom + 1e-9, len(_STUDENT))), 1) - 1]

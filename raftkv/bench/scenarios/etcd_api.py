@@ -4,6 +4,9 @@ Each round starts fresh members of both stores in turn, and measures their memor
 to 10,000 keys. It then measures puts with many clients, linearizable gets, and the puts of a single
 client at each member. Rows show the median of the rounds and their range.
 The exit code is 1 if a target is missed.
+
+With --sustained, a round is instead one minute of puts, during which both stores compact their
+history and take snapshots. It reports throughput, p99 and worst latency, and peak memory.
 """
 
 from __future__ import annotations
@@ -22,9 +25,12 @@ from raftkv.bench.cells import LoadOptions, figures, load
 from raftkv.bench.command import add_output, conclude, table
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
 from raftkv.bench.processes import Running
+from raftkv.bench.report import caveats
+from raftkv.bench.scenarios import sustained
 from raftkv.bench.stores.etcd import find_etcd
 from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.table import open_store
+from raftkv.bench.testbed import inspect_testbed
 
 __all__ = ["add_arguments", "measure", "run"]
 
@@ -33,6 +39,7 @@ MEMBERS: Final = 3
 KEYS: Final = 10_000
 MEMORY_PUTS: Final = 156_000
 FILL_SECONDS: Final = 20.0
+LOAD_SECONDS: Final = 4.0
 
 
 class Target(NamedTuple):
@@ -70,18 +77,27 @@ COLUMNS: Final = {
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    add("--seconds", type=time_argument, default=4.0, help="measured time per load (default: 4)")
+    add("--sustained", action="store_true", help="run one long load with compaction and snapshots")
+    add("--seconds", type=time_argument, help="measured time per load (default: 4; sustained: 60)")
     add("--rounds", type=int, default=3, metavar="N", help="default: %(default)s")
     add_output(parser)
     parser.set_defaults(refuse=parser.error)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    if not (0 < arguments.seconds < 3600 and arguments.rounds > 0):
+    is_sustained, seconds = getattr(arguments, "sustained", False), arguments.seconds
+    if seconds is None:
+        seconds = sustained.SECONDS if is_sustained else LOAD_SECONDS
+    if not (0 < seconds < 3600 and arguments.rounds > 0):
         arguments.refuse("--seconds and --rounds must be above zero")
     return conclude(
         "etcd-api",
-        functools.partial(measure, arguments.seconds, arguments.rounds, arguments.dir),
+        functools.partial(
+            _measure_sustained if is_sustained else measure,
+            seconds,
+            arguments.rounds,
+            arguments.dir,
+        ),
         show,
         arguments.output,
         lambda found: int(not all(row["met"] for row in found["results"])),
@@ -91,6 +107,7 @@ def run(arguments: argparse.Namespace) -> int:
 async def measure(seconds: float, rounds: int, directory: str | None = None) -> dict[str, Any]:
     """Measure both stores, and return a row for each target. Raises BenchFailed."""
     find_etcd()
+    testbed = await inspect_testbed(directory, (), MEMBERS)
     values: dict[tuple[str, str], list[float]] = defaultdict(list)
     each_round = (len(LOADS) + MEMBERS) * (seconds + WARM_UP_SECONDS)
     async with open_progress(2 * rounds * (FILL_SECONDS + each_round)) as progress:
@@ -100,7 +117,33 @@ async def measure(seconds: float, rounds: int, directory: str | None = None) -> 
                     values[MEMORY, store].append(await _memory_mb(running, progress))
                     for what, value in (await _one_round(running, seconds, progress)).items():
                         values[what, store].append(value)
-    return {"results": [_row(what, values[what, THEIRS], values[what, OURS]) for what in TARGETS]}
+    rows = [_row(what, values[what, THEIRS], values[what, OURS]) for what in TARGETS]
+    return {"results": rows, **testbed.results()}
+
+
+async def _measure_sustained(seconds: float, rounds: int, directory: str | None) -> dict[str, Any]:
+    find_etcd()
+    testbed = await inspect_testbed(directory, (), MEMBERS)
+    flags = sustained.store_options(seconds)
+    options = LoadOptions(seconds=seconds, keys=KEYS, everywhere=True)
+    found: dict[str, list[sustained.Sustained]] = {THEIRS: [], OURS: []}
+    async with open_progress(2 * rounds * (seconds + WARM_UP_SECONDS)) as progress:
+        for _ in range(rounds):
+            for store, results in found.items():
+                async with open_store(store, MEMBERS, parent=directory, options=flags) as running:
+                    with progress.step(f"{store}: sustained puts", seconds + WARM_UP_SECONDS):
+                        results.append(await sustained.sustain(running, options))
+    return {
+        "results": [
+            _row(what, *([each.figures[what] for each in found[s]] for s in (THEIRS, OURS)))
+            for what in found[OURS][0].figures
+        ],
+        "sustained_seconds": seconds,
+        "store_flags": flags,
+        "snapshots": {store: [each.snapshots for each in found[store]] for store in found},
+        "loads": {store: figures([each.cell for each in found[store]]) for store in found},
+        **testbed.results(),
+    }
 
 
 async def _memory_mb(running: Running, progress: Progress) -> float:
@@ -124,7 +167,7 @@ async def _one_round(running: Running, seconds: float, progress: Progress) -> di
 
 
 def _row(what: str, theirs: list[float], ours: list[float]) -> dict[str, Any]:
-    ratio, target = median(ours) / median(theirs), TARGETS[what]
+    ratio, target = median(ours) / median(theirs), TARGETS.get(what, Target())
     bound = f">= {target.least}" if target.least else f"<= {target.most}"
     return {
         "what": what,
@@ -143,7 +186,19 @@ def show(results: dict[str, Any]) -> str:
         | {"met": ("yes" if row["met"] else "NO") if row["target"] else ""}
         for row in results["results"]
     ]
-    return f"# {MEMBERS} members, etcd {results['machine']['etcd']}\n" + table(COLUMNS, rows)
+    head = f"# {MEMBERS} members, etcd {results['machine']['etcd']}\n"
+    columns, loads = COLUMNS, results.get("loads", {})
+    notes = caveats.measured(results, loads)
+    if "sustained_seconds" in results:
+        columns = {k: field for k, field in COLUMNS.items() if field not in ("target", "met")}
+        taken = (f"{median(each):g} by {store}" for store, each in results["snapshots"].items())
+        notes += [
+            f"A round lasts {results['sustained_seconds']:g} s, with",
+            f"{' '.join(results['store_flags'])}. Snapshots per round: {', '.join(taken)}.",
+        ]
+    warnings = caveats.warning_paragraphs(caveats.warnings(results, loads))
+    head += caveats.paragraph(" ".join(notes), "# ")
+    return "\n".join([head + table(columns, rows), *warnings])
 
 
 def _with_range(values: list[float]) -> str:

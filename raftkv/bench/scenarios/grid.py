@@ -15,7 +15,7 @@ import trio
 
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.cells import POSITIVE, Cell, LoadOptions, figures, load
-from raftkv.bench.hosts.cluster import check_hosts, open_on_hosts
+from raftkv.bench.hosts.cluster import open_on_hosts
 from raftkv.bench.hosts.ssh import Host
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
 from raftkv.bench.processes import Running, TlsFiles
@@ -27,6 +27,7 @@ from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.links import NO_WIRES, Wires
 from raftkv.bench.stores.remote import open_remote
 from raftkv.bench.stores.table import open_store
+from raftkv.bench.testbed import Testbed, inspect_testbed
 
 __all__ = ["Grid", "Measurement", "Remote", "measure"]
 
@@ -156,11 +157,14 @@ class Measurement:
     def __init__(self, grid: Grid) -> None:
         self._grid = grid
         self._cells: list[tuple[Setup, list[Cell]]] = [(setup, []) for setup in grid.setups]
+        self._testbed = Testbed()
 
     async def run(self) -> dict[str, Any]:
         """Measure all rounds, and return the results. Raises BenchFailed, OSError."""
         grid = self._grid
-        await check_hosts(grid.hosts)
+        if not grid.remote:
+            size = max(grid.sizes, default=0)
+            self._testbed = await inspect_testbed(grid.directory, grid.hosts, size)
         async with open_progress(grid.seconds) as progress:
             for number in range(1, grid.rounds + 1):
                 for setup, cells in self._cells:
@@ -247,7 +251,8 @@ class Measurement:
         latency = {"latency_ms": grid.wires.latency_ms, "jitter_ms": grid.wires.jitter_ms}
         remote = {"endpoints": list(grid.remote.endpoints)} if grid.remote else {}
         remote |= {"hosts": [host.name for host in grid.hosts]} if grid.hosts else {}
-        return {"fsync": grid.fsync, **latency, **remote, "results": rows, "sizes": summary(rows)}
+        conditions = {"fsync": grid.fsync, **latency, **remote, **self._testbed.results()}
+        return conditions | {"results": rows, "sizes": summary(rows)}
 
 
 async def measure(grid: Grid) -> dict[str, Any]:

@@ -29,6 +29,7 @@ COLUMNS: Final = {
     "MAX MS": "max_ms",
     "WRITES": "acknowledged",
     "LOST": "lost",
+    "DUPLICATED": "duplicated",
 }
 
 
@@ -59,8 +60,8 @@ def run(given: argparse.Namespace) -> int:
 
 
 def exit_code(results: dict[str, Any]) -> int:
-    """Return 1 if any row of the results has lost a write, and otherwise 0."""
-    return int(any(row["lost"] for row in results["results"]))
+    """Return 1 if any row of the results has lost or duplicated a write, and otherwise 0."""
+    return int(any(row["lost"] or row.get("duplicated") for row in results["results"]))
 
 
 async def _measure(
@@ -92,7 +93,7 @@ async def _measure(
             "max_ms": max(gaps),
             "gaps_ms": gaps,
             "acknowledged": len(failovers.acknowledged),
-            "lost": await failovers.count_lost(),
+            **(await failovers.audit())._asdict(),
         }
 
 

@@ -1,7 +1,7 @@
 """Measure write throughput and latency for each cluster size, with real processes and disks.
 
 To choose between 3, 5 and 7 members, add --failures. It also kills, freezes and slows down members,
-and ends with a decision table after about five minutes.
+and ends with a decision table after about six minutes.
 
 examples:
   raftkv bench --sizes 3,5,7 --failures --report quorum.html
@@ -30,11 +30,12 @@ from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
 from raftkv.base.page import is_page
 from raftkv.bench.cells import LoadOptions
 from raftkv.bench.command import add_output, conclude, election_timeout, machine, numbers, table
+from raftkv.bench.disk import PERSISTENT_TEMPORARY
 from raftkv.bench.hosts.ssh import Host, parse_hosts
 from raftkv.bench.processes import BenchFailed, TlsFiles
-from raftkv.bench.report import decision, decision_page
+from raftkv.bench.report import caveats, decision, decision_page
 from raftkv.bench.report.quorum_plot import conditions, draw
-from raftkv.bench.report.sizes import conclusion
+from raftkv.bench.report.sizes import conclusion, count
 from raftkv.bench.report.spread import with_spread
 from raftkv.bench.scenarios.failures import FailureMeasurement, Settings
 from raftkv.bench.scenarios.grid import Grid, Measurement, Remote, measure
@@ -71,6 +72,7 @@ COLUMNS: Final = {
     "LEADER US": "leader_cpu_us",
     "LEADER BYTES": "leader_bytes",
     "MEMORY MB": "memory_mb",
+    "ELECTIONS": "elections",
     "GAP MS": "gap_ms",
     "LOST": "lost",
     "RATIO": "ratio",
@@ -198,7 +200,11 @@ def _add_failures(group: argparse._ArgumentGroup) -> None:
 
 def _add_hosts(group: argparse._ArgumentGroup) -> None:
     add = group.add_argument
-    add("--hosts", metavar="HOST[=IP],...", help="start one member on each host, through ssh")
+    add(
+        "--hosts",
+        metavar="HOST[=IP[/LISTEN_IP]],...",
+        help="start one member on each host, through ssh; behind NAT, IP is the public address",
+    )
     add("--remote-raftkv", metavar="PATH", help="path of raftkv on the hosts, if not in their PATH")
     add("--remote-dir", metavar="DIR", help="directory for data on the hosts (default: /var/tmp)")
 
@@ -303,7 +309,6 @@ def _failure_settings(given: argparse.Namespace, grid: Grid) -> Settings | None:
         or grid.wires != NO_WIRES,
         "--endpoints, since it has to kill members; use --hosts": given.endpoints,
         "--svg; use --report": given.svg,
-        "--extra-time; use --rounds": given.extra_time,
         "--kill-leader, which it includes": given.kill_leader,
         "--no-fsync": given.no_fsync,
         "--workload, --reads or --watchers": grid.load.op != "put"
@@ -324,6 +329,7 @@ def _failure_settings(given: argparse.Namespace, grid: Grid) -> Settings | None:
         election_seconds=given.election_timeout or 1.0,
         directory=grid.directory,
         hosts=grid.hosts,
+        extra_seconds=grid.extra_seconds,
     )
     return attrs.evolve(settings, rate=grid.rates[0]) if grid.rates else settings
 
@@ -335,8 +341,8 @@ def _hosts(given: argparse.Namespace) -> list[Host]:
         return []
     if given.dir:
         raise ValueError("--dir is a directory on this machine: with --hosts, use --remote-dir")
-    # /tmp is often in memory, where fsync costs nothing.
-    return parse_hosts(given.hosts, given.remote_raftkv or "raftkv", given.remote_dir or "/var/tmp")
+    directory = given.remote_dir or PERSISTENT_TEMPORARY
+    return parse_hosts(given.hosts, given.remote_raftkv or "raftkv", directory)
 
 
 def _sizes(given: argparse.Namespace, hosts: Sequence[Host]) -> list[int]:
@@ -450,8 +456,21 @@ def show(results: dict[str, Any]) -> str:
         notes = ["one round, so the spread is unknown"]
     if "versus_previous" in columns.values() or "versus_store" in columns.values():
         notes.append(f"VS compares {'the median latency' if rows[0]['rate'] else 'throughput'}")
+    loads = {_name(row, columns): row for row in results["results"]}
     head = f"# {conditions(results)}\n# {'; '.join(notes)}\n"
-    return head + table(columns, rows) + conclusion(results.get("sizes", ()))
+    head += caveats.paragraph(" ".join(caveats.measured(results, loads)), "# ")
+    warnings = caveats.warning_paragraphs(caveats.warnings(results, loads))
+    body = "\n".join([head + table(columns, rows), *warnings])
+    return body + conclusion(results.get("sizes", ()))
+
+
+def _name(row: dict[str, Any], columns: dict[str, str]) -> str:
+    """Name a row for a warning."""
+    load = f"{row['rate']:,}/s" if row["rate"] else count(row["clients"], "client")
+    for field, unit in (("reads_percent", "% reads"), ("value_bytes", " bytes")):
+        load += f", {row[field]}{unit}" if field in columns.values() else ""
+    cluster = row.get("placement") or count(row["members"], f"{row['store']} member")
+    return f"{cluster} ({load})"
 
 
 def main() -> int:

@@ -16,7 +16,8 @@ from netsim.relay import Relay, open_relay
 from raftkv.base.host import parse_address
 from raftkv.base.linux.host import TcpNet
 from raftkv.base.linux.timer import sleep_until
-from raftkv.base.python import module_command
+from raftkv.base.serve_command import serve_command
+from raftkv.bench.disk import data_parent
 from raftkv.bench.processes import START_SECONDS, Running, free_ports, open_processes
 from raftkv.bench.sites.placement import Member, Placement
 from raftkv.client import KvClient, connect
@@ -79,28 +80,32 @@ async def open_placed(
     endpoints = dict(zip(placement.members, (f"127.0.0.1:{p}" for p in ports[1::2]), strict=True))
     net: Any = TcpNet()  # The relay has its own type for addresses.
     async with contextlib.AsyncExitStack() as stack:
-        directory = Path(tempfile.mkdtemp(prefix="raftkv-bench-", dir=parent))
+        directory = Path(tempfile.mkdtemp(prefix="raftkv-bench-", dir=data_parent(parent)))
         stack.callback(shutil.rmtree, directory, ignore_errors=True)
         relay = await stack.enter_async_context(open_relay(1, net, sleep_until))
         links = _Links(placement, relay, stack.enter_context(contextlib.ExitStack()))
 
-        def serve(member: Member, *flags: str) -> list[str]:
+        def serve(member: Member, *flags: str, **addresses: Any) -> list[str]:
             name = f"m{placement.id_of(member)}"
-            command = module_command("raftkv.cli", "serve", "--name", name, *flags, *options)
-            command += ["--data-dir", str(directory / name), "--peer-listen", listens[member]]
-            command += ["--client-listen", endpoints[member]]
-            return [*command, "--slow-sync", f"{member.slow_seconds:f}s"]
+            return serve_command(
+                directory / name,
+                *(*flags, *options, "--slow-sync", f"{member.slow_seconds:f}s"),
+                name=name,
+                peer_listen=listens[member],
+                client_listen=endpoints[member],
+                **addresses,
+            )
 
         commands = []
         for voter in placement.voters:
-            peers = [
-                f"m{number}={await links.to(listens[peer], voter.site, peer.site)}"
+            peers = {
+                f"m{number}": await links.to(listens[peer], voter.site, peer.site)
                 if peer != voter
-                else f"m{number}={listens[peer]}"
+                else listens[peer]
                 for number, peer in enumerate(placement.voters, 1)
-            ]
+            }
             campaign = ["--campaign"] if voter == leader else []
-            commands.append(serve(voter, "--peers", ",".join(peers), *campaign))
+            commands.append(serve(voter, *campaign, peers=peers))
         voters = [endpoints[voter] for voter in placement.voters]
         running = await stack.enter_async_context(
             open_processes("raftkv", voters, commands, directory)
@@ -111,7 +116,7 @@ async def open_placed(
             # A learner reaches the voters directly, so the way to it gets the whole round trip.
             address = await links.to(listens[learner], leader.site, learner.site, trips=2)
             await _add_learner(voters, placement.id_of(learner), address)
-            command = serve(learner, "--join", ",".join(voters), "--peer-advertise", address)
+            command = serve(learner, join=voters, peer_advertise=address)
             (logs := directory / f"logs-{placement.id_of(learner)}").mkdir()
             await stack.enter_async_context(
                 open_processes("raftkv", [endpoints[learner]], [command], logs)

@@ -12,12 +12,15 @@ import trio
 from raftkv.base.grpc.channel import Channel, open_channel, tcp
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError, Method
+from raftkv.base.host import parse_address
 from raftkv.base.linux.host import TcpNet
 from raftkv.bench.load.observing import PUT, status_of
 from raftkv.bench.processes import Running
 from raftkv.client import KvClient, connect
 from raftkv.client.router import UNREACHABLE
+from raftkv.client.types import range_result
 from raftkv.errors import KvError
+from raftkv.wire.protocol import SERIALIZABLE
 
 RANGE: Final = Method("/etcdserverpb.KV/Range", MESSAGES["RangeResponse"])
 PAGE_KEYS: Final = 2000
@@ -29,6 +32,15 @@ FAILED: Final = (KvError, GrpcError, *UNREACHABLE)
 class MemberStatus(NamedTuple):
     is_leader: bool
     revision: int
+    term: int
+    is_connected: bool = True
+    """Whether the member has a connection to every other member. etcd's API does not say."""
+
+
+class Stored(NamedTuple):
+    value: bytes
+    version: int
+    """How many puts of this key the member has applied."""
 
 
 class Client(Protocol):
@@ -36,8 +48,8 @@ class Client(Protocol):
 
     async def put(self, key: bytes, value: bytes) -> None: ...
 
-    async def page(self, start: bytes, end: bytes) -> dict[bytes, bytes]:
-        """Read the first keys of a range, linearizably."""
+    async def page(self, member: int, start: bytes, end: bytes) -> dict[bytes, Stored]:
+        """Read the first keys of a range from one member's own copy."""
         ...
 
     async def status(self, member: int) -> MemberStatus: ...
@@ -52,13 +64,16 @@ class _Native:
     async def put(self, key: bytes, value: bytes) -> None:
         await self._kv.put(key, value)
 
-    async def page(self, start: bytes, end: bytes) -> dict[bytes, bytes]:
-        page = await self._kv.range(start, end, limit=PAGE_KEYS)
-        return {each.key: each.value for each in page.kvs}
+    async def page(self, member: int, start: bytes, end: bytes) -> dict[bytes, Stored]:
+        request = ("range", start, end, PAGE_KEYS, 0, SERIALIZABLE)
+        page = range_result(await self._kv.ask_member(self._kv.endpoints[member], request))
+        return {each.key: Stored(each.value, each.version) for each in page.kvs}
 
     async def status(self, member: int) -> MemberStatus:
         status = await self._kv.status(self._kv.endpoints[member])
-        return MemberStatus(status["role"] == "leader", status["revision"])
+        unconnected = {*status["members"]} - {status["id"], *status["peers_connected"]}
+        is_leader = status["role"] == "leader"
+        return MemberStatus(is_leader, status["revision"], status["term"], not unconnected)
 
 
 class _Grpc:
@@ -72,22 +87,28 @@ class _Grpc:
         with trio.fail_after(DEADLINE_SECONDS):
             await next(self._turns).unary(PUT, MESSAGES["PutRequest"](key=key, value=value))
 
-    async def page(self, start: bytes, end: bytes) -> dict[bytes, bytes]:
-        request = MESSAGES["RangeRequest"](key=start, range_end=end, limit=PAGE_KEYS)
-        page = await next(self._turns).unary(RANGE, request)
-        return {each.key: each.value for each in page.kvs}
+    async def page(self, member: int, start: bytes, end: bytes) -> dict[bytes, Stored]:
+        request = MESSAGES["RangeRequest"](
+            key=start, range_end=end, limit=PAGE_KEYS, serializable=True
+        )
+        page = await self._channels[member].unary(RANGE, request)
+        return {each.key: Stored(each.value, each.version) for each in page.kvs}
 
     async def status(self, member: int) -> MemberStatus:
         status = await status_of(self._channels[member])
-        return MemberStatus(status.leader == status.header.member_id, status.header.revision)
+        is_leader = status.leader == status.header.member_id
+        return MemberStatus(is_leader, status.header.revision, status.raftTerm)
 
 
 @contextlib.asynccontextmanager
 async def open_cluster_client(running: Running) -> AsyncIterator[Client]:
-    """Open a client that speaks the protocol of these members."""
+    """Open a client that speaks the protocol of these members, and takes the load's routes."""
+    addresses = [parse_address(each) for each in running.routes or running.endpoints]
+    tls = running.contexts()
     async with contextlib.AsyncExitStack() as stack:
         enter = stack.enter_async_context
         if running.store == "raftkv":
-            yield _Native(await enter(connect(*running.addresses, tls=running.contexts())))
+            yield _Native(await enter(connect(*addresses, tls=tls)))
         else:
-            yield _Grpc([await enter(open_channel(tcp(TcpNet(), at))) for at in running.addresses])
+            dials = [tcp(TcpNet(), at, tls and tls.client) for at in addresses]
+            yield _Grpc([await enter(open_channel(dial)) for dial in dials])

@@ -10,8 +10,8 @@ from __future__ import annotations
 import contextlib
 import itertools
 import random
-from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Final, TypeVar
+from collections.abc import AsyncIterator, Callable
+from typing import Final, NamedTuple
 
 import attrs
 import trio
@@ -19,7 +19,7 @@ import trio
 from raftkv.base.nursery import open_background
 from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.stores.clients import FAILED, Client
-from raftkv.client import prefix_end
+from raftkv.bench.stores.survey import TIMEOUT_SECONDS, read_members, retry, settled_leader
 
 PREFIX: Final = b"failover/"
 WRITERS: Final = 8
@@ -27,13 +27,17 @@ WRITERS: Final = 8
 WRITING_SECONDS: Final = (0.1, 0.2)
 """The range of the time before the fault. It is random, to hit any phase of the heartbeats."""
 RECONNECT_SECONDS: Final = 0.5
-"""The time for a member that has caught up to reconnect to the other followers as well."""
-RETRY_SECONDS: Final = 0.05
-TIMEOUT_SECONDS: Final = 60.0
+"""The time for the client and the members of etcd to reconnect to a member that is back."""
 
 Fault = Callable[[Running, int], contextlib.AbstractAsyncContextManager[None]]
 """Makes a member fail for the duration of a block."""
-T = TypeVar("T")
+
+
+class Audit(NamedTuple):
+    """The number of writes that are wrong on at least one member."""
+
+    lost: int
+    duplicated: int
 
 
 @contextlib.asynccontextmanager
@@ -68,20 +72,24 @@ class Failovers:
         timeout = TIMEOUT_SECONDS + 10 * self._election_seconds
         with trio.move_on_after(timeout):
             seconds = await self._fail_over(fault)
-            await self._settled_leader()
+            await settled_leader(self._running, self._client)
             await trio.sleep(RECONNECT_SECONDS)
             return seconds
         raise BenchFailed(f"{self._running.store} did not recover within {timeout:g} s of a fault")
 
-    async def count_lost(self) -> int:
-        """Read all writes back, and count the acknowledged ones that are missing or changed."""
-        stored: dict[bytes, bytes] = {}
-        start = PREFIX
-        with trio.fail_after(TIMEOUT_SECONDS):
-            while page := await self._retry(self._client.page, start, prefix_end(PREFIX)):
-                stored |= page
-                start = max(page) + b"\0"
-        return sum(stored.get(key) != _value_of(key) for key in self.acknowledged)
+    async def audit(self) -> Audit:
+        """Read all writes back from every member. Raises BenchFailed.
+
+        A write is lost if it was acknowledged, but is missing or changed. Each key is put only
+        once, so a second version shows that a retry was applied again.
+        """
+        copies = await read_members(self._running, self._client, PREFIX)
+        lost = sum(
+            any(key not in copy or copy[key].value != _value_of(key) for copy in copies)
+            for key in self.acknowledged
+        )
+        twice = {key for copy in copies for key, stored in copy.items() if stored.version > 1}
+        return Audit(lost, len(twice))
 
     async def _fail_over(self, fault: Fault) -> float:
         failed, recovered = trio.Event(), trio.Event()
@@ -96,13 +104,13 @@ class Failovers:
                 await self._put()
                 recovered.set()
 
-        await self._retry(self._put)
+        await retry(self._running, self._put)
         async with open_background() as nursery:
             for _ in range(WRITERS):
                 nursery.start_soon(keep_writing)
             await trio.sleep(random.uniform(*WRITING_SECONDS))
-            leader = await self._settled_leader()
-            began = trio.current_time()
+            leader = await settled_leader(self._running, self._client)
+            began = trio.current_time() + self._running.action_delay(leader)
             async with fault(self._running, leader):
                 failed.set()
                 while not recovered.is_set():
@@ -115,24 +123,6 @@ class Failovers:
         key = b"%b%09d" % (PREFIX, next(self._numbers))
         await self._client.put(key, _value_of(key))
         self.acknowledged.append(key)
-
-    async def _settled_leader(self) -> int:
-        """Wait until all members have caught up and exactly one leads. Returns its number."""
-        members, revision = range(len(self._running.endpoints)), 0
-        while True:
-            statuses = [await self._retry(self._client.status, member) for member in members]
-            revision = revision or max(each.revision for each in statuses)
-            leaders = [member for member in members if statuses[member].is_leader]
-            if len(leaders) == 1 and all(each.revision >= revision for each in statuses):
-                return leaders[0]
-            await trio.sleep(RETRY_SECONDS)
-
-    async def _retry(self, request: Callable[..., Awaitable[T]], *arguments: object) -> T:
-        while True:
-            self._running.check()
-            with contextlib.suppress(*FAILED):
-                return await request(*arguments)
-            await trio.sleep(RETRY_SECONDS)
 
 
 def _value_of(key: bytes) -> bytes:

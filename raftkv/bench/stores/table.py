@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 
+from raftkv.bench.disk import data_parent
 from raftkv.bench.processes import CpuSets, Running
 from raftkv.bench.stores import etcd, members
 from raftkv.bench.stores.links import NO_WIRES, Links
@@ -38,7 +39,7 @@ async def open_store(
 ) -> AsyncIterator[Running]:
     """Run fresh members in a temporary directory below `parent`, which is deleted at the end."""
     open_members, _ = STORES[store]
-    directory = tempfile.mkdtemp(prefix=f"{store}-bench-", dir=parent)
+    directory = tempfile.mkdtemp(prefix=f"{store}-bench-", dir=data_parent(parent))
     try:
         async with open_members(
             size, Path(directory), options=options, wires=wires, cpus=cpus

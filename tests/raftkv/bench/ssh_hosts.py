@@ -107,6 +107,21 @@ class Hosts:
         for command in commands:
             subprocess.run(self.inside(name, "ip", *command.split()), check=True)
 
+    def hide_behind_nat(self):
+        """Let the user's machine route 198.51.100.N to host N, which does not know that address."""
+        forward = "echo 1 > /proc/sys/net/ipv4/ip_forward"
+        subprocess.run(self.inside("user", "sh", "-c", forward), check=True)
+        pairs = ", ".join(f"198.51.100.{n} : 192.0.2.{n}" for n in (1, 2, 3))
+        dnat = f"priority -100; dnat to ip daddr map {{ {pairs} }};"
+        rules = "table ip nat {\n"
+        for hook in ("prerouting", "output"):
+            rules += f"chain {hook} {{ type nat hook {hook} {dnat} }}\n"
+        rules += "chain back { type nat hook postrouting priority 100; masquerade; }\n}\n"
+        subprocess.run(self.inside("user", "nft", "-f", "-"), input=rules, text=True, check=True)
+        self.ip("user", "route add 198.51.100.0/24 dev lan")
+        for name in NAMES:
+            self.ip(name, "route add default via 192.0.2.100")
+
     def bench(self, *flags):
         """Start `raftkv bench` on the user's machine. Later flags override the defaults here."""
         remote = ["--hosts", "a,b,c", "--remote-raftkv", self.program, "--remote-dir", self.data]

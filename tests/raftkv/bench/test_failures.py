@@ -138,7 +138,7 @@ async def test_a_member_stays_pinned_after_a_restart(tmp_path):
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.parametrize("store", ["raftkv", "raftkv-grpc"])
-async def test_missing_and_changed_writes_are_counted_as_lost(store, tmp_path, monkeypatch):
+async def test_missing_changed_and_repeated_writes_are_counted(store, tmp_path, monkeypatch):
     monkeypatch.setattr("raftkv.bench.stores.clients.PAGE_KEYS", 50)
     async with (
         open_store(store, 3, parent=str(tmp_path)) as running,
@@ -147,10 +147,13 @@ async def test_missing_and_changed_writes_are_counted_as_lost(store, tmp_path, m
     ):
         failovers = Failovers(running, client, 1.0)
         await failovers.outage(frozen)
-        assert await failovers.count_lost() == 0
+        assert await failovers.audit() == (0, 0)
+        again = failovers.acknowledged[1]
+        await kv.put(again, (await kv.get(again)).value)
+        assert await failovers.audit() == (0, 1)
         await kv.delete(failovers.acknowledged[0])
         await kv.put(failovers.acknowledged[-1], b"other")
-        assert await failovers.count_lost() == 2
+        assert await failovers.audit() == (2, 2)
 
 
 @pytest.mark.slow

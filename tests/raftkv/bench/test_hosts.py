@@ -86,6 +86,28 @@ def test_members_accept_only_the_certificate_of_their_run(hosts):
     assert not can_write("2s")
 
 
+@pytest.mark.campaign
+@pytest.mark.tool("nft")
+def test_hosts_behind_nat_are_measured_and_described(hosts):
+    hosts.hide_behind_nat()
+    public = "a=198.51.100.1,b=198.51.100.2/192.0.2.2,c=198.51.100.3"
+    flags = "--sizes 3 --clients 4 --rounds 1 --seconds 2 --kill-leader -o json"
+    bench = hosts.bench("--hosts", public, *flags.split())
+    output, errors = bench.communicate(timeout=120)
+    assert bench.returncode == 0, errors
+    found = json.loads(output)
+    assert [each["hosts"] for each in found["round_trips"]] == [["a", "b"], ["a", "c"], ["b", "c"]]
+    assert [each["host"] for each in found["disks"] if each["fsync_ms"]] == ["a", "b", "c"]
+    assert (found["shared_machines"], found["results"][0]["leaders"]) == ([["a", "b", "c"]], ["a"])
+
+
+@pytest.mark.campaign
+def test_a_closed_link_between_two_followers_is_named(hosts):
+    hosts.ip("b", "route add unreachable 192.0.2.3")
+    bench = hosts.bench("--sizes", "3", "--clients", "1", "--rounds", "1")
+    assert "host b: it cannot reach c at 192.0.2.3:" in bench.communicate(timeout=120)[1]
+
+
 def test_a_host_that_cannot_be_used_is_named(hosts):
     old = hosts.home / "old"
     old.write_text("#!/bin/sh\necho Welcome; echo raftkv 0.9.0\n")
@@ -95,7 +117,8 @@ def test_a_host_that_cannot_be_used_is_named(hosts):
         (["--remote-raftkv", "/nowhere/raftkv"], "host b: cannot run /nowhere/raftkv"),
         (["--remote-raftkv", old], "host b: it has raftkv 0.9.0"),
         (["--remote-dir", "/nowhere"], "host b: --remote-dir /nowhere: No such file"),
-        (["--hosts", "b=192.0.2.1"], "host b: cannot listen at 192.0.2.1"),
+        (["--hosts", "b=192.0.2.2/192.0.2.1"], "host b: cannot listen at 192.0.2.1"),
+        (["--hosts", "b=192.0.2.1"], "host b: this machine cannot reach 192.0.2.1:"),
     ):
         bench = hosts.bench("--hosts", "b", *flags)
         (line,) = bench.communicate(timeout=90)[1].splitlines()

@@ -176,3 +176,17 @@ def test_a_cluster_on_other_hosts_is_loaded_and_left_as_it_was(tmp_path, store):
     measured, *keys = ran.stdout.split("\n")
     (row,) = json.loads(measured)["results"]
     assert (row["store"], row["requests"] > 0, [*filter(None, keys)]) == (store, True, ["theirs"])
+
+
+@pytest.mark.long
+@pytest.mark.campaign
+@pytest.mark.slow
+@pytest.mark.tool("etcd")
+def test_both_stores_compact_and_take_snapshots_under_a_sustained_load(tmp_path):
+    flags = "etcd-api --sustained --seconds 4 --rounds 1 -o json"
+    ran = raftkv("bench", *flags.split(), "--dir", str(tmp_path))
+    assert ran.returncode == 0, ran.stderr
+    found = json.loads(ran.stdout)
+    for side in ("raftkv_by_round", "etcd_by_round"):
+        (rate,), (p99,), (worst,), (megabytes,) = (row[side] for row in found["results"])
+        assert (rate > 0, worst >= p99 > 0, megabytes > 10) == (True, True, True)

@@ -1,0 +1,126 @@
+"""Describes the disks and the network of a run, and warns of misleading figures. Pure.
+
+Results of earlier releases lack these fields, and then get neither descriptions nor warnings.
+"""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+from raftkv.bench.report.sizes import count
+
+Row = dict[str, Any]
+Loads = Mapping[str, Row]
+"""The figures of each load, by a name for the reader."""
+
+WIDTH: Final = 100
+BUSY_SHARE_MAX: Final = 0.9
+CEILING_SHARE_MAX: Final = 0.6
+"""Above this share of the clients' ceiling, requests hardly queue, so the store is not full."""
+ROUND_TRIPS_PER_ELECTION_MIN: Final = 5
+NAMED_MAX: Final = 3
+NO_DISK: Final = "NO DISK (data in memory)"
+
+
+def in_memory(results: Row) -> list[Row]:
+    """Select the data directories in which an fsync reaches no disk."""
+    return [disk for disk in results.get("disks", ()) if disk["in_memory"]]
+
+
+def measured(results: Row, loads: Loads) -> list[str]:
+    """State the fsync times, the round trips, and which hosts led."""
+    said = []
+    if disks := results.get("disks"):
+        said.append(f"An fsync took {', '.join(map(_fsync, disks))}.")
+    if trips := results.get("round_trips"):
+        pairs = (f"{each['ms']:.2f} ms {' to '.join(each['hosts'])}" for each in trips)
+        said.append(f"Round trips between hosts took {', '.join(pairs)}.")
+    if times := [each["round_trip_ms"] for each in loads.values() if each.get("round_trip_ms")]:
+        span = " to ".join(dict.fromkeys(f"{each:.2f}" for each in (min(times), max(times))))
+        said.append(f"A round trip from the load to the leader took {span} ms.")
+    leaders = sorted({name for each in loads.values() for name in each.get("leaders", ())})
+    if leaders and (results.get("hosts") or "endpoints" in results):
+        said.append(f"The leader was on {_listed(leaders, len(leaders))}.")
+    return said
+
+
+def _fsync(disk: Row) -> str:
+    place = f"on {disk['host']}" if disk["host"] else f"in {disk['directory']}"
+    kind = f" ({disk['file_system']})" if disk["file_system"] else ""
+    return f"{disk['fsync_ms']:.3g} ms {place}{kind}"
+
+
+def warnings(results: Row, loads: Loads) -> list[str]:
+    """Return a sentence for each reason to distrust the figures."""
+    return [*_about_testbed(results), *_about_elections(loads), *_about_generator(loads)]
+
+
+def _about_testbed(results: Row) -> Iterator[str]:
+    if disks := in_memory(results):
+        places = [":".join(filter(None, (disk["host"], disk["directory"]))) for disk in disks]
+        yield (
+            f"The data in {_listed(places)} was in memory (such as a tmpfs), or fsync is ignored "
+            "there, so these figures leave out the disk. Choose a directory on a disk with "
+            f"{'--remote-dir' if disks[0]['host'] else '--dir'}."
+        )
+    for hosts in results.get("shared_machines", ()):
+        yield (
+            f"The hosts {_listed(hosts, len(hosts))} are the same machine. Their members share "
+            "its CPUs, have no real network between them, and would fail together."
+        )
+    longest = max((each["ms"] for each in results.get("round_trips", ())), default=0.0)
+    if ROUND_TRIPS_PER_ELECTION_MIN * longest > 1000 * results.get("election_seconds", 1.0):
+        yield (
+            f"The election timeout is short for a round trip of {longest:.0f} ms. `raftkv plan` "
+            "recommends one, which --failures takes as --election-timeout."
+        )
+
+
+def _about_elections(loads: Loads) -> Iterator[str]:
+    if names := [name for name, each in loads.items() if each.get("elections")]:
+        elections = count(sum(loads[name]["elections"] for name in names), "unplanned election")
+        yield f"The members held {elections} with {_listed(names)}."
+    if names := [name for name, each in loads.items() if each.get("repeated")]:
+        repeated = count(sum(loads[name]["repeated"] for name in names), "load")
+        yield (
+            f"{repeated} with {_listed(names)} had to be repeated after a leader change or "
+            "a failed request. The figures leave out those stalls, so clients would see worse."
+        )
+
+
+def _about_generator(loads: Loads) -> Iterator[str]:
+    if busy := [n for n, each in loads.items() if each.get("load_busy_share", 0) > BUSY_SHARE_MAX]:
+        yield (
+            f"The load generator ran out of CPU time with {_listed(busy)}, so the store may be "
+            "faster than shown. Give the load a faster or idle CPU."
+        )
+    most = max((each.get("clients", 0) for each in loads.values()), default=0)
+    ceilings = {
+        name: 1000 * most / each["unloaded_ms"]
+        for name, each in loads.items()
+        if each.get("unloaded_ms") and each["clients"] == most
+    }
+    limited = [n for n, top in ceilings.items() if loads[n]["per_second"] > CEILING_SHARE_MAX * top]
+    if limited:
+        yield (
+            f"The load generator limited the throughput with {_listed(limited)}: a request's round "
+            f"trip takes {loads[limited[0]]['unloaded_ms']:.3g} ms without load, so "
+            f"{count(most, 'client')} cannot exceed about {ceilings[limited[0]]:,.0f}/s. "
+            "Raise --clients."
+        )
+
+
+def _listed(names: Sequence[str], most: int = NAMED_MAX) -> str:
+    *first, last = [*names[:most], f"{len(names) - most} more"] if len(names) > most else names
+    return f"{', '.join(first)} and {last}" if first else last
+
+
+def paragraph(text: str, prefix: str = "") -> str:
+    lines = textwrap.wrap(text, WIDTH - len(prefix), break_on_hyphens=False)
+    return "".join(f"{prefix}{line}\n" for line in lines)
+
+
+def warning_paragraphs(sentences: Iterable[str]) -> list[str]:
+    return [paragraph(f"Warning: {each}") for each in sentences]
