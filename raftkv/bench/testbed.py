@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tempfile
 from collections.abc import Sequence
 from typing import Any
 
@@ -20,6 +21,8 @@ class Testbed:
     machines: dict[str, str] = attrs.field(factory=dict)
     """An ID for each host, which is the same for hosts that share a kernel."""
     round_trips_ms: dict[tuple[str, str], float] = attrs.field(factory=dict)
+    avoided_directory: str = ""
+    """The temporary directory, if the data went elsewhere because it is in memory."""
 
     def shared_machines(self) -> list[list[str]]:
         """Return the groups of hosts that are really one machine."""
@@ -34,6 +37,7 @@ class Testbed:
     def results(self) -> dict[str, Any]:
         return {
             "disks": [{"host": host, **disk._asdict()} for host, disk in self.disks.items()],
+            "avoided_directory": self.avoided_directory,
             "shared_machines": self.shared_machines(),
             "round_trips": [{"hosts": list(k), "ms": v} for k, v in self.round_trips_ms.items()],
         }
@@ -47,7 +51,8 @@ async def inspect_testbed(
     A trial cluster runs on the hosts, so that a closed port shows before any measurement.
     """
     if not hosts:
-        return Testbed({"": probe_disk(data_parent(directory))})
+        usual, parent = directory or tempfile.gettempdir(), data_parent(directory)
+        return Testbed({"": probe_disk(parent)}, avoided_directory="" if parent == usual else usual)
     await check_hosts(hosts[size:])
     found, names = Testbed(), [host.name for host in hosts[:size]]
     async with open_on_hosts(hosts[:size], options) as running:

@@ -32,6 +32,8 @@ def in_memory(results: Row) -> list[Row]:
 def measured(results: Row, loads: Loads) -> list[str]:
     """State the fsync times, the round trips, and which hosts led."""
     said = []
+    if avoided := results.get("avoided_directory"):
+        said.append(f"The temporary directory is in memory, so the data was kept out of {avoided}.")
     if disks := results.get("disks"):
         said.append(f"An fsync took {', '.join(map(_fsync, disks))}.")
     if trips := results.get("round_trips"):

@@ -124,13 +124,14 @@ async def measure(seconds: float, rounds: int, directory: str | None = None) -> 
 async def _measure_sustained(seconds: float, rounds: int, directory: str | None) -> dict[str, Any]:
     find_etcd()
     testbed = await inspect_testbed(directory, (), MEMBERS)
-    flags = sustained.store_options(seconds)
+    flags = {store: sustained.store_options(store, seconds) for store in (THEIRS, OURS)}
     options = LoadOptions(seconds=seconds, keys=KEYS, everywhere=True)
     found: dict[str, list[sustained.Sustained]] = {THEIRS: [], OURS: []}
     async with open_progress(2 * rounds * (seconds + WARM_UP_SECONDS)) as progress:
         for _ in range(rounds):
             for store, results in found.items():
-                async with open_store(store, MEMBERS, parent=directory, options=flags) as running:
+                members = open_store(store, MEMBERS, parent=directory, options=flags[store])
+                async with members as running:
                     with progress.step(f"{store}: sustained puts", seconds + WARM_UP_SECONDS):
                         results.append(await sustained.sustain(running, options))
     return {
@@ -191,10 +192,11 @@ def show(results: dict[str, Any]) -> str:
     notes = caveats.measured(results, loads)
     if "sustained_seconds" in results:
         columns = {k: field for k, field in COLUMNS.items() if field not in ("target", "met")}
-        taken = (f"{median(each):g} by {store}" for store, each in results["snapshots"].items())
+        notes.append(f"A round lasts {results['sustained_seconds']:g} s.")
         notes += [
-            f"A round lasts {results['sustained_seconds']:g} s, with",
-            f"{' '.join(results['store_flags'])}. Snapshots per round: {', '.join(taken)}.",
+            f"{store} took {median(taken):g} snapshots per round, with "
+            f"{' '.join(results['store_flags'][store])}."
+            for store, taken in results["snapshots"].items()
         ]
     warnings = caveats.warning_paragraphs(caveats.warnings(results, loads))
     head += caveats.paragraph(" ".join(notes), "# ")

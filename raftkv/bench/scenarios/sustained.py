@@ -17,10 +17,12 @@ from raftkv.bench.latency import quantiles_ms, worst_ms
 from raftkv.bench.load.observing import family_bytes
 from raftkv.bench.processes import START_SECONDS, BenchFailed, Running
 from raftkv.bench.stores.clients import RANGE
+from raftkv.errors import Compacted
 
 SECONDS: Final = 60.0
 CLIENTS: Final = 256
-SNAPSHOT_ENTRIES: Final = 10_000
+SNAPSHOT_ENTRIES: Final = {"etcd": 10_000, "raftkv-grpc": 200}
+"""etcd logs an entry for each put, but raftkv one for each batch of dozens of puts."""
 RETENTION_SECONDS: Final = 10
 LOOK_SECONDS: Final = 0.1
 THROUGHPUT: Final = f"sustained puts/s, {CLIENTS} clients"
@@ -34,13 +36,13 @@ class Sustained(NamedTuple):
     """The number of snapshots that the first member wrote."""
 
 
-def store_options(seconds: float) -> list[str]:
-    """Return flags for both stores. A shorter trial compacts and takes snapshots more often."""
+def store_options(store: str, seconds: float) -> list[str]:
+    """Return a store's flags. A shorter trial compacts and takes snapshots more often."""
     share = min(seconds / SECONDS, 1.0)
     return [
         "--auto-compaction-mode=periodic",
         f"--auto-compaction-retention={max(round(share * RETENTION_SECONDS), 1)}s",
-        f"--snapshot-count={max(round(share * SNAPSHOT_ENTRIES), 100)}",
+        f"--snapshot-count={max(round(share * SNAPSHOT_ENTRIES[store]), 10)}",
     ]
 
 
@@ -53,7 +55,7 @@ async def sustain(running: Running, options: LoadOptions) -> Sustained:
         while True:
             for number, process in enumerate(running.processes):
                 peaks[number] = max(peaks[number], family_bytes(process.pid))
-            snapshots.update(each.name for each in running.directory.glob("m1/**/*snap*"))
+            snapshots.update(each.name for each in running.directory.glob("m1/**/*.snap"))
             await trio.sleep(LOOK_SECONDS)
 
     async with open_background() as nursery:
@@ -77,5 +79,5 @@ async def _has_compacted(running: Running) -> bool:
             try:
                 await channel.unary(RANGE, MESSAGES["RangeRequest"](key=b"any", revision=1))
             except GrpcError as error:
-                return "compacted" in error.message
+                return Compacted.text in error.message
     return False

@@ -30,6 +30,7 @@ from raftkv.bench.stores.failovers import Failovers
 from raftkv.bench.stores.members import read_all
 from raftkv.bench.stores.table import leader_of, open_store, timeout_options
 from raftkv.bench.testbed import Testbed as Machines
+from raftkv.bench.testbed import inspect_testbed
 from raftkv.client import connect
 
 OPTIONS = LoadOptions(seconds=2)
@@ -152,14 +153,16 @@ def test_a_load_generator_that_limits_the_throughput_is_named():
     assert "generator ran out of CPU time" in grid_output(cell(load_busy_share=0.97))
 
 
-def test_memory_is_not_called_a_disk(monkeypatch, tmp_path):
+async def test_memory_is_not_called_a_disk(monkeypatch, tmp_path):
     memory = tmp_path / "memory"
     memory.mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(memory))
     monkeypatch.setattr(disk, "PERSISTENT_TEMPORARY", str(tmp_path))
     monkeypatch.setattr(disk, "_mount_of", lambda d: ("tmpfs" if d == str(memory) else "xfs", ""))
     assert (data_parent(None), data_parent(str(memory))) == (str(tmp_path), str(memory))
-    text = grid_output(cell(), **Machines({"": probe_disk(str(memory))}).results())
+    moved = await inspect_testbed(None, (), 1)
+    assert "temporary directory is in memory" in grid_output(cell(), **moved.results())
+    text = grid_output(cell(), **(await inspect_testbed(str(memory), (), 1)).results())
     assert ("NO DISK" in text, "synced" in text) == (True, False)
 
 

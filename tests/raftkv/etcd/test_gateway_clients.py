@@ -60,7 +60,7 @@ def members(tmp_path_factory):
     for n in range(3):
         member = Member(directory / str(n))
         member.client = str(addresses[3 + n])
-        member.command[-2:] = [
+        member.command[-1:] = [
             f"--name=infra{n}",
             f"--initial-advertise-peer-urls=http://{addresses[n]}",
             f"--listen-peer-urls=http://{addresses[n]}",
