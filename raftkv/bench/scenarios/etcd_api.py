@@ -78,7 +78,12 @@ COLUMNS: Final = {
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     add("--sustained", action="store_true", help="run one long load with compaction and snapshots")
-    add("--seconds", type=time_argument, help="measured time per load (default: 4; sustained: 60)")
+    add(
+        "--seconds",
+        type=time_argument,
+        default=LOAD_SECONDS,
+        help="measured time per load (default: 4; sustained: 60)",
+    )
     add("--rounds", type=int, default=3, metavar="N", help="default: %(default)s")
     add_output(parser)
     parser.set_defaults(refuse=parser.error)
@@ -86,8 +91,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     is_sustained, seconds = getattr(arguments, "sustained", False), arguments.seconds
-    if seconds is None:
-        seconds = sustained.SECONDS if is_sustained else LOAD_SECONDS
+    if is_sustained and seconds is LOAD_SECONDS:  # A parsed 4 is another object than the default.
+        seconds = sustained.SECONDS
     if not (0 < seconds < 3600 and arguments.rounds > 0):
         arguments.refuse("--seconds and --rounds must be above zero")
     return conclude(
