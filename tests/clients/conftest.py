@@ -9,11 +9,17 @@ import pytest
 
 from tests.k8slite.cluster.real import Cluster, cluster
 
+MODES = [
+    pytest.param("--fast", id="http1"),
+    pytest.param("--realistic", id="http2", marks=[pytest.mark.long, pytest.mark.campaign]),
+]
+"""Only a realistic cluster offers HTTP/2, which kubectl and Helm then use."""
 
-@pytest.fixture(scope="package")
-def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+
+@pytest.fixture(scope="package", params=MODES)
+def running(request, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with cluster(tmp_path_factory.mktemp("home"), "clients") as made:
-        made.must("up", "--detach", "--fast", "--runtime", "process", "--control-planes", "1")
+        made.must("up", "--detach", request.param, "--runtime", "process", "--control-planes", "1")
         yield made
 
 
