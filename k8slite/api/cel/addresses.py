@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from k8slite.api.custom.formats import succeeds
+from k8slite.api.status import quote
 from k8slite.api.values.numbers import is_count
 
 __all__ = ["FUNCTIONS"]
@@ -16,13 +17,15 @@ _Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 def _address(text: str) -> _Ip:
     if "%" in text:
-        raise ValueError(f'IP Address "{text}" with zone value is not allowed')
+        raise ValueError(f"IP Address {quote(text)} with zone value is not allowed")
     try:
         found = ipaddress.ip_address(text)
     except ValueError:
-        raise ValueError(f'IP Address "{text}" parse error during conversion from string') from None
+        raise ValueError(
+            f"IP Address {quote(text)} parse error during conversion from string"
+        ) from None
     if found.version == 6 and found.ipv4_mapped is not None:
-        raise ValueError(f'IPv4-mapped IPv6 address "{text}" is not allowed')
+        raise ValueError(f"IPv4-mapped IPv6 address {quote(text)} is not allowed")
     return found
 
 
@@ -33,7 +36,7 @@ def _network(text: str) -> tuple[_Ip, ipaddress.IPv4Network | ipaddress.IPv6Netw
             raise ValueError
         return _address(host), ipaddress.ip_network(text, strict=False)
     except ValueError:
-        message = f'network address parse error during conversion from string: "{text}"'
+        message = f"network address parse error during conversion from string: {quote(text)}"
         raise ValueError(message) from None
 
 

@@ -26,7 +26,7 @@ def _sum(values: list[Any]) -> Any:
         return signed(sum(values))
     if kinds == {Uint}:
         return unsigned(sum(values))
-    if kinds <= {int, float}:
+    if kinds == {float}:
         return reduce(operator.add, values)  # `sum` rounds differently from Python 3.12 on
     if kinds == {Duration}:
         return duration(sum(value.nanos for value in values))
@@ -39,6 +39,8 @@ def _extreme(name: str) -> Callable[[list[Any]], Any]:
             raise ValueError(f"{name} called on empty list")
         best = values[0]
         for value in values:
+            if value != value or best != best:  # Kubernetes ignores a comparison with NaN
+                continue
             if is_less(value, best) if name == "min" else is_less(best, value):
                 best = value
         return best

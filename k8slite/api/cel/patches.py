@@ -14,6 +14,7 @@ from typing import Any
 
 from k8slite.api.cel import static_types as t
 from k8slite.api.cel.program import ANY, PROGRAMS_KEPT, CompileError, Program, check
+from k8slite.api.cel.values import Optional
 
 __all__ = ["APPLY_CONFIGURATION", "JSON_PATCH", "compile_patch", "mismatches", "plain"]
 
@@ -116,6 +117,8 @@ def plain(value: Any) -> Any:
         if not all(isinstance(key, str) for key in value):
             raise ValueError("keys of maps must be strings")
         return {key: plain(item) for key, item in value.items() if key != TYPE}
+    if isinstance(value, Optional) and value.present:
+        return plain(value.value)
     if value is None or isinstance(value, (str, bool, int, float)):
         return value
     raise ValueError(f"{type(value).__name__} is no JSON value")

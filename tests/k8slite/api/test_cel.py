@@ -8,6 +8,7 @@ import orjson
 import pytest
 
 from k8slite.api.cel import CompileError, EvaluationError, compile_expression
+from k8slite.api.cel.patches import plain
 from k8slite.api.cel.program import BOOL, Undecided
 from k8slite.api.cel.values import Opaque
 from k8slite.api.values.patterns import matches
@@ -31,6 +32,7 @@ def value(expression: str) -> Any:
         "self.?missing.orValue(7) == 7 && !has(self.missing) && has(self.m.k)",
         "self.l.all(x, x > 0) && self.l.exists_one(x, x == 1)",
         "self.l.map(x, x * 2).sum() == 12 && self.l.min() == 1 && self.l.max() == 3",
+        "[1.5, double('NaN'), 2.5].max() == 2.5",
         "!self.l.isSorted() && self.words.isSorted() && self.l.indexOf(2) == 2",
         "self.words.indexOf('b') == 1 && self.words.lastIndexOf('c') == -1",
         "sets.contains(self.l, [1, 2]) && !sets.intersects(self.l, [9])",
@@ -200,3 +202,17 @@ def test_an_evaluation_has_a_budget(source: str) -> None:
 def test_looking_up_keys_is_not_charged_by_the_size_of_the_map() -> None:
     program = compile_expression("self.all(key, key in self)", ("self",))
     assert program.evaluate({"self": {str(number): "" for number in range(5_000)}})
+
+
+def test_a_sum_does_not_mix_integers_and_doubles():
+    with pytest.raises(EvaluationError, match="no such overload"):
+        value("[self.n, self.f].sum()")
+
+
+def test_an_address_is_quoted_in_errors_because_warnings_cannot_hold_control_characters():
+    with pytest.raises(EvaluationError, match=r'"a\\tb"'):
+        value(r"cidr('10.0.0.0/8').containsCIDR('a\tb')")
+
+
+def test_a_patch_can_contain_an_optional_that_has_a_value():
+    assert plain(value("{'a': optional.of('b')}")) == {"a": "b"}
