@@ -132,9 +132,10 @@ TABLES: Final = {
         compare=_outages,
     ),
     "startup": Table(
-        command="k8slite bench startup --measure 4",
+        command="k8slite bench startup --compare kubernetes --measure 4",
         trial="--runs 1 --idle 1 --measure 1",
-        seconds=45,
+        seconds=150,
+        programs=CONTROL_PLANE,
         show=startup.show,
     ),
     "api": Table(
