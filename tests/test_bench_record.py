@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import attrs
 import pytest
 
 from bench.record import __main__ as recorder
@@ -56,7 +57,8 @@ def runs(tmp_path, monkeypatch):
     subprocess.run(["git", "init", "-q"], check=True)
     commit()
     queue = []
-    monkeypatch.setattr(recorder, "TABLES", {name: TABLES[name] for name in ("native", "startup")})
+    tables = {"native": TABLES["native"], "startup": attrs.evolve(TABLES["startup"], programs=())}
+    monkeypatch.setattr(recorder, "TABLES", tables)
     monkeypatch.setattr(monitor, "run", lambda *_: queue.pop(0))
     monkeypatch.setattr(usage, "busy_share", lambda: 0)
     yield queue
