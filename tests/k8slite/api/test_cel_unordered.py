@@ -62,8 +62,14 @@ def test_true(rule: str) -> None:
 
 
 def test_an_optional_old_value() -> None:
-    rule = "!oldSelf.hasValue() || oldSelf.value() == self"
+    rule = "!oldSelf.hasValue() || self == oldSelf.value()"
     assert problems(rule, optionalOldSelf=True) == problems(rule, None, optionalOldSelf=True) == []
+
+
+def test_the_lists_of_an_optional_old_value_are_ordered_as_in_kube_apiserver() -> None:
+    rule = "!oldSelf.hasValue() || oldSelf.value() == self"  # the left side decides
+    assert problems(rule, optionalOldSelf=True) == [f"failed rule: {rule}"]
+    assert problems(rule, NEW, optionalOldSelf=True) == []
     assert problems(rule, {**OLD, "ports": [{"a-b": 2}, {"a-b": 1}]}, optionalOldSelf=True)
 
 
