@@ -32,6 +32,6 @@ def test_what_is_imported_is_declared():
     providers = packages_distributions()
     assert not {
         module
-        for module in modules - {*sys.stdlib_module_names, *PACKAGES}
+        for module in modules - {*sys.stdlib_module_names, *PACKAGES, "_typeshed"}
         if declared.isdisjoint(map(canonicalize_name, providers.get(module, ())))
     }
