@@ -173,8 +173,10 @@ class Snapshots:
         self.newest, self._size = meta, size
         keep = max(0, min(self._keep_behind, meta.index - self._stale_until))
         size_until = node.log_bytes(meta.index)
-        while keep and size_until - node.log_bytes(meta.index - keep) > self._every_bytes:
-            keep //= 2  # Large entries would take more memory than the state.
+        # Beyond this size, a follower catches up sooner from the snapshot than from the entries.
+        kept_bytes_max = min(self._every_bytes, size + SMALL_BYTES)
+        while keep and size_until - node.log_bytes(meta.index - keep) > kept_bytes_max:
+            keep //= 2
         keep = max(keep, meta.index - self._first_needed(node, meta.index - keep))
         self._stale_until = 0
         assert keep >= 0  # Only entries that the recorded snapshot covers are deleted.

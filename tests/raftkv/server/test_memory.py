@@ -49,6 +49,15 @@ async def test_a_log_that_is_no_larger_than_the_state_stays(tmp_path, monkeypatc
         assert server.snapshots.index == 0
 
 
+async def test_the_log_behind_a_snapshot_is_no_larger_than_the_snapshot(tmp_path):
+    async with open_cluster(tmp_path, 1, snapshot_entries=60) as cluster, client_of(cluster) as kv:
+        server = cluster.servers[1]
+        while not server.snapshots.index:
+            await kv.compact(await put_surely(kv, b"k", VALUE))
+        behind = server.replica.node.log_bytes(server.snapshots.index)
+        assert 0 < behind <= 3 * len(VALUE) + snapshots.SMALL_BYTES
+
+
 async def test_compacted_history_goes_without_further_writes(tmp_path):
     async with open_cluster(tmp_path, 1) as cluster, client_of(cluster) as kv:
         await kv.put(b"k", b"v")
