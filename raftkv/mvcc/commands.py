@@ -266,7 +266,8 @@ def _session_open(command: Unchecked) -> None:
 
 def check_once(command: Unchecked) -> None:
     """Check a `once` command without the command in it."""
-    _length(command, 5)
+    if len(command) != 5:
+        _length(command, 5)
     _, session, serial, floor, write = command
     if not (type(session) is type(serial) is type(floor) is int and 0 <= floor <= serial):
         raise InvalidRequest("session, serial and floor are integers, with 0 <= floor <= serial")

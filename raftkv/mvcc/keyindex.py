@@ -124,13 +124,17 @@ class KeyIndex:
         versions = self.old.get(key)
         if versions is None:
             return
-        pair = self.live.get(key)
-        if pair is not None and pair[3] <= revision:
-            keep = len(versions)
+        # Old pairs have left the CPU cache. A binary search would load more of them than this scan,
+        # which stops right after those that it deletes.
+        keep = 0
+        for newer in versions:
+            if newer[3] > revision:
+                break
+            keep += 1
         else:
-            keep = bisect_right(versions, revision, key=_mod_revision)
-            if keep and versions[keep - 1][4]:
-                keep -= 1
+            newer = self.live.get(key, newer)
+        if keep and newer[3] > revision and versions[keep - 1][4]:
+            keep -= 1
         for version in versions[:keep]:
             self.size -= len(key) + len(version[1])
         if keep < len(versions):
@@ -140,7 +144,7 @@ class KeyIndex:
                 self.old[key] = versions[keep:]
             return
         del self.old[key]
-        if pair is None:
+        if key not in self.live:
             self._dead_keys.remove(key)
 
     def load(self, pairs: list[Kv]) -> None:

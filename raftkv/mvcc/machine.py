@@ -132,17 +132,17 @@ class Machine:
     def execute(self, command: Command) -> tuple[Result, list[Event]]:
         """Apply one command of the log. Returns its result, and its events, all of one revision."""
         store = self.store
-        if is_plain_put(command):
-            _, key, value, _, want_previous = command
-            before = store.index.live.get(key)
-            if value is not None and (before is None or not before[5]):
-                events = store.put_alone(key, value, before)
-                if not store.swept:
-                    store.sweep(thresholds.current.sweep_events)
-                return (store.revision, before if want_previous else None), events
         try:
             if type(command) in SEQUENCES and command and command[0] == "once":
                 return self._once(command)
+            if is_plain_put(command):
+                _, key, value, _, want_previous = command
+                before = store.index.live.get(key)
+                if value is not None and (before is None or not before[5]):
+                    events = store.put_alone(key, value, before)
+                    if not store.swept:
+                        store.sweep(thresholds.current.sweep_events)
+                    return (store.revision, before if want_previous else None), events
             result = self._dispatch(unwrapped(validate(command)))
         except KvError as error:
             return ("error", error.code, str(error)), []
