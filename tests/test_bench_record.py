@@ -77,7 +77,7 @@ class TestRecording:
         assert recorder.main([]) == 0
         page = PAGE.read_text()
         assert "| etcd 3.10.1 | 2.10 | 1.90 to 2.10 (3 pairs) | better |" in page
-        assert "| 3.00 | 3.00 to 3.00 (3 pairs) | worse |" in page
+        assert "| 0.33 | 0.33 to 0.33 (3 pairs) | worse |" in page
         assert "| 420 (200 to 570) | 200 (100 to 300) |" in page
         assert f"<sub>k8slite {VERSION}, etcd 3.10.1; " in page
         assert page.count("other work 1.0% and steal time 0.2%") == 2

@@ -12,7 +12,7 @@ from k8slite.bench.pods import requirements
 from k8slite.bench.rounds import K8SLITE, KUBERNETES
 from k8slite.codegen.comparisons import Comparison
 from raftkv.bench.report import decision
-from raftkv.bench.scenarios import etcd_api
+from raftkv.bench.scenarios import etcd_api, sustained
 
 Json = dict[str, Any]
 CONTROL_PLANE: Final = ("kube-apiserver", "kube-scheduler", "kube-controller-manager", "etcd")
@@ -47,7 +47,8 @@ def _etcd_api(data: Json) -> Iterator[Comparison]:
     for row in data["results"]:
         if (what := row["what"]) != etcd_api.LATENCY:  # Leader and follower have their own rows.
             sides = row["raftkv_by_round"], row["etcd_by_round"]
-            yield Comparison(what, *sides, higher_is_better=what in etcd_api.LOADS)
+            is_throughput = what in (*etcd_api.LOADS, sustained.THROUGHPUT)
+            yield Comparison(what, *sides, higher_is_better=is_throughput)
 
 
 def _native(data: Json) -> Iterator[Comparison]:
@@ -105,6 +106,14 @@ def _pods(data: Json) -> Iterator[Comparison]:
 
 
 TABLES: Final = {
+    "sustained": Table(
+        command="raftkv bench etcd-api --sustained --rounds 3",
+        trial="--seconds 4 --rounds 1",
+        seconds=400,
+        subject="etcd's API for a minute",
+        programs=("etcd",),
+        compare=_etcd_api,
+    ),
     "etcd-api": Table(
         command="raftkv bench etcd-api --seconds 3 --rounds 5",
         trial="--seconds 0.3 --rounds 1",

@@ -44,11 +44,15 @@ class Comparison:
             return [ours / theirs for ours, theirs in zip(self.ours, self.theirs, strict=True)]
         return [ours / theirs for ours in self.ours for theirs in self.theirs]
 
+    def advantage(self, ratio: float) -> float:
+        """Turn a ratio so that above 1 always favors k8slite."""
+        return ratio if self.higher_is_better else 1 / ratio
+
     @property
     def verdict(self) -> str:
         if abs(self.ratio - 1) < DIFFERENCE_MIN or min(self.ratios) <= 1 <= max(self.ratios):
             return NOISE
-        direction = "better" if (self.ratio > 1) == self.higher_is_better else "worse"
+        direction = "better" if self.advantage(self.ratio) > 1 else "worse"
         if len(self.ours) == 1:
             return f"{direction} in one run"
         # Against a constant, Welch's test is the paired t-test.
@@ -58,14 +62,15 @@ class Comparison:
 
 
 def summary_table(rows: Iterable[tuple[str, str, Comparison]]) -> list[str]:
-    """Format the ratios. Each row has a subject, a peer and their comparison."""
-    lines = ["| Work | Peer | Ratio | Range | k8slite is |", "|---|---|--:|---|---|"]
+    """Format k8slite's advantages. Each row has a subject, a peer and their comparison."""
+    lines = ["| Work | Peer | Advantage | Range | k8slite is |", "|---|---|--:|---|---|"]
     for subject, peer, each in rows:
-        spread = f"{_number(min(each.ratios))} to {_number(max(each.ratios))}"
+        typical, *rounds = map(each.advantage, (each.ratio, *each.ratios))
+        spread = f"{_number(min(rounds))} to {_number(max(rounds))}"
         spread += f" ({len(each.ours)} {'pairs' if each.is_paired else 'runs each'})"
         spread = spread if len(each.ours) > 1 else "unknown"
         work = f"{subject}: {each.work}"
-        lines.append(f"| {work} | {peer} | {_number(each.ratio)} | {spread} | {each.verdict} |")
+        lines.append(f"| {work} | {peer} | {_number(typical)} | {spread} | {each.verdict} |")
     return lines
 
 

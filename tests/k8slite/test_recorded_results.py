@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from k8slite.codegen.comparisons import Comparison
+from k8slite.codegen.comparisons import Comparison, summary_table
 from k8slite.codegen.results import record, with_results
 
 OUTPUT = [
@@ -61,3 +61,15 @@ def test_an_unreadable_result_is_named(tmp_path, text):
 def test_only_a_consistent_difference_counts(ours, theirs, is_paired, verdict):
     found = Comparison("puts/s", ours, theirs, higher_is_better=True, is_paired=is_paired)
     assert found.verdict == verdict
+
+
+@pytest.mark.parametrize(
+    ("higher_is_better", "cells"),
+    [
+        (True, "| 0.50 | 0.40 to 0.50 (3 pairs) | worse |"),
+        (False, "| 2.00 | 2.00 to 2.50 (3 pairs) | better |"),
+    ],
+)
+def test_in_the_summary_above_one_always_favors_k8slite(higher_is_better, cells):
+    found = Comparison("work", [5, 5, 4], [10, 10, 10], higher_is_better=higher_is_better)
+    assert summary_table([("store", "etcd", found)])[-1].endswith(cells)

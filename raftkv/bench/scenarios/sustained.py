@@ -21,8 +21,8 @@ from raftkv.errors import Compacted
 
 SECONDS: Final = 60.0
 CLIENTS: Final = 256
-SNAPSHOT_ENTRIES: Final = {"etcd": 10_000, "raftkv-grpc": 200}
-"""etcd logs an entry for each put, but raftkv one for each batch of dozens of puts."""
+TRIAL_SNAPSHOT_ENTRIES: Final = {"etcd": 10_000, "raftkv-grpc": 200}
+"""Per minute of a shorter trial. etcd logs an entry for each put, but raftkv one for a batch."""
 RETENTION_SECONDS: Final = 10
 LOOK_SECONDS: Final = 0.1
 THROUGHPUT: Final = f"sustained puts/s, {CLIENTS} clients"
@@ -37,13 +37,18 @@ class Sustained(NamedTuple):
 
 
 def store_options(store: str, seconds: float) -> list[str]:
-    """Return a store's flags. A shorter trial compacts and takes snapshots more often."""
+    """Return a store's flags. A shorter trial compacts and takes snapshots more often.
+
+    A full round keeps the default snapshot settings, because they decide most of the memory use.
+    """
     share = min(seconds / SECONDS, 1.0)
-    return [
+    flags = [
         "--auto-compaction-mode=periodic",
         f"--auto-compaction-retention={max(round(share * RETENTION_SECONDS), 1)}s",
-        f"--snapshot-count={max(round(share * SNAPSHOT_ENTRIES[store]), 10)}",
     ]
+    if share < 1:
+        flags.append(f"--snapshot-count={max(round(share * TRIAL_SNAPSHOT_ENTRIES[store]), 10)}")
+    return flags
 
 
 async def sustain(running: Running, options: LoadOptions) -> Sustained:
