@@ -50,7 +50,7 @@ def add_commands(actions: Any) -> None:
         "directory"
     )
     add("--report", metavar="DIR", type=Path, help=words)
-    words = "try only these perturbations, such as crash-after-write (default: all)"
+    words = "try only these API faults, such as crash-after-write (default: all)"
     add("--only", metavar="NAME", nargs="+", action="extend", help=words)
     words = (
         "how long the operator must be idle to count as settled (default: 2s, or longer if it is "
@@ -59,7 +59,7 @@ def add_commands(actions: Any) -> None:
     add("--settle", metavar="TIME", help=words)
     words = (
         "how long the operator may take to recover (default: 70s, because kopf retries after a "
-        "minute)"
+        "minute; 15s for an operator that polls)"
     )
     add("--patience", metavar="TIME", help=words)
     words = "do not compare these fields (status.attempts) or objects ('configmaps/log-*')"

@@ -19,7 +19,11 @@ def add_command(commands: Any) -> None:
         add_help=False,
     )
     parser.add_argument(
-        "words", nargs="*", metavar="BENCH", help="a benchmark of the store, and its flags"
+        "words",
+        nargs="*",
+        metavar="BENCH",
+        help="a benchmark of the store, and its flags (default: `k8slite bench quorum`, which "
+        "takes --sizes and --failures)",
     )
     parser.set_defaults(run=run)
 
