@@ -24,11 +24,16 @@ def choose_tests(mutant, trace, seconds_max):
     """Return the mutant with the fastest tests that run its statement, up to a total time."""
     lines = trace["lines"][mutant["path"]]
     names = {name for line in mutant["lines"] for name in lines.get(str(line), ())}
-    if "" in names:  # It runs during the import, so any test that uses the module may depend on it.
+    others = set()
+    if "" in names:
+        # It runs during the import, so any test may depend on it, even one that only reads a
+        # constant. Those that run the module's code come first.
         mutant = mutant | {"function": ""}
-        names = {name for each in lines.values() for name in each}
+        names = {name for each in lines.values() for name in each} - {""}
+        others = trace["seconds"].keys() - names
     tests, total = [], 0
-    for seconds, name in sorted((trace["seconds"][name], name) for name in names if name):
+    ranked = sorted((name in others, trace["seconds"][name], name) for name in names | others)
+    for _, seconds, name in ranked:
         if (total := total + seconds) > seconds_max and tests:
             break
         tests.append((name, seconds))

@@ -46,7 +46,7 @@ AREAS = {
     ),
     "sessions": Area(
         within("raftkv", "mvcc/sessions client/session server/pending server/session_expiry"),
-        "tests/safety/test_sessions.py",
+        "tests/safety/test_sessions*.py",
         within("tests/raftkv", "*/test_sessions client/test_outcomes server/test_disk")
         + within("tests/raftkv", "server/test_three_members server/test_batching"),
     ),

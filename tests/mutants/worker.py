@@ -20,6 +20,8 @@ from tests.mutants.areas import ROOT
 
 FAST_TESTS = "not (long or campaign or slow or root or machine or tool)"
 MEMORY_BYTES_MAX = 3 << 30
+IMPORT_SECONDS_MAX = 60
+"""Of CPU time. A mutant of a constant or table can make the collection of the tests endless."""
 
 
 class Tracer:
@@ -56,8 +58,10 @@ class Trials:
         if not job["mutants"][0]["function"]:
             (mutant,) = job["mutants"]
             import_mutated(mutant)
+            signal.setitimer(signal.ITIMER_PROF, IMPORT_SECONDS_MAX)
 
     def pytest_runtestloop(self, session):
+        signal.setitimer(signal.ITIMER_PROF, 0)
         items = {item.nodeid: item for item in session.items}
         gc.unfreeze()  # tests/conftest.py has hidden the objects
         functions = [each for each in gc.get_objects() if type(each) is FunctionType]

@@ -22,12 +22,12 @@ from raftkv.raft.node import RaftNode
 LEARNERS = (7, 8, 9)
 
 
-def member(own=1, voters=(1, 2, 3), vote=0, **options):
+def member(own=1, voters=(1, 2, 3), vote=0, rng=None, **options):
     """Return a follower in term 2. Entry 5 is committed, and entry 6 is not."""
     meta, entries = m.SnapshotMeta(5, 1, voters, LEARNERS), [m.Entry(6, 2, m.NORMAL, b"old")]
     restored = Restored(m.HardState(2, vote, 5), meta, entries, 5)
     config = RaftConfig(**{"id": own, "pre_vote": False, **options})
-    return RaftNode(config, restored, (), random.Random(0))
+    return RaftNode(config, restored, (), rng or random.Random(0))
 
 
 def turn(node, *messages):
@@ -42,9 +42,9 @@ def stored(sender, index, term=3):
     return m.AppendResponse(1, sender, term, index, False, 0, 0)
 
 
-def leader(*, established=True):
+def leader(*, established=True, **options):
     """Return the leader of term 3, whose first entry is 7."""
-    node = member()
+    node = member(**options)
     node.campaign()
     turn(node)
     turn(node, m.VoteResponse(1, 2, 3, True))
