@@ -7,6 +7,7 @@ a run and continue it.
 import argparse
 import hashlib
 import json
+import math
 import subprocess
 import sys
 
@@ -43,7 +44,8 @@ def choose_tests(mutant, trace, seconds_max):
 class Suite:
     """Some test files, and what is known about their runs on an area's mutants."""
 
-    def __init__(self, area, patterns):
+    def __init__(self, area, patterns, seconds_max=math.inf):
+        self._seconds_max = seconds_max
         self._sources, self._files = files_of(area.sources), files_of(patterns)
         contents = b"".join((ROOT / path).read_bytes() for path in self._sources + self._files)
         name = hashlib.sha256(contents).hexdigest()[:16]
@@ -66,12 +68,13 @@ class Suite:
                 )
         return json.loads(self._trace.read_text())
 
-    def run(self, mutants, seconds_max):
+    def run(self, mutants):
         known = self.outcomes()
         if not (mutants := [each for each in mutants if each["diff"] not in known]):
             return
         trace = self.trace()
-        covered = [m for each in mutants if (m := choose_tests(each, trace, seconds_max))["tests"]]
+        chosen = (choose_tests(each, trace, self._seconds_max) for each in mutants)
+        covered = [each for each in chosen if each["tests"]]
         if in_functions := [each for each in covered if each["function"]]:
             ran = self._try(in_functions)
             if ran.returncode:
@@ -88,10 +91,10 @@ class Suite:
         return work(files=files, mutants=mutants, output=str(self._outcomes))
 
 
-def survivors_of(mutants, suites, seconds_max):
+def survivors_of(mutants, suites):
     for suite in suites:
         caught = set().union(*(each.caught() for each in suites))
-        suite.run([each for each in mutants if each["diff"] not in caught], seconds_max)
+        suite.run([each for each in mutants if each["diff"] not in caught])
     caught = set().union(*(each.caught() for each in suites))
     return sorted(each["diff"] for each in mutants if each["diff"] not in caught)
 
@@ -109,7 +112,7 @@ def main():
     parser.add_argument("areas", nargs="*", metavar="AREA", help=f"{', '.join(AREAS)} (all)")
     parser.add_argument("--seed", type=int, default=0, help="selects the sample (0)")
     parser.add_argument("--count", type=int, default=40, help="mutants in each area (40)")
-    parser.add_argument("--seconds", type=float, default=5, help="of tests for a mutant (5)")
+    parser.add_argument("--seconds", type=float, default=5, help="of other tests per mutant (5)")
     parser.add_argument("--without-safety", action="store_true", help="leave out tests/safety")
     options = parser.parse_args()
     if unknown := [name for name in options.areas if name not in AREAS]:
@@ -124,9 +127,10 @@ def main():
     for name in options.areas or AREAS:
         area = AREAS[name]
         mutants = sample(area, options.seed, options.count)
-        patterns = [] if options.without_safety else [area.safety_tests]
-        suites = [Suite(area, each) for each in (*patterns, area.other_tests)]
-        survivors = survivors_of(mutants, suites, options.seconds)
+        # The safety tests are short, so that they need no time limit.
+        suites = [] if options.without_safety else [Suite(area, area.safety_tests)]
+        suites.append(Suite(area, area.other_tests, options.seconds))
+        survivors = survivors_of(mutants, suites)
         for diff in survivors:
             print(diff, end="\n\n", flush=True)
         rows.append((name, len(mutants), len(survivors)))

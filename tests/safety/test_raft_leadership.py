@@ -216,3 +216,11 @@ def test_a_learner_is_promoted_only_while_it_keeps_up(event, refusal):
     else:
         node.propose_membership(change)
     assert (7 in node.configuration.voters) == (not refusal)
+
+
+@pytest.mark.parametrize(("index", "refusal"), [(0, "not started"), (1, "6 entries behind")])
+def test_a_learner_that_has_stored_nothing_is_not_promoted(index, refusal):
+    node = leader(promotion_lag_max=2)
+    node.step(stored(7, index))
+    with pytest.raises(LearnerBehind, match=refusal):
+        node.propose_membership(Change(ChangeKind.ADD_VOTER, 7))

@@ -391,3 +391,22 @@ def test_a_delayed_answer_does_not_undo_the_confirmation_of_a_read():
     turn(node, stored(2, 7), stored(3, 7))
     asked_by_read(node, 1)
     assert turn(node, beat(2, 1), beat(2, 0), beat(3, 1)).reads == [(1, 7)]
+
+
+def test_an_installed_snapshot_replaces_the_membership_history():
+    node = member()
+    turn(node, snapshot_message(9, voters=(2, 3)))
+    node.applied_to(9)
+    node.campaign()
+    assert (node.snapshot_meta(9), node.role.value) == ((9, 3, (2, 3), ()), "follower")
+
+
+def test_replication_resumes_after_the_acknowledged_entry_and_not_after_the_probe():
+    assert sent(leader(), stored(3, 5), to=3) == [(5, [6, 7], 7, True)]
+
+
+def test_entries_that_are_about_to_be_sent_replace_the_check_for_lost_ones():
+    node = leader()
+    tick(node, 1)
+    propose(node, 1)
+    assert sent(node, beat(2)) == [(7, [8], 7, True)]

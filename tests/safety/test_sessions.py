@@ -2,16 +2,17 @@
 
 from unittest.mock import AsyncMock, Mock
 
+import msgpack
 import pytest
 import trio
 
 from raftkv import errors
-from raftkv.client.session import Session, SessionWriter
+from raftkv.client.session import RETRY_ELECTIONS, RETRY_SECONDS, Session, SessionWriter
 from raftkv.mvcc import sessions
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.sessions import SessionTable
 from raftkv.server.inbox import Proposal, Read
-from raftkv.server.pending import Batch, Pending, refuse_waiting
+from raftkv.server.pending import Batch, Pending, refuse_growth, refuse_waiting
 from raftkv.server.session_expiry import SessionExpiry
 from raftkv.wire.protocol import SESSIONS, error_result
 
@@ -255,3 +256,108 @@ def test_sweeps_keep_their_distance_even_after_the_leader_was_paused():
     assert [now for now in times if sweeps_at(now, table_with())] == [110, 121, 130, 500, 505]
     assert not sweeps_at(600, SessionTable())
     assert not sweeps_at(609, table_with())
+
+
+def test_a_new_session_has_the_state_that_snapshots_of_all_releases_share():
+    table = table_with()
+    assert (table.dump(), table.size) == ([[1, 0, 0, []]], 0)
+    assert table.recall(1, 3, 2) is None
+    table.record(1, 3, [7])
+    table.sweep()
+    assert table.dump() == [[1, 2, 1, [(3, b"\x91\7")]]]
+
+
+@pytest.mark.parametrize("floor", [1, 2, 3, 4, 5, 6, 7, 1 << 62])
+def test_a_floor_discards_exactly_the_older_results_however_far_it_leaps(floor):
+    table = table_with(1, 2, 4, 5)
+    table.recall(1, floor, floor)
+    kept = [serial for serial in (1, 2, 4, 5) if serial >= floor]
+    assert [serial for serial, _ in table.dump()[0][3]] == kept
+    assert table.size == len(kept) * (sessions.RESULT_BYTES + 2)
+
+
+def test_limits_end_as_many_sessions_as_needed_and_no_more(monkeypatch):
+    monkeypatch.setattr(sessions, "BYTES_MAX", 3 * (sessions.RESULT_BYTES + 2))
+    table = SessionTable()
+    for session in (1, 2, 3):
+        table.open(session)
+        table.record(session, 1, [1])
+    assert len(table) == 3
+    table.record(3, 2, [1, 2])
+    assert [each[0] for each in table.dump()] == [3]
+
+
+def test_a_lost_response_is_retried_for_the_documented_time():
+    assert (RETRY_SECONDS, RETRY_ELECTIONS) == (10, 5)
+
+
+@pytest.mark.parametrize("seconds", [3, lambda: 3])
+async def test_retries_end_after_their_time_which_may_be_computed(seconds, autojump_clock):
+    async def silence(_):
+        await trio.sleep_forever()
+
+    writer = SessionWriter(AsyncMock(), silence, seconds)
+    for count in (1, 2):
+        with pytest.raises(errors.UnknownOutcome):
+            await writer.resolve(PUT, errors.UnknownOutcome())
+        assert (writer.unresolved, trio.current_time()) == (count, 3 * count)
+
+
+async def test_a_write_that_ends_does_not_end_an_earlier_one_in_flight():
+    writer, send, _ = writer_with("a", errors.Compacted)
+    writer.session.number(PUT)
+    await writer.write(PUT)
+    with pytest.raises(errors.Compacted):
+        await writer.write(PUT)
+    assert (writer.session.in_flight, send.call_args.args[0][2:4]) == ({1}, (3, 1))
+
+
+async def test_a_late_refusal_in_an_old_session_does_not_discard_the_new_one():
+    async def send(request):
+        if request[1] == 1:
+            writer.session = Session(2)
+            raise errors.SessionExpired
+        return request[1]
+
+    writer = SessionWriter(send, AsyncMock(side_effect=AssertionError), 60)
+    writer.session = Session(1)
+    assert await writer.write(PUT) == 2
+
+
+@pytest.mark.parametrize("command", [("delete", b"k"), PUT])
+def test_a_deposed_leader_waits_for_the_outcome_of_a_write_without_a_session(command):
+    pending, batch = Pending(), Batch(2, [Proposal(Mock(), 1, command)])
+    pending.add(5, batch)
+    pending.lost_leadership(9)
+    assert ([*pending.commands()], pending.take(5, 2), pending.in_flight) == (
+        [command],
+        batch,
+        False,
+    )
+
+
+def test_a_read_is_served_once_even_if_its_index_was_passed():
+    pending = Pending()
+    for index in (4, 5, 7):
+        pending.add_reads(index, [index])
+        pending.confirmed(index, index)
+    assert [pending.ready_reads(applied) for applied in (6, 6, 8, 8)] == [[4, 5], [], [7], []]
+
+
+def test_a_full_store_refuses_only_new_writes_that_would_grow_it():
+    client = Mock()
+    commands = [PUT, ("once", 1, 2, 1, PUT), ("once", 1, 1, 1, PUT), ("lease_revoke", 1)]
+    proposals = [Proposal(client, *each) for each in enumerate(commands)]
+    assert refuse_growth(proposals, table_with(1), 9) == proposals[2:]
+    refusal = error_result(errors.NoSpace(f"{errors.NoSpace.text}: the quota is 9 bytes"))
+    assert [call.args for call in client.reply.call_args_list] == [(0, refusal), (1, refusal)]
+
+
+@pytest.mark.parametrize("length", [1, 127, 300])
+def test_a_result_counts_with_the_same_size_when_it_is_kept_restored_and_dropped(length):
+    table = table_with()
+    table.record(1, 1, [b"x" * length])
+    size = sessions.RESULT_BYTES + len(msgpack.packb([b"x" * length]))
+    assert table.size == SessionTable.load(table.dump()).size == size
+    table.recall(1, 2, 2)
+    assert table.size == 0
