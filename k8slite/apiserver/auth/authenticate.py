@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable
+from math import inf
 from typing import Any
 
 from attrs import frozen
@@ -62,6 +63,7 @@ class Authenticator:
 
     async def authenticate(self, request: Request, now: float) -> User:
         """Return the user. Raises ApiError 401."""
+        # A connection may outlive its certificate, which TLS checks only in the handshake.
         user, until = self._of_certificate(request)
         if user is not None and now <= until:
             return _known(user)
@@ -79,16 +81,18 @@ class Authenticator:
             if found is None:
                 raise unauthorized()
             return found
-        if user is not None or not self._ways.anonymous.allows(request.path):
-            raise unauthorized()  # the certificate has expired since the handshake
+        if now > until or not self._ways.anonymous.allows(request.path):
+            raise unauthorized()
         return ANONYMOUS
 
     def _of_certificate(self, request: Request) -> tuple[User | None, float]:
         der, proxy = request.peer.certificate, self._ways.proxy
         if der is None:
-            return None, 0.0
-        if proxy is not None and proxy.issued(der):
-            return proxy.user_of(request), float("inf")
+            return None, inf
+        user, until = self._examine(der)
+        return proxy.user_of(request) if proxy is not None and proxy.issued(der) else user, until
+
+    def _examine(self, der: bytes) -> tuple[User | None, float]:
         if der in self._certificates:
             return self._certificates[der]
         certificate = x509.load_der_x509_certificate(der)
