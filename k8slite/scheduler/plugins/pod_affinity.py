@@ -98,7 +98,7 @@ class PodAffinity:
             if place is None or (not places.get(place) and not state.first_of_its_kind):
                 return NO_COMPANY
         for key, places in state.unwanted:
-            if places.get(labels.get(key, "")):
+            if key in labels and places.get(labels[key]):
                 return UNWANTED_COMPANY
         for key, places in state.unwanted_by_others.items():
             if labels.get(key) in places:

@@ -39,8 +39,8 @@ class ResourcesFit:
     """Filters out nodes that lack the requested resources, and scores the rest.
 
     `scoringStrategy` prefers emptier nodes (LeastAllocated) or fuller ones (MostAllocated), or uses
-    a function (RequestedToCapacityRatio). `ignoredResources` and `ignoredResourceGroups` are not
-    checked.
+    a function (RequestedToCapacityRatio). Extended resources in `ignoredResources` and
+    `ignoredResourceGroups` are not checked. Native resources, such as `cpu`, always are.
     """
 
     name = "NodeResourcesFit"
@@ -66,9 +66,9 @@ class ResourcesFit:
         )
 
     def _looks_at(self, resource: str) -> bool:
-        if resource in self._ignored:
-            return False
-        return not self._ignored_groups or not resource.startswith(self._ignored_groups)
+        if "/" not in resource or "kubernetes.io/" in resource:  # not an extended resource
+            return True
+        return resource not in self._ignored and not resource.startswith(self._ignored_groups)
 
     def pre_filter(self, pod: PodInfo, snapshot: Snapshot) -> Any:
         if not self._ignored and not self._ignored_groups:
