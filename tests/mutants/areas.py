@@ -53,7 +53,7 @@ AREAS = {
     "election": Area(
         within("k8slite", "client/leader client/fence api/fencing apiserver/registry/verbs/fencing")
         + within("raftkv/client", "election lease"),
-        within("tests/safety", "test_election test_fencing test_locks"),
+        within("tests/safety", "test_election* test_fencing test_locks"),
         within("tests/k8slite", "client/test_leader apiserver/test_claims")
         + within("tests/raftkv/client", "test_election test_known_bugs"),
         ignored="why_vacant",
@@ -91,7 +91,7 @@ AREAS = {
     ),
     "garbage": Area(
         within("k8slite/controllers/objects", "garbage_collector ownership_graph namespaces"),
-        "tests/safety/test_garbage.py",
+        "tests/safety/test_garbage*.py",
         within("tests/k8slite/controllers", "test_garbage test_custom_garbage test_deletion_order"),
         ignored="_warn _condition*",
     ),
