@@ -265,6 +265,14 @@ def test_others_can_verify_our_tokens_with_the_published_key(algorithm):
     assert jose.read_keys(published) == {header["kid"]: key.public_key()}
 
 
+@pytest.mark.parametrize("bits", [2047, 2048, 2049])
+def test_a_published_modulus_has_no_leading_zero_and_is_complete(bits):
+    key = rsa.RSAPublicNumbers(65537, 2**bits - 1).public_key()
+    pem = key.public_bytes(PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
+    (published,) = Verifier((pem,)).key_set()["keys"]
+    assert published["n"] == jwt.algorithms.RSAAlgorithm.to_jwk(key, as_dict=True)["n"]
+
+
 def test_a_key_of_another_type_is_refused():
     key = ed25519.Ed25519PrivateKey.generate()
     with pytest.raises(ValueError, match="RSA or"):
@@ -279,6 +287,7 @@ def test_a_key_of_another_type_is_refused():
         {"kty": "RSA", "n": 1, "e": 1},
         {"kty": "RSA", "n": "AA", "e": "AA"},
         {"kty": "EC"},
+        {"kty": "EC", "crv": "P-256", "x": "A" * 43, "y": "A" * 43},
     ]
     assert jose.read_key_set({"keys": keys}) == []
 
@@ -294,6 +303,17 @@ def test_a_token_without_an_expiry_is_invalid_at_any_time(claims):
     signer = Signer(pem_of(CA_KEY))
     with pytest.raises(InvalidToken):
         Verifier((signer.public_key(),)).claims(signer.sign(claims), 0)
+
+
+def test_a_legacy_token_without_an_expiry_is_valid_at_any_time():
+    signer = Signer(pem_of(CA_KEY))
+    assert Verifier((signer.public_key(),)).claims(signer.sign(LEGACY), 1e12) == LEGACY
+
+
+@pytest.mark.parametrize("issuer", ["https://kubernetes.default.svc", "us"])
+def test_only_the_legacy_issuer_has_its_tokens_checked_against_a_secret(issuer):
+    objects, verifier, _ = account_tokens(**CLAIMS | {"iss": issuer})
+    assert ServiceAccountTokens(objects, verifier, issuer).user_of("t", NOW, ("us",))
 
 
 def test_a_token_is_three_parts_of_strict_base64():

@@ -145,6 +145,13 @@ async def test_the_chain_ends_with_the_first_permission_or_keeps_the_last_reason
     nodes.decide.assert_called_once_with("a", GET)
 
 
+async def test_rbac_and_the_node_authorizer_never_deny_so_later_authorizers_are_asked():
+    chain = [configuration.Authorizer(each) for each in ("Node", "RBAC", "AlwaysAllow")]
+    authorizer = Authorizer(Policy().rbac, NodeAuthorizer(Cache(), list), chain)
+    user = User("system:node:a", "", ("system:nodes",))
+    assert await authorizer.decide(user, GET) == (True, "", False, False)
+
+
 def headed(**headers):
     headers = {name.replace("_", "-").encode(): value for name, value in headers.items()}
     return Mock(
@@ -306,6 +313,12 @@ def test_a_node_may_evict_pods_and_gets_urls_only_from_its_role():
     assert [v for v in VERBS if nodes.decide("b", eviction._replace(verb=v)).allowed] == ["create"]
     assert nodes.decide("b", eviction._replace(verb="create")) == Decision(True)
     assert [nodes.decide("b", GET._replace(path=p)).allowed for p in ("/a", "/b")] == [True, False]
+
+
+@pytest.mark.parametrize("part", ["proxy", "log", "stat"])
+def test_a_node_has_no_access_to_other_subresources_of_its_node(part):
+    nodes, asked = NodeAuthorizer(Cache(), list), Attributes("", "", "nodes", part, name="b")
+    assert not any(nodes.decide("b", asked._replace(verb=verb)).allowed for verb in VERBS)
 
 
 @pytest.mark.parametrize("namespace", ["", "default", "kube-system"])

@@ -82,8 +82,9 @@ def test_times_that_only_just_decrease_are_allowed():
             Election(**times)
 
 
-def test_a_new_candidate_has_seen_nothing_and_may_not_write():
+def test_a_new_candidate_has_no_term_and_may_create_the_lease():
     assert LeaderState() == LeaderState(False, 0, 0, "", None, 0, 1)
+    assert leader.decide(LeaderState(), "a", None, 0) is Decision.CREATE
 
 
 def test_a_lease_without_a_duration_or_a_holder_protects_nobody():
@@ -145,6 +146,40 @@ async def test_a_renewal_that_conflicts_is_repeated_on_the_new_version(autojump_
     await election.lead(3, then=lambda: election.api.change(LEASES, KEY, lambda _: None))
     assert election.requests[2:5] == [(2, "update", 15), (2, "get", False), (2, "update", 15)]
     assert (election.ended, election.state.transitions) == (3, 0)
+
+
+async def test_a_cancelled_leader_releases_its_lease_even_if_it_has_changed(autojump_clock):
+    election = Election()
+    with trio.move_on_after(1):
+        await election.lead(9, then=lambda: election.api.change(LEASES, KEY, lambda _: None))
+    assert election.api.read(LEASES, KEY)["spec"]["holderIdentity"] == ""
+
+
+async def test_a_standby_with_slow_reads_still_looks_just_after_each_beat(autojump_clock):
+    election = Election()
+    election.held_by("b")
+    election.delay = 0.5
+    with trio.move_on_after(3):
+        await election.lead(0)
+    assert election.times_of("get") == [0, 2.2]
+
+
+async def test_rounding_errors_do_not_shorten_a_doubled_lease(autojump_clock):
+    election = Election(lease_seconds=1.9, renew_seconds=1.5, retry_seconds=0.5)
+    election.state.patience = 3
+    await election.lead(0)
+    assert election.state.patience == 6
+
+
+async def test_only_a_leader_warns_of_failed_requests(autojump_clock, caplog):
+    def fail():
+        election.api.fault = lambda *_: service_unavailable("down")
+
+    election = Election()
+    await election.lead(3, then=fail)
+    with trio.move_on_after(3):
+        await election.lead(0)
+    assert [each.levelname for each in caplog.records].count("WARNING") == 1
 
 
 async def test_a_standby_waits_on_the_cache_but_takes_over_only_after_a_quorum_read(autojump_clock):

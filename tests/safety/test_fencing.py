@@ -21,7 +21,7 @@ SPEC = {"holderIdentity": "b", "leaseTransitions": 2}
 CLAIM = Claim("default", "boss", 2, "b")
 
 
-@pytest.mark.parametrize("verb", ["create", "patch", "delete"])
+@pytest.mark.parametrize("verb", ["create", "update", "patch", "delete", "delete_collection"])
 async def test_a_takeover_between_the_check_and_the_commit_stops_the_write(verb, monkeypatch):
     claimed = commits.claimed
 
@@ -36,6 +36,8 @@ async def test_a_takeover_between_the_check_and_the_commit_stops_the_write(verb,
 
     arguments = {
         "create": [named("late")],
+        "update": [named("kept") | {"data": {"a": "b"}}],
+        "delete_collection": ["default"],
         "patch": ["kept", "default", {"data": {"a": "b"}}],
         "delete": ["kept", "default"],
     }

@@ -9,7 +9,7 @@ import trio
 
 from raftkv import errors
 from raftkv.client import compare, get_op, put_op
-from raftkv.client.election import current_leader, open_lock, wait_first
+from raftkv.client.election import current_leader, open_candidacy, open_lock, wait_first
 from raftkv.client.lease import KeptLease, open_lease
 
 
@@ -65,6 +65,22 @@ async def test_a_cancelled_holder_still_revokes_its_lease(autojump_clock, error)
         async with open_lease(store(lease_revoke=revoke), 9):
             await trio.sleep_forever()
     assert revoked == [1]
+
+
+async def test_leaving_the_block_stops_the_renewals_and_revokes_the_lease_at_once(autojump_clock):
+    kv = store()
+    async with open_lease(kv, 9):
+        pass
+    assert (trio.current_time(), kv.lease_keep_alive.call_count) == (2, 0)
+    kv.lease_revoke.assert_awaited_once_with(1)
+
+
+async def test_a_dead_holder_is_replaced_after_ten_seconds_by_default(autojump_clock):
+    put = SimpleNamespace(succeeded=False, revision=6)
+    kv = store(txn=[put] * 2, range=[listing(6)] * 2)
+    for campaign in (open_lock(kv, b"l"), open_candidacy(kv, b"l", b"value")):
+        async with campaign:
+            kv.lease_grant.assert_awaited_with(10)
 
 
 def listing(*revisions):
