@@ -286,6 +286,7 @@ def test_a_key_of_another_type_is_refused():
         {"kty": "oct", "k": "c2VjcmV0"},
         {"kty": "RSA", "n": 1, "e": 1},
         {"kty": "RSA", "n": "AA", "e": "AA"},
+        {"kty": "RSA", "n": "A", "e": "A"},
         {"kty": "EC"},
         {"kty": "EC", "crv": "P-256", "x": "A" * 43, "y": "A" * 43},
     ]

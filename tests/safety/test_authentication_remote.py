@@ -68,11 +68,11 @@ def test_a_token_needs_no_start_but_always_an_expiry():
 class Provider:
     """Serves documents by URL. A document may also be an error, or a delay in seconds."""
 
-    def __init__(self, monkeypatch, issuer=ISSUER):
+    def __init__(self, monkeypatch, issuer=ISSUER, *others):
         self.signer, self.asked = stranger(), []
         keys = Verifier((self.signer.public_key(),)).key_set()
         self.documents = {"a": {"issuer": issuer.url, "jwks_uri": "keys"}, "keys": keys}
-        self._issuers = oidc.OpenIdConnect((issuer,), None)
+        self._issuers = oidc.OpenIdConnect((issuer, *others), None)
         monkeypatch.setattr(oidc, "Remote", self._remote)
 
     def _remote(self, _, url, *credentials):
@@ -176,6 +176,20 @@ async def test_distributed_groups_may_be_signed_by_an_issuer_that_is_not_configu
     assert (user.groups, provider.asked[2]) == (("g",), ("groups", "ca", ""))
     provider.signer = other
     assert not await provider.user(iss="https://b/")
+
+
+async def test_a_configured_issuer_of_distributed_groups_is_verified_with_its_own_settings(
+    monkeypatch,
+):
+    second = evolve(ISSUER, url="https://b", discovery_url="b", ca="own", audiences=("b",))
+    provider, other = Provider(monkeypatch, ISSUER, second), stranger()
+    provider.documents |= {
+        "groups": other.sign(CLAIMS | {"iss": "https://b", "groups": "g"}).encode(),
+        "b": {"issuer": "https://b", "jwks_uri": "b/keys"},
+        "b/keys": Verifier((other.public_key(),)).key_set(),
+    }
+    assert (await provider.user(**DISTRIBUTED)).groups == ("g",)
+    assert provider.asked[3:] == [("b", "own"), ("b/keys", "own")]
 
 
 def answering(**status):

@@ -294,6 +294,7 @@ async def test_the_last_mode_of_recent_users_is_tried_first_and_still_authorized
         ("create serviceaccounts/token n -", "for individual service accounts"),
         ("get serviceaccounts/token n x", "for individual service accounts"),
         ("create serviceaccounts n x", "only create token subresource"),
+        ("create serviceaccounts/tokens n x", "only create token subresource"),
         ("list nodes - -", "cannot read all nodes"),
         ("get nodes - a", "cannot read 'a'"),
         ("list pods n -", "with spec.nodeName field selector"),

@@ -185,6 +185,11 @@ def test_a_write_that_a_stale_leader_refused_is_judged_again_with_the_latest_rol
     assert access.permitted_reads(inbox.reads) == [Read(callers["ada"], 7, "refused", PUT)]
 
 
+def test_a_caller_that_does_not_read_its_replies_is_backlogged_beyond_64_mebibytes():
+    callers = [Caller(Mock(unsent_bytes=(64 << 20) + more)) for more in (0, 1)]
+    assert [each.backlogged for each in callers] == [False, True]
+
+
 def test_only_an_uncommitted_entry_that_enables_users_delays_local_reads():
     entries = [Entry(n, 1, 0, b"auth_enable" if n in (1, 2) else b"put") for n in range(1, 5)]
     awaited = [index_to_await(Recovered(None, HardState(1, 0, n), entries)) for n in range(5)]
