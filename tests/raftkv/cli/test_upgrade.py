@@ -1,4 +1,4 @@
-"""Rolling upgrades from releases 1.0 to 1.2, whose `raftkv/` are archives of `git archive`."""
+"""Rolling upgrades from releases 1.0 to 1.3, whose `raftkv/` are archives of `git archive`."""
 
 import contextlib
 import itertools
@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import trio
 
+from raftkv.base.version import VERSION
 from raftkv.client import connect
 from tests.raftkv.cli.stores import open_store
 from tests.raftkv.cli.support import PATIENCE, ROOT
@@ -57,10 +58,11 @@ def writing(store, **login):
         writer.result()
 
 
-async def announces_leaders(address):
-    """Tell today's code from that of all older releases."""
-    async with connect(address) as kv:
-        return "watch_leader" in await kv.ask_member(kv.endpoints[0], ("hello", 1))
+async def runs_this_release(store, name):
+    login = {"user": "root", "password": "root-word"} if store.client_flags else {}
+    async with connect(store.clients[name], **login) as kv:
+        (status,) = await kv.ask_member(kv.endpoints[0], ("status",))
+        return status.get("release") == VERSION
 
 
 def replace(store, name, source, keys):
@@ -70,7 +72,7 @@ def replace(store, name, source, keys):
     eventually(lambda: len(keys) >= wanted)
     store.start(name, source=source)
     store.wait_healthy()
-    assert trio.run(announces_leaders, store.clients[name]) == (source == ROOT)
+    assert trio.run(runs_this_release, store, name) == (source == ROOT)
     eventually(
         lambda: (
             name not in store.followers()
@@ -124,7 +126,7 @@ def test_members_are_replaced_under_load_and_an_old_one_then_stops(tmp_path, old
         store.must("hash")
 
 
-@pytest.mark.parametrize("commit", ["107bb467", "62dec9b9"], ids=["1.1", "1.2"])
+@pytest.mark.parametrize("commit", ["107bb467", "62dec9b9", "daa44686"], ids=["1.1", "1.2", "1.3"])
 def test_members_with_users_are_replaced_under_load_and_can_come_back(tmp_path, commit):
     old = unpacked(commit, tmp_path / "old")
     with open_store(tmp_path, 3, "--snapshot-count", "100", started=False) as store:
