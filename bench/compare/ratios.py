@@ -78,6 +78,6 @@ def _shown(row: Mapping[str, Any]) -> dict[str, Any]:
     if ratios := row["ratio_by_round"]:
         shown |= {
             "ratio": f"{row['ratio']:.2f}",
-            "range": f"{min(ratios):.2f} to {max(ratios):.2f}",
+            "range": f"{min(ratios):.2f} to {max(ratios):.2f}" if len(ratios) > 1 else "",
         }
     return shown
