@@ -82,6 +82,11 @@ def test_times_that_only_just_decrease_are_allowed():
             Election(**times)
 
 
+def test_a_lease_is_never_lengthened_beyond_fifteen_seconds():
+    config = Election(lease_seconds=1, renew_seconds=0.8, retry_seconds=0.2).config
+    assert config.lasting(99).lease_seconds == 15
+
+
 def test_a_new_candidate_has_no_term_and_may_create_the_lease():
     assert LeaderState() == LeaderState(False, 0, 0, "", None, 0, 1)
     assert leader.decide(LeaderState(), "a", None, 0) is Decision.CREATE
@@ -221,9 +226,9 @@ async def test_a_leaders_writes_claim_its_term_and_its_takeover_is_reported_once
 
 async def test_each_short_term_doubles_the_next_lease_until_a_term_lasts(autojump_clock):
     election, durations = Election(**SHORT), []
-    for seconds in (1, 14.9, 1, 1, 15, 1):
+    for seconds in (1, 14.9, 1, 1, 15, 16, 1):
         await election.lead(seconds, then=lambda: durations.append(election.requests[-1][2]))
-    assert durations == [3, 6, 12, 15, 15, 3]
+    assert durations == [3, 6, 12, 15, 15, 3, 3]
 
 
 async def test_a_lengthened_lease_returns_to_normal_after_five_lease_durations(autojump_clock):
@@ -252,10 +257,11 @@ async def test_a_standby_that_becomes_starved_takes_over_with_a_longer_lease(aut
 
 async def test_an_unanswered_renewal_with_a_shorter_lease_shortens_the_term(autojump_clock):
     election = Election(**SHORT)
-    with stretching(lambda: 4 if trio.current_time() < 1 else 1):
+    await trio.sleep(100)
+    with stretching(lambda: 4 if trio.current_time() < 101 else 1):
         await election.lead(30, then=lambda: setattr(election, "delay", 99))
-    assert election.requests[2] == (2, "update", 3)
-    assert election.ended == election.state.leads_until == 4
+    assert election.requests[2] == (102, "update", 3)
+    assert election.ended == election.state.leads_until == 104
 
 
 @pytest.mark.parametrize("verb", ["get", "list"])

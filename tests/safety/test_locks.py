@@ -75,6 +75,17 @@ async def test_leaving_the_block_stops_the_renewals_and_revokes_the_lease_at_onc
     kv.lease_revoke.assert_awaited_once_with(1)
 
 
+async def test_a_revocation_that_hangs_delays_the_exit_by_two_requests_at_most(autojump_clock):
+    async def hang(_):
+        await trio.sleep_forever()
+
+    kv = store(lease_revoke=hang)
+    kv.ask_seconds.return_value = 5
+    async with open_lease(kv, 9):
+        left_at = trio.current_time()
+    assert trio.current_time() - left_at == 10
+
+
 async def test_a_dead_holder_is_replaced_after_ten_seconds_by_default(autojump_clock):
     put = SimpleNamespace(succeeded=False, revision=6)
     kv = store(txn=[put] * 2, range=[listing(6)] * 2)
