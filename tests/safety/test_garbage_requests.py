@@ -91,6 +91,7 @@ async def test_an_owner_is_gone_once_its_deletion_or_its_replacement_is_seen(
     owner = collector.add(kind, "owner")
     dependent = collector.add(CONFIG_MAPS, "x", owner_reference(kind, owner))
     collector.tell(owner, owner)
+    collector.queue.add.assert_not_called()
     assert await collector.reconcile(dependent) == []
     collector.tell(
         owner, successor and owner | {"metadata": owner["metadata"] | {"uid": successor}}
@@ -104,11 +105,12 @@ async def test_an_object_that_has_left_the_cache_is_left_alone(collector):
     assert await collector.reconcile(collector.add(CONFIG_MAPS, "x", GONE, is_seen=False)) == []
 
 
-async def test_only_the_latest_missing_owners_are_remembered(collector, monkeypatch):
-    monkeypatch.setattr(garbage_collector, "ABSENT_OWNERS_MAX", 2)
-    for number, uid in enumerate("abcbca"):
-        dependent = collector.add(CONFIG_MAPS, f"{number}", GONE | {"uid": uid})
-        assert ("get gone" in await collector.reconcile(dependent)) == (number not in (3, 4))
+async def test_only_the_latest_500_missing_owners_are_remembered(collector):
+    for number in range(501):
+        collector.tell(seen(f"{number}"), None)
+    for number, (uid, is_asked) in enumerate([("1", False), ("0", True), ("0", False)]):
+        dependent = collector.add(CONFIG_MAPS, f"x{number}", GONE | {"uid": uid})
+        assert ("get gone" in await collector.reconcile(dependent)) == is_asked
 
 
 async def test_an_owner_in_another_namespace_keeps_nothing_and_causes_a_warning(collector):
