@@ -180,6 +180,7 @@ async def test_only_a_leader_warns_of_failed_requests(autojump_clock, caplog):
     def fail():
         election.api.fault = lambda *_: service_unavailable("down")
 
+    caplog.set_level("INFO", leader.__name__)
     election = Election()
     await election.lead(3, then=fail)
     with trio.move_on_after(3):
