@@ -309,3 +309,17 @@ def test_a_member_says_why_there_is_an_election():
     ):
         event()
         assert reason in node.election_reason
+
+
+def test_a_candidate_shows_the_term_of_its_last_entry_and_not_its_own():
+    node = in_role(Role.PRE_CANDIDATE)
+    node.campaign()
+    assert turn(node).messages_after_sync[0] == m.RequestPreVote(2, 1, 4, 6, 2)
+
+
+@pytest.mark.parametrize("draw", range(3))
+def test_each_random_draw_gives_another_delay_after_a_closed_connection(draw):
+    node = member(rng=SimpleNamespace(randint=lambda low, _: low + draw))
+    turn(node, m.Heartbeat(1, 2, 2, 5, 0))
+    node.report_gone(2)
+    assert campaigns(node) == [1 + draw]

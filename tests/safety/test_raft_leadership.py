@@ -4,7 +4,7 @@ import pytest
 
 from raftkv.raft import messages as m
 from raftkv.raft.effects import Role
-from raftkv.raft.errors import LearnerBehind, QuorumAtRisk, TransferRefused
+from raftkv.raft.errors import LearnerBehind, ProposalDropped, QuorumAtRisk, TransferRefused
 from raftkv.raft.membership import Change, ChangeKind, decode
 from tests.safety.test_raft import LEARNERS, leader, member, stored, tick, turn
 from tests.safety.test_raft_replication import (
@@ -224,3 +224,75 @@ def test_a_learner_that_has_stored_nothing_is_not_promoted(index, refusal):
     node.step(stored(7, index))
     with pytest.raises(LearnerBehind, match=refusal):
         node.propose_membership(Change(ChangeKind.ADD_VOTER, 7))
+
+
+def led_by_12():
+    """Return member 12 as the leader of five voters, all of which have entry 7."""
+    node = member(12, (10, 11, 12, 13, 14))
+    node.campaign()
+    turn(node, m.VoteResponse(12, 10, 3, True), m.VoteResponse(12, 14, 3, True))
+    acknowledge(node, 7, 10, 11, 13, 14, *LEARNERS)
+    return node
+
+
+def acknowledge(node, index, *senders):
+    turn(node)
+    return turn(node, *(stored(each, index)._replace(to=12) for each in senders))
+
+
+@pytest.mark.parametrize("other", [10, 14])
+def test_a_leader_counts_only_itself_as_itself(other):
+    node = led_by_12()
+    node.read_index(1)
+    acknowledge(node, node.probe(), other)
+    assert not turn(node, beat(other, 1)._replace(to=12)).reads
+    status = node.status()
+    assert (status.commit, status.last_index, status.voters) == (7, 8, (10, 11, 12, 13, 14))
+
+
+def test_no_heartbeat_commits_an_entry_that_only_a_minority_has():
+    node = led_by_12()
+    acknowledge(node, node.probe(), 10)
+    node.read_index(1)
+    node.tick()
+    messages = [each for each in turn(node).messages_before_sync if each.to == 10]
+    assert [each.commit for each in messages] == [7, 7]
+
+
+@pytest.mark.parametrize("successor", [10, 14])
+def test_a_successor_needs_the_uncommitted_entries_too(successor):
+    node = led_by_12()
+    index = node.probe()
+    node.transfer_leadership(successor)
+    assert m.TimeoutNow not in sent(node, to=successor)
+    assert acknowledge(node, index, successor).messages_before_sync == [(successor, 12, 3)]
+
+
+def test_a_demoted_leader_accepts_no_writes_and_hands_over_to_a_voter_with_the_whole_log():
+    node = led_by_12()
+    index, _ = node.propose_membership(Change(ChangeKind.DEMOTE, 12))
+    with pytest.raises(ProposalDropped):
+        node.probe()
+    effects = acknowledge(node, index, 7, 11, 13, 14)
+    assert (effects.messages_before_sync[-1], node.role) == ((11, 12, 3), Role.FOLLOWER)
+
+
+def test_a_leader_is_not_idle_before_its_last_entry_is_committed():
+    unsent, unsynced = idle(), member(voters=(1,))
+    unsent.probe()
+    unsynced.set_idle_ticks(4)
+    unsynced.campaign()
+    turn(unsynced)
+    effects = unsynced.take_effects()
+    for each in LEARNERS:
+        unsynced.step(stored(each, 7))
+    assert (unsent.spare_ticks(), unsynced.spare_ticks()) == (0, 0)
+    unsynced.persisted(effects)
+    assert unsynced.spare_ticks() == 3
+
+
+def test_an_overdue_heartbeat_leaves_no_ticks_to_spare():
+    node = idle()
+    tick(node, 3)
+    node.set_idle_ticks(2)
+    assert node.spare_ticks() == 0

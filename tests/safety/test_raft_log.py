@@ -22,7 +22,7 @@ from raftkv.raft.quorum import Ballot, count_votes, has_quorum, majority_index
 from raftkv.raft.reads import Reads
 from tests.safety.test_raft import change_at
 
-TERMS = {5: 2, 6: 3, 7: 4, 8: 4, 9: 6, 10: 6}
+TERMS = {5: 1, 6: 3, 7: 4, 8: 4, 9: 6, 10: 6}
 
 
 def meta(index, term=None):
@@ -128,7 +128,7 @@ def test_compaction_keeps_the_requested_entries_and_ignores_an_older_snapshot(ke
     ("snapshot", "stored", "terms"),
     [
         (meta(8), entries(6), {6: 3, 7: 4, 8: 4, 9: 6, 10: 6}),
-        (meta(9), entries(5, 9), {5: 2, 6: 3, 7: 4, 8: 4, 9: 6}),
+        (meta(9), entries(5, 9), {5: 1, 6: 3, 7: 4, 8: 4, 9: 6}),
         (meta(7), entries(6, 7), {6: 3, 7: 4}),
         (meta(8), entries(8, 9), {8: 4, 9: 6}),
         (meta(8), entries(6, 7), {8: 4}),
@@ -304,3 +304,14 @@ def test_each_read_is_confirmed_or_failed_once_and_counts_until_then():
     for _ in range(2):
         reads.fail_all()
     assert (sorted(reads.failed), reads.pending, reads.quickest) == ([6, 7, 8, 9], 0, [])
+
+
+def test_neither_a_truncation_nor_a_snapshot_makes_unsynced_entries_count_as_synced():
+    log = RaftLog(Restored(m.HardState(6), meta(5), entries(6, 6), 5))
+    log.append(entries(7))
+    log.take_unhanded()
+    log.truncate_from(10)
+    assert log.stable == 6
+    log.commit_to(8)
+    log.install(m.Snapshot(meta(12, 6), b""))
+    assert log.stable == 6

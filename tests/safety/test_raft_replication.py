@@ -410,3 +410,18 @@ def test_entries_that_are_about_to_be_sent_replace_the_check_for_lost_ones():
     tick(node, 1)
     propose(node, 1)
     assert sent(node, beat(2)) == [(7, [8], 7, True)]
+
+
+def test_a_repeated_acknowledgement_causes_no_work():
+    node = leader()
+    propose(node, 1)
+    turn(node)
+    node.step(stored(2, 7))
+    assert not node.has_effects()
+
+
+def test_a_failed_snapshot_leaves_an_empty_member_at_the_start_of_the_log():
+    node = compacted()
+    assert sent(node, rejection(7, 6, 0), to=7) == [m.InstallSnapshot]
+    node.report_snapshot(7, False)
+    assert peer(node, 7) == (0, 1, "probe")

@@ -109,6 +109,8 @@ def test_a_write_counts_as_dropped_only_if_another_entry_was_committed_instead(e
     client.reply.assert_not_called()
     assert event(pending) is None
     client.reply.assert_called_once_with(1, error_result(error()))
+    pending.fail_writes(errors.LeaderChanged())
+    client.reply.assert_called_once()
 
 
 def test_a_read_is_answered_once_it_is_confirmed_and_its_index_is_applied():
@@ -171,7 +173,7 @@ async def test_concurrent_first_writes_share_one_session():
 
 
 async def test_a_write_without_a_session_is_never_repeated():
-    writer, send, repeat = writer_with(errors.UnknownOutcome, repeats=[HELLO[:3]])
+    writer, send, repeat = writer_with(errors.UnknownOutcome, repeats=[["hello", 1, SESSIONS]])
     writer.session = None
     with pytest.raises(errors.UnknownOutcome):
         await writer.write(PUT)
@@ -361,3 +363,12 @@ def test_a_result_counts_with_the_same_size_when_it_is_kept_restored_and_dropped
     assert table.size == SessionTable.load(table.dump()).size == size
     table.recall(1, 2, 2)
     assert table.size == 0
+
+
+def test_reads_that_keep_waiting_are_all_offered_again():
+    pending = Pending()
+    for index in (4, 6, 7):
+        pending.add_reads(index, [index])
+        pending.confirmed(index, index)
+    assert pending.take_confirmed(lambda _: False) == []
+    assert (pending.ready_reads(5), pending.take_confirmed(lambda _: True)) == ([4], [6, 7])

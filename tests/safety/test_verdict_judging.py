@@ -213,7 +213,7 @@ def test_the_headline_admits_that_no_check_saw_the_data_of_pods(
         ),
         ([op(1, "get", None, 0), op(4.5, "get", None, 0, "unknown")], True),
         ([op(4.4, "get", None, 0, "fail"), op(6, "get", None, 0, "fail")], False),
-        ([op(8, "get", None, 0, "fail")], True),
+        ([op(8, "get", None, 0, "fail"), HIT[1]._replace(t=15, id=2)], True),
         ([op(8.1, "get", None, 0, "fail")], False),
         ([op(12, "get", None, 0, "fail"), j.FaultStarted(11, 2, "kill", "", ["raft-1"])], False),
     ],
@@ -342,3 +342,12 @@ def test_a_measurement_is_a_finished_count_with_an_upper_limit_unless_it_says_ot
 
 def test_a_checker_that_returns_something_else_is_told_what_to_return(verdict_of):
     assert "it must return a Check" in verdict_of([giving(PASS, True)]).reason
+
+
+@pytest.mark.parametrize(
+    ("t", "faults"), [(4, []), (6, ["f, since 5.00s"]), (66.5, ["f, ended at 7.00s"]), (67, [])]
+)
+def test_a_violation_names_a_fault_until_a_minute_after_its_end(verdict_of, t, faults):
+    checker = giving(attrs.evolve(FAIL, violation=Violation(t, "")))
+    verdict = verdict_of([checker], [*WELL, FAULT._replace(text="f"), j.FaultEnded(7, 1)])
+    assert verdict.decisive.violation.faults == faults

@@ -393,3 +393,23 @@ async def test_of_several_segments_only_the_last_may_be_torn(sequence):
     else:
         with pytest.raises(WalDamaged, match="a later segment exists"):
             replay(disk)
+
+
+async def test_a_large_snapshot_is_read_a_quarter_of_a_mebibyte_at_a_time():
+    disk, saved = FakeDisk(), snapshot(1, data=bytes((256 << 10) + 1))
+    await disk.replace(name_of(saved.meta), await snapshots.pack(saved))
+    with snapshots.open_stored(disk, saved.meta) as stored:
+        assert [*map(len, stored.pieces)] == [256 << 10, 1]
+
+
+async def test_segments_are_replayed_in_order_however_the_directory_lists_them():
+    disk = await filled(2, segment_bytes=1)
+    disk.names = Mock(return_value=disk.names()[::-1])
+    assert replay(disk).entries == [entry(1), entry(2)]
+
+
+async def test_a_snapshot_commits_its_entries_also_in_the_head_of_the_next_segment():
+    wal, _ = await Wal.open(disk := FakeDisk(), ME, segment_bytes=1)
+    await wal.save_snapshot(snapshot(5))
+    await wal.release(5)
+    assert wal.hard_state.commit == replay(disk).hard_state.commit == 5
