@@ -103,7 +103,8 @@ def test_a_complete_header_with_a_wrong_checksum_is_damage():
 def test_only_an_intact_later_record_proves_that_a_bad_one_was_durable(gap, size):
     (later,) = chained(size)
     whole = later[: 16 + size]
-    assert ending(bytes(gap) + whole) == (0, f"a whole record follows at byte {gap}")
+    for data in (whole, later + bytes(16)):
+        assert ending(bytes(gap) + data) == (0, f"a whole record follows at byte {gap}")
     for broken in (whole[:-1], whole[:-1] + b"b", whole[:-1] + b"c"):
         assert ending(bytes(gap) + broken) == (0, "torn")
     assert ending(bytes(gap) + later[:16] + b"b" * 16 + whole)[1].endswith(f"byte {gap + 32}")
