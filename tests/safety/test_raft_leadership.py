@@ -37,18 +37,7 @@ def idle(ticks=4):
 def test_an_idle_leader_sleeps_until_its_next_heartbeat_or_quorum_check():
     node = idle()
     spare = [tick(node, 1) or node.spare_ticks() for _ in range(10)]
-    assert spare == [
-        2,
-        1,
-        0,
-        3,
-        2,
-        1,
-        0,
-        1,
-        0,
-        0,
-    ]
+    assert spare == [2, 1, 0, 3, 2, 1, 0, 1, 0, 0]
     assert heartbeats(idle(), 12) == [4, 8, 10, 11, 12]
     assert (caught_up().spare_ticks(), idle(1).spare_ticks()) == (0, 0)
 
