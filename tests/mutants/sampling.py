@@ -118,6 +118,8 @@ def mutant_at(path, source, nodes, node, rng):
     earlier = nodes[: next(n for n, each in enumerate(nodes) if each is node)]
     occurrence = index + sum(1 for each in earlier for _ in operator.mutation_positions(each))
     mutated = mutate_code(source, operator, occurrence)
+    if mutated == source:
+        return None
     try:
         compile(mutated, path, "exec")
     except SyntaxError:

@@ -414,3 +414,11 @@ async def test_a_snapshot_commits_its_entries_also_in_the_head_of_the_next_segme
     await wal.save_snapshot(snapshot(5))
     await wal.release(5)
     assert wal.hard_state.commit == replay(disk).hard_state.commit == 5
+
+
+@pytest.mark.parametrize("index", [4, 6])
+async def test_an_older_or_newer_snapshot_is_refused_under_the_name_of_another(index):
+    disk, wanted = FakeDisk(), snapshot(5).meta
+    await disk.replace(name_of(wanted), await snapshots.pack(snapshot(index)))
+    with pytest.raises(SnapshotDamaged, match="do not match its name"):
+        snapshots.read(disk, wanted)
