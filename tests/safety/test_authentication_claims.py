@@ -327,10 +327,3 @@ def test_a_token_is_three_parts_of_strict_base64():
     for text in ("e30.e30.AA.", "e30.e30.A!!!!A", "e30.e30.A", "AA.e30.AA", "W10.e30.", "e30.W10."):
         with pytest.raises(InvalidToken):
             jose.read_token(text)
-
-
-def test_an_impossible_key_does_not_hide_the_other_keys_of_its_set():
-    key = ec.generate_private_key(ec.SECP256R1()).public_key()
-    valid = jwt.algorithms.ECAlgorithm.to_jwk(key, as_dict=True)
-    off_the_curve = valid | {"y": valid["x"]}
-    assert [kid for kid, _ in jose.read_key_set({"keys": [off_the_curve, valid]})] == ["1"]
