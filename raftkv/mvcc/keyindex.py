@@ -131,8 +131,9 @@ class KeyIndex:
             if newer[3] > revision:
                 break
             keep += 1
-        else:
+        else:  # Only the live pair can be newer. A deleted key ends with its tombstone instead.
             newer = self.live.get(key, newer)
+        # A read at `revision` sees the version before `newer`, unless that is a tombstone.
         if keep and newer[3] > revision and versions[keep - 1][4]:
             keep -= 1
         for version in versions[:keep]:

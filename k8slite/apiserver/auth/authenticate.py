@@ -90,7 +90,9 @@ class Authenticator:
         if der is None:
             return None, inf
         user, until = self._examine(der)
-        return proxy.user_of(request) if proxy is not None and proxy.issued(der) else user, until
+        if proxy is not None and proxy.issued(der):
+            user = proxy.user_of(request)
+        return user, until
 
     def _examine(self, der: bytes) -> tuple[User | None, float]:
         if der in self._certificates:
