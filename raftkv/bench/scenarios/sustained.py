@@ -22,7 +22,9 @@ from raftkv.errors import Compacted
 SECONDS: Final = 60.0
 CLIENTS: Final = 256
 TRIAL_SNAPSHOT_ENTRIES: Final = {"etcd": 10_000, "raftkv-grpc": 200}
-"""Per minute of a shorter trial. etcd logs an entry for each put, but raftkv one for a batch."""
+"""The entries between snapshots in a trial of nearly a minute. Shorter trials scale them down.
+
+etcd logs an entry for each put, but raftkv logs one for each batch of dozens of puts."""
 RETENTION_SECONDS: Final = 10
 LOOK_SECONDS: Final = 0.1
 THROUGHPUT: Final = f"sustained puts/s, {CLIENTS} clients"
