@@ -23,6 +23,9 @@ from typing import NamedTuple
 from tests.ordinary import PROJECT, UID
 
 SYSTEM_PATH = "/usr/local/bin:/usr/bin:/bin"
+# After `su`, the PATH often has directories that only root can read. A missing program then fails
+# with EACCES instead of ENOENT.
+ROOT_ONLY = "root-only"
 SETUP_SCOPES = {"demo": "demo", "test": "tests"}
 DOCKER_CAPABILITIES = (
     "-all,+audit_write,+chown,+dac_override,+fowner,+fsetid,+kill,+mknod,+net_bind_service,"
@@ -85,7 +88,8 @@ def run_as(environment, home, python, command, *, isolated=True):
     """Run a command in the clone with the environment's privileges. Returns whether it passed."""
     personal = ("XDG_", "MAKE", "SUDO_", "K8SLITE_", "KUBECONFIG", "VIRTUAL_ENV", "USER", "LOGNAME")
     variables = {name: text for name, text in os.environ.items() if not name.startswith(personal)}
-    variables |= {"HOME": str(home), "PATH": SYSTEM_PATH, "PYTHON": python, "K8SLITE_OFFLINE": "1"}
+    path = f"{home / ROOT_ONLY}:{SYSTEM_PATH}"
+    variables |= {"HOME": str(home), "PATH": path, "PYTHON": python, "K8SLITE_OFFLINE": "1"}
     # The filter comes after the isolation, which needs the namespaces that the filter denies.
     restrict = (
         "import os, sys; from tests.environments import deny_namespaces;"
@@ -106,6 +110,7 @@ def try_targets(environment, targets):
         subprocess.run(clone, check=True)
         if environment.setpriv_flags == NON_ROOT:
             subprocess.run(["chown", "-R", f"{UID}:{UID}", home], check=True)
+        (home / ROOT_ONLY).mkdir(mode=0o700)
         for target in targets:
             began, setup = time.monotonic(), (".ci/setup", SETUP_SCOPES[target])
             is_set_up = run_as(environment, home, python, setup, isolated=False)
