@@ -25,7 +25,6 @@ from k8slite.api.validation.common import Errors, check_all, required_name, with
 from k8slite.api.validation.objectmeta import IMMUTABLE, validate_annotations, validate_labels
 from k8slite.api.validation.pods import scheduling
 from k8slite.api.validation.pods.volumes import csi_driver_name
-from k8slite.api.validation.resources import is_native
 from k8slite.api.values import names
 
 _ITEMS_MAX = 32
@@ -286,7 +285,9 @@ def validate_device_class(o: Obj) -> list[FieldError]:
     _each(spec.get("selectors") or (), _ITEMS_MAX, "spec.selectors", errors, _selector)
     _each(spec.get("config") or (), _ITEMS_MAX, "spec.config", errors, configuration)
     name = spec.get("extendedResourceName")
-    if name is not None and (is_native(name) or names.check_qualified_name(f"requests.{name}")):
+    if name is not None and (
+        names.is_native(name) or names.check_qualified_name(f"requests.{name}")
+    ):
         detail = "must be a valid extended resource name"
         errors.append(invalid_value("spec.extendedResourceName", name, detail))
     return errors

@@ -18,7 +18,6 @@ from k8slite.api.validation.resources import (
     STANDARD,
     container_resource_name,
     is_huge_page,
-    is_native,
     quantity_value,
     resource_name,
 )
@@ -222,7 +221,7 @@ def _limit_order(item: Obj, path: str, errors: Errors) -> None:
                 errors.append(invalid_value(f"{path}.{where}[{name}]", value[shown], detail))
         _ratio(value, f"{path}.maxLimitRequestRatio[{name}]", errors)
         both = "default" in value and "defaultRequest" in value
-        if both and (not is_native(name) or is_huge_page(name)):
+        if both and (not names.is_native(name) or is_huge_page(name)):
             limit, request = value["default"], value["defaultRequest"]
             if quantity.parse(limit) != quantity.parse(request):
                 detail = (

@@ -8,6 +8,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import forbidden_field, invalid_value, not_found_value, required
 from k8slite.api.validation.common import Errors, check_all, one_of, quantity_not_negative, unique
 from k8slite.api.values import names, quantity
+from k8slite.api.values.names import is_native
 
 HUGE_PAGES = "hugepages-"
 STANDARD_CONTAINER = frozenset(("cpu", "memory", "ephemeral-storage"))
@@ -41,10 +42,6 @@ NOT_FOR_CONTAINERS = "must be a standard resource for containers"
 
 def is_huge_page(name: str) -> bool:
     return name.startswith(HUGE_PAGES)
-
-
-def is_native(name: str) -> bool:
-    return "/" not in name or "kubernetes.io/" in name
 
 
 def is_integer(name: str) -> bool:

@@ -244,8 +244,7 @@ def _claimed(name: str, path: str, errors: Errors) -> bool:
     """Validate a resource name in a claim's status. The only native one allowed is storage."""
     problems = names.check_qualified_name(name)
     check_all(problems, path, name, errors)
-    native = "/" not in name or "kubernetes.io/" in name
-    if not problems and native and name != "storage":
+    if not problems and names.is_native(name) and name != "storage":
         errors.append(not_supported(path, name, ("storage",)))
         return False
     return not problems

@@ -231,6 +231,11 @@ def check_percent(text: str) -> list[str]:
     return [regex_error(message, "[0-9]+%", "1%", "93%")]
 
 
+def is_native(name: str) -> bool:
+    """Return whether Kubernetes itself defines this resource, as opposed to an extended one."""
+    return "/" not in name or "kubernetes.io/" in name
+
+
 def as_prefix(text: str) -> str:
     """Make a generateName checkable as a name: a trailing '-' is allowed."""
     return text[:-1] + "a" if len(text) > 1 and text.endswith("-") else text

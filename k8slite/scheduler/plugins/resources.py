@@ -10,6 +10,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from k8slite.api.values.names import is_native
 from k8slite.scheduler.cache.pod_info import PodInfo, amounts, pod_requests
 from k8slite.scheduler.cache.snapshot import NodeInfo, Snapshot
 from k8slite.scheduler.devices.extended import class_by_resource
@@ -66,7 +67,7 @@ class ResourcesFit:
         )
 
     def _looks_at(self, resource: str) -> bool:
-        if "/" not in resource or "kubernetes.io/" in resource:  # not an extended resource
+        if is_native(resource):
             return True
         return resource not in self._ignored and not resource.startswith(self._ignored_groups)
 
