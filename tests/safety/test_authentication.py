@@ -301,13 +301,10 @@ async def test_a_proxys_certificate_names_no_user_and_other_certificates_are_no_
     proxy, client = issue(["::1"]), issue(["::1"])
     ways = Authenticators(proxy=FrontProxy(proxy["ca"].encode(), ()))
     authenticator, named = Authenticator(Cache(), ways), {b"x-remote-user": b"ada"}
-    requests = request(named, proxy["cert"]), request({}, proxy["cert"]), request(named)
-    users = [
-        await authenticator.authenticate(each, time.time())
-        for each in (*requests, request(named, client["cert"]))
-    ]
-    assert [user.name for user in users] == ["ada", *["system:anonymous"] * 2, "raftkv-bench"]
-    assert ["system:authenticated" in user.groups for user in users] == [True, False, False, True]
+    requests = request(named, proxy["cert"]), request(named), request(named, client["cert"])
+    users = [await authenticator.authenticate(each, time.time()) for each in requests]
+    assert [user.name for user in users] == ["ada", "system:anonymous", "raftkv-bench"]
+    assert ["system:authenticated" in user.groups for user in users] == [True, False, True]
 
 
 async def test_an_openid_token_is_valid_only_for_the_api_servers_audience():

@@ -58,6 +58,24 @@ async def test_an_expired_certificate_is_refused_on_an_open_connection(subject, 
     assert (await user_of(request({b"authorization": b"bearer  t "}, pem), NOW + 1)).name == "bob"
 
 
+@pytest.mark.parametrize(
+    ("subject", "key", "headers"),
+    [
+        ("CN=front", CA_KEY, {}),
+        ("CN=other", CA_KEY, {b"x-remote-user": b"ada"}),
+        ("O=nameless", ec.generate_private_key(ec.SECP256R1()), {b"x-remote-user": b"ada"}),
+    ],
+    ids=["proxy-without-a-user", "proxy-not-allowed", "client-without-a-name"],
+)
+async def test_a_certificate_that_names_no_user_is_refused_but_a_token_works(subject, key, headers):
+    """kube-apiserver 1.34 answers in this way."""
+    ways = Authenticators((StaticToken("t", "bob", "", ()),), proxy=proxy_for("front"))
+    user_of, pem = Authenticator(Cache(), ways).authenticate, certificate(subject, key=key)
+    with pytest.raises(ApiError, match="Unauthorized"):
+        await user_of(request(headers, pem), NOW)
+    assert (await user_of(request({b"authorization": b"Bearer t"}, pem), NOW)).name == "bob"
+
+
 @pytest.mark.parametrize("uids", ["", "1", "21"])
 async def test_a_certificate_names_its_last_common_name_its_groups_and_its_first_uid(uids):
     fields = [f"{authenticate.UID.dotted_string}={each}" for each in uids]

@@ -81,7 +81,10 @@ class Authenticator:
             if found is None:
                 raise unauthorized()
             return found
-        if now > until or not self._ways.anonymous.allows(request.path):
+        # With a front proxy, kube-apiserver checks a certificate against two CAs. One of the checks
+        # fails, and a request with a failed check cannot be anonymous.
+        has_failed_check = request.peer.certificate is not None and self._ways.proxy is not None
+        if now > until or has_failed_check or not self._ways.anonymous.allows(request.path):
             raise unauthorized()
         return ANONYMOUS
 

@@ -173,17 +173,16 @@ async def test_a_trusted_proxy_tells_who_asks(tmp_path: Path) -> None:
     async with open_apiserver(config, OsHost("test")) as server:
         for authority, name, headers, expected in (
             (proxies, "front-proxy-client", said, "zoe"),
-            (proxies, "somebody-else", said, "system:anonymous"),
-            (proxies, "front-proxy-client", {}, "system:anonymous"),
+            (proxies, "somebody-else", said, None),
+            (proxies, "front-proxy-client", {}, None),
             (users, "front-proxy-client", said, "front-proxy-client"),
         ):
             _, certificate, key = authority.files(name)
             context = ssl.create_default_context(cafile=str(users.path))
             context.load_cert_chain(certificate, key)
             status, answer = await ask_over_tls(server, context, headers)
-            if expected == "system:anonymous":
-                assert status == 403
-                assert f'User "{expected}"' in answer["message"]
+            if expected is None:
+                assert (status, answer["message"]) == (401, "Unauthorized")
             else:
                 assert answer["status"]["userInfo"]["username"] == expected
             if expected == "zoe":
