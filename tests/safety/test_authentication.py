@@ -297,7 +297,7 @@ async def test_a_request_without_a_bearer_token_needs_anonymous_access(anonymous
         )
 
 
-async def test_a_proxys_certificate_names_no_user_and_other_certificates_are_no_proxies():
+async def test_only_a_proxys_certificate_makes_the_remote_user_header_count():
     proxy, client = issue(["::1"]), issue(["::1"])
     ways = Authenticators(proxy=FrontProxy(proxy["ca"].encode(), ()))
     authenticator, named = Authenticator(Cache(), ways), {b"x-remote-user": b"ada"}

@@ -232,7 +232,7 @@ def check_percent(text: str) -> list[str]:
 
 
 def is_native(name: str) -> bool:
-    """Return whether Kubernetes itself defines this resource, as opposed to an extended one."""
+    """Return whether a resource name is native, like `cpu`, as opposed to extended."""
     return "/" not in name or "kubernetes.io/" in name
 
 
