@@ -44,7 +44,8 @@ COLUMNS: Final = {
 @contextlib.contextmanager
 def _cgroup(share: float) -> Iterator[Path]:
     """Create a cgroup that may use this share of one CPU."""
-    is_v2, quota = (CGROUPS / "cgroup.controllers").exists(), round(share * PERIOD_US)
+    is_v2 = (CGROUPS / "cgroup.controllers").exists()
+    quota = round(share * PERIOD_US)
     group = Path(tempfile.mkdtemp(prefix="raftkv-bench-", dir=CGROUPS / ("" if is_v2 else "cpu")))
     try:
         if is_v2:

@@ -135,7 +135,8 @@ class Stopwatch(Progress):
         print(f"{time.monotonic() - self.began:4.0f}s {text}", file=sys.stderr)
 
     def waiting(self, runs: Sequence[str]) -> None:
-        now, findings = time.monotonic() - self.began, self.search.part.findings
+        now = time.monotonic() - self.began
+        findings = self.search.part.findings
         self.failed = [*self.failed, now][: len(findings)]
         if not (failure := self.finding and self.finding.failure):
             return
@@ -150,7 +151,8 @@ class Stopwatch(Progress):
 def measure(name: str, options: argparse.Namespace, place: Path) -> list[str]:
     """The cells of one row of the table."""
     row = ROWS[name]
-    parameters, watches = dict(row.parameters), []
+    parameters = dict(row.parameters)
+    watches = []
     if row.package:
         parameters |= installed(row.package, name.partition("-")[0], place / "environment")
     for seed in range(1, (options.searches if row.bug else 1) + 1):

@@ -119,7 +119,8 @@ def measure(name: str, seconds: float, is_whole: bool, report: Path) -> list[str
         if is_whole or not watch.crashed:
             raise
     watch.look()
-    result, crashes = search.result, Crashes.of(search.result)
+    result = search.result
+    crashes = Crashes.of(search.result)
     print(f"{name}:\n{summary(result)}\n", file=sys.stderr)
     crashed = f"{watch.crashed:.0f}" if watch.crashed else f"only at {crashes.crashed}"
     if result.result is Result.FAIL:

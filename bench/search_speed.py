@@ -66,7 +66,8 @@ def figures(part: Part, journals: Path) -> Iterator[tuple[str, float]]:
         yield "s from the failure to its file", sum(e.elapsed for e in part.failure.attempts)
         return
     trials = [each for each in part.trials if each.seen]
-    faults, phases = list[Seen](), list[Phases]()
+    faults = list[Seen]()
+    phases = list[Phases]()
     for trial in trials:
         journal = read_journal(journals / f"{trial.seed}.jsonl")
         faults += (each for each in RunSummary(trial.schedule, journal).seen() if each.took_effect)
@@ -87,7 +88,8 @@ def main() -> None:
     add("--only", type=names_among(SEARCHES), default=list(SEARCHES), help=",".join(SEARCHES))
     add("--for", type=time_argument, default=300, dest="seconds", help="of a search (default: 5m)")
     add("--report", type=Path, help="keep the directories of the searches there")
-    options, rows = parser.parse_args(), []
+    options = parser.parse_args()
+    rows = []
     with tempfile.TemporaryDirectory(prefix="k8slite-compare-") as scratch:
         place = options.report or Path(scratch)
         old = install_keeper(copy_commit(options.commit, Path(scratch, "a")))

@@ -58,7 +58,8 @@ def seeded_scheduler(seed: int) -> Iterator[None]:
     """Make trio's task order depend only on `seed` within the block."""
     require_hooks()
     shuffler = cast(random.Random, getattr(trio_run, _RANDOM))
-    flag, state = getattr(trio_run, _FLAG), shuffler.getstate()
+    flag = getattr(trio_run, _FLAG)
+    state = shuffler.getstate()
     setattr(trio_run, _FLAG, True)
     shuffler.seed(seed)
     try:

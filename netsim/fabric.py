@@ -64,7 +64,8 @@ class Fabric:
 
     async def sleep(self, seconds: float) -> None:
         """Like `trio.sleep`, but on the timeline, which needs no cancel scope and no exception."""
-        task, is_waiting = trio.lowlevel.current_task(), True
+        task = trio.lowlevel.current_task()
+        is_waiting = True
 
         def wake() -> None:
             if is_waiting:

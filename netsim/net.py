@@ -161,7 +161,8 @@ class SimNet:
         fabric = self._fabric
         source = life.machine.network
         target, where = fabric.resolve(address.host, source)
-        there, back = fabric.link(source, target), fabric.link(target, source)
+        there = fabric.link(source, target)
+        back = fabric.link(target, source)
         pause = 1.0
         for _ in range(SYN_TRIES):
             began = fabric.now()

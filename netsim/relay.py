@@ -110,7 +110,8 @@ class Relay(NetworkFaults):
     async def _connection(
         self, source: str, target: str, address: RelayAddress, near: trio.abc.Stream
     ) -> None:
-        there, back = self.fabric.link(source, target), self.fabric.link(target, source)
+        there = self.fabric.link(source, target)
+        back = self.fabric.link(target, source)
         with trio.CancelScope() as scope:
             self._connections[scope] = (source, target)
             try:

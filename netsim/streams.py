@@ -317,7 +317,8 @@ class SimStream(trio.abc.HalfCloseableStream):
 
     def _stall(self) -> None:
         """Retry a blocked segment later, until `GIVE_UP_AFTER`."""
-        out, now = self._out, self._fabric.now()
+        out = self._out
+        now = self._fabric.now()
         if not self._life.kernel_alive:
             out.clear()
             return

@@ -209,7 +209,8 @@ class World(Faults):
 
         A part of the data in flight may arrive.
         """
-        first, second = self.find(a)._machine, self.find(b)._machine
+        first = self.find(a)._machine
+        second = self.find(b)._machine
         streams = [
             stream
             for machine in first.sharing
@@ -225,7 +226,8 @@ class World(Faults):
 
     async def pump(self) -> None:
         """Execute the events of the timeline. Started by `running`."""
-        timeline, clock = self.fabric.timeline, trio.lowlevel.current_clock()
+        timeline = self.fabric.timeline
+        clock = trio.lowlevel.current_clock()
         if isinstance(clock, VirtualClock) and clock.timeline is None:
             with clock.driving(timeline):
                 await trio.sleep_forever()

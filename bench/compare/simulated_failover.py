@@ -73,7 +73,8 @@ class _Flow(trio.abc.Stream):
     """A connection that silently drops everything once it has been idle for too long."""
 
     def __init__(self, stream: trio.abc.Stream) -> None:
-        self._stream, self._used_at = stream, trio.current_time()
+        self._stream = stream
+        self._used_at = trio.current_time()
 
     def _is_known(self) -> bool:
         if is_known := trio.current_time() - self._used_at <= FIREWALL_SECONDS:
@@ -136,7 +137,8 @@ async def _open_store(
         start = partial(open_server, config, host(name, "members"))
         servers.append(await world.host(name).enter(start))
     await trio.sleep(1)
-    client, names = host("client", "client"), [name for name, _ in peers.values()]
+    client = host("client", "client")
+    names = [name for name, _ in peers.values()]
     with contextlib.ExitStack() as faults:
         for a, b in combinations(["client", *names], 2):
             if (a, b) != ("client", "m2"):
@@ -182,7 +184,8 @@ async def fail_over(world: netsim.World, case: Case) -> Outcome:
         await kv.compact(await kv.put(b"busy", b""))
         await kv.put(b"busy", b"")
         assert servers[0].is_leader
-        began, term = trio.current_time(), servers[0].term
+        began = trio.current_time()
+        term = servers[0].term
         async with counted("write"):
             await _inject(world, kv, case.fault)
             await kv.put(b"busy", b"")

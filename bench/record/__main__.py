@@ -123,7 +123,8 @@ def _write(file: Path, text: str) -> None:
 
 def _record(name: str, conditions: Json, options: argparse.Namespace) -> None:
     """Measure one table, and publish it unless it was disturbed. Raises BenchFailed, OSError."""
-    table, say = TABLES[name], partial(_say, name)
+    table = TABLES[name]
+    say = partial(_say, name)
     program, *flags = shlex.split(conditions["command"])
     command = module_command(MODULES[program], *flags, "-o", "json")
     for _ in range(ATTEMPTS):
@@ -168,7 +169,8 @@ def _plan(options: argparse.Namespace) -> dict[str, Json]:
 
 
 def _record_all(options: argparse.Namespace) -> None:
-    plan, failed = _plan(options), []
+    plan = _plan(options)
+    failed = []
     try:
         for name, conditions in plan.items():
             try:

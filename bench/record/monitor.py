@@ -33,7 +33,9 @@ def run(command: Sequence[str], timeout: float) -> Run:
     benchmark's daemons, and their CPU time would count as other work.
     """
     checked(libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0), "become a subreaper")
-    inherited, began, samples = _descendants(), time.monotonic(), [usage.sample()]
+    inherited = _descendants()
+    began = time.monotonic()
+    samples = [usage.sample()]
     with tempfile.TemporaryFile("w+") as output:
         # In its own session, it gets Ctrl-C only from us. A second signal would abort its cleanup.
         child = subprocess.Popen(

@@ -52,7 +52,8 @@ def _etcd_api(data: Json) -> Iterator[Comparison]:
 
 
 def _native(data: Json) -> Iterator[Comparison]:
-    ours, theirs = _row(data, store="raftkv"), _row(data, store="etcd")
+    ours = _row(data, store="raftkv")
+    theirs = _row(data, store="etcd")
     for what, field in (("puts/s", "per_second"), ("p99 put latency in ms", "p99_ms")):
         yield Comparison(
             f"{what}, {ours['clients']} clients at the leader",

@@ -76,7 +76,8 @@ _VERSIONS = {
     ("autoscaling", "v2"): 30,
     ("flowcontrol.apiserver.k8s.io", "v1"): 21,
 }
-BUILT_IN, CUSTOM = 15, Priority(1000, 100)
+BUILT_IN = 15
+CUSTOM = Priority(1000, 100)
 
 
 def priority_of(group: str, version: str) -> Priority:
@@ -247,7 +248,8 @@ def from_resource_list(answer: Obj, group: str, version: str) -> list[Obj]:
             "version": resource.get("version") or version,
             "kind": resource.get("kind", ""),
         }
-        name, verbs = resource.get("name", ""), list(resource.get("verbs") or ())
+        name = resource.get("name", "")
+        verbs = list(resource.get("verbs") or ())
         if "/" in name:
             subresources.append({"subresource": name, "responseKind": kind, "verbs": verbs})
             continue

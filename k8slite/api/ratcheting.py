@@ -35,7 +35,8 @@ class _Change:
             return {f"[{i}]": _Change(schema.get("items"), new[i], item) for i, item in before}
         if isinstance(schema, dict) and isinstance(new, dict):
             old = self.old if isinstance(self.old, dict) else {}
-            known, extra = schema.get("properties") or {}, schema.get("additionalProperties")
+            known = schema.get("properties") or {}
+            extra = schema.get("additionalProperties")
             return {k: _Change(known.get(k, extra), v, old.get(k)) for k, v in new.items()}
         return {}
 

@@ -40,7 +40,8 @@ class Requirement(NamedTuple):
             case "!":
                 return not has
         try:
-            number, bound = parse_int(labels.get(self.key, "")), parse_int(self.values[0])
+            number = parse_int(labels.get(self.key, ""))
+            bound = parse_int(self.values[0])
         except ValueError:
             return False
         return number > bound if self.operator == GREATER else number < bound

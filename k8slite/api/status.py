@@ -279,7 +279,8 @@ def conflict(kind: Kind, name: str, message: str = MODIFIED, *, subresource: str
     With `subresource`, the message names it, as in "pods/binding". kube-apiserver does the same in
     some cases.
     """
-    resource, details = kind.resource, _resource_details(kind, name)
+    resource = kind.resource
+    details = _resource_details(kind, name)
     if subresource:
         resource = f"{kind.plural}/{subresource}" + (f".{kind.group}" if kind.group else "")
         details["kind"] = f"{kind.plural}/{subresource}"

@@ -73,7 +73,8 @@ def read_admission(text: str, directory: Path | None = None) -> Settings:
     document = read_document(text, "AdmissionConfiguration")
     settings: dict[str, Any] = {}
     for i, plugin in enumerate(document.get("plugins") or ()):
-        where, name = f"plugins[{i}]", plugin.get("name")
+        where = f"plugins[{i}]"
+        name = plugin.get("name")
         if name not in READERS:
             known = ", ".join(READERS)
             raise ValueError(f'{where}.name: "{name}" takes no configuration here, but {known}')
@@ -81,7 +82,8 @@ def read_admission(text: str, directory: Path | None = None) -> Settings:
         if given is None and plugin.get("path"):
             if directory is None:
                 continue
-            where, given = plugin["path"], yaml_codec.load(read_config(directory / plugin["path"]))
+            where = plugin["path"]
+            given = yaml_codec.load(read_config(directory / plugin["path"]))
         if not isinstance(given, dict):
             raise ValueError(f"{where}: configuration or path must be given")
         field, read = READERS[name]
@@ -129,7 +131,8 @@ def _read_limited(given: Obj, where: str) -> tuple[LimitedResource, ...]:
         if not limit.get("resource"):
             raise ValueError(f"{where}.limitedResources[{i}].resource: must be given")
         kind = ".".join(filter(None, (limit["resource"], limit.get("apiGroup"))))
-        contains, scopes = limit.get("matchContains") or (), limit.get("matchScopes") or ()
+        contains = limit.get("matchContains") or ()
+        scopes = limit.get("matchScopes") or ()
         found.append(LimitedResource(kind, tuple(contains), tuple(scopes)))
     return tuple(found)
 

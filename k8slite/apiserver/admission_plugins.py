@@ -148,7 +148,8 @@ def open_plugins(config: ApiserverConfig) -> Plugins:
 
     Raises OSError, or a ValueError that names the file and the field.
     """
-    settings, path = Settings(), Path(config.admission_config)
+    settings = Settings()
+    path = Path(config.admission_config)
     if config.admission_config:
         try:
             settings = read_admission(read_config(path), path.parent)

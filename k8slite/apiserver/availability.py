@@ -75,7 +75,8 @@ class Availability:
         self._period = period
         self._outage_seconds = outage_seconds
         self._now = now
-        self._next, self._overdue = Alarm(), Alarm()
+        self._next = Alarm()
+        self._overdue = Alarm()
         self._usual_at = self._idle_at = inf  # of the next check, with and without requests
         self._left_out = False  # the check before the current one
         self._changed = trio.Event()

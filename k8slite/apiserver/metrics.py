@@ -68,7 +68,8 @@ class Metrics:
     """The counters of one server. `registry` is served at /metrics, `health` at /metrics/slis."""
 
     def __init__(self) -> None:
-        self.registry, self.health = metrics.Metrics(HELP), metrics.Metrics(HELP)
+        self.registry = metrics.Metrics(HELP)
+        self.health = metrics.Metrics(HELP)
         counter, histogram = self.registry.counter, self.registry.histogram
         self.at_work = {"mutating": 0, "readOnly": 0}
         self.deprecated: set[tuple[str, str, str, str]] = set()

@@ -88,7 +88,8 @@ class Pipeline:
         """Return the response to a request. Never raises because of what a client sent."""
         core = self._core
         audit, metrics = core.audit, core.metrics
-        started, request.received_at = trio.current_time(), core.now()
+        started = trio.current_time()
+        request.received_at = core.now()
         info = request_info(request)
         at_work = _AT_WORK.get(info.verb, "mutating")
         try:

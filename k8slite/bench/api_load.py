@@ -94,7 +94,8 @@ class Load:
 
     def write_at(self, rate: float, seconds: float) -> Results:
         """Like `write`, on a schedule. The name of each pod contains the time when it was due."""
-        began, count = time.monotonic(), max(round(rate * seconds), 1)
+        began = time.monotonic()
+        count = max(round(rate * seconds), 1)
 
         def following(_: Client, number: int) -> bytes | None:
             if number >= count:

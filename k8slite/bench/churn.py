@@ -109,9 +109,11 @@ def run_churn(
         peak = max(peak, _memory(kinds), key=lambda found: found["all"])
 
     report(f"running tests for {revisions:,} revisions")
-    first, began = revision(cluster.api), time.monotonic()
+    first = revision(cluster.api)
+    began = time.monotonic()
     tests = _churn(cluster.api, first + revisions, sample)
-    made, ended = revision(cluster.api) - first, time.monotonic()
+    made = revision(cluster.api) - first
+    ended = time.monotonic()
     report(f"waiting for {wait_seconds:.0f} s")
     while (left := ended + wait_seconds - time.monotonic()) > 0:
         time.sleep(min(left, SAMPLE_SECONDS))
@@ -131,7 +133,8 @@ def run_churn(
 
 def _churn(api: Api, until: int, sample: Callable[[], None]) -> int:
     """Run tests until the store has reached a revision. Returns their number."""
-    numbers, over = itertools.count(), threading.Event()
+    numbers = itertools.count()
+    over = threading.Event()
 
     def work() -> None:
         try:

@@ -79,7 +79,8 @@ class Client:
     def __init__(self, target: Target, context: ssl.SSLContext) -> None:
         self.sock = socket.create_connection((target.host, target.port))
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._incoming = ssl.MemoryBIO()
+        self._outgoing = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=target.host)
         while True:
             try:

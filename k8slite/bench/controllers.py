@@ -90,7 +90,8 @@ def settle(nodes: int, pods: int) -> dict[str, Any]:
 
 def scaled(cluster: Cluster, replicas: int, done: Callable[[Any], bool]) -> float:
     """Scale the Deployment. Returns the seconds until `done` accepts its status."""
-    path, began = f"{DEPLOYMENTS}/web", time.monotonic()
+    path = f"{DEPLOYMENTS}/web"
+    began = time.monotonic()
     patch = json.dumps({"spec": {"replicas": replicas}}).encode()
     wanted = cluster.api.one("PATCH", path, patch, MERGE)["metadata"]["generation"]
     while True:

@@ -48,7 +48,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the command. Returns the exit code."""
-    options, runs = {"nodes": arguments.nodes}, range(max(1, arguments.runs))
+    options = {"nodes": arguments.nodes}
+    runs = range(max(1, arguments.runs))
     first = _one_test(open_light(**options), 0.0)
     fresh = [_one_test(open_light(**options), 0.0) for _ in runs]
     with contextlib.closing(Spare()) as spare:
@@ -78,7 +79,8 @@ def _one_test(
         cluster.request("GET", "/api/v1/namespaces/default")
         ready = time.monotonic()
         cluster.wait_for(cluster.apply(POD)[0], "Ready")
-        running, cpu = time.monotonic(), _processor_ms(cluster)
+        running = time.monotonic()
+        cpu = _processor_ms(cluster)
         time.sleep(seconds)
         ending = time.monotonic()
     spans = {"ready": ready - began, "pod": running - ready, "end": time.monotonic() - ending}
@@ -86,7 +88,8 @@ def _one_test(
 
 
 def _advance(cluster: LightCluster, duration: str) -> dict[str, float]:
-    began, cpu = time.monotonic(), _processor_ms(cluster)
+    began = time.monotonic()
+    cpu = _processor_ms(cluster)
     cluster.advance(duration)
     return {"real": 1000 * (time.monotonic() - began), "cpu": _processor_ms(cluster) - cpu}
 

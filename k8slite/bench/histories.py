@@ -39,13 +39,16 @@ def register_history(
         if client in answers:
             yield answers.pop(client)
         elif client in invoked:
-            line, timed_out = invoked.pop(client), chance.random() < unknown
+            line = invoked.pop(client)
+            timed_out = chance.random() < unknown
             answer = line if timed_out and chance.random() < 0.5 else _apply(line, held)
             answers[client] = {**line, "type": "info"} if timed_out else answer
         elif operations:
             operations -= 1
-            f, key = chance.choice(("read", "write", "cas")), chance.randrange(keys)
-            old, new = chance.randrange(values), chance.randrange(values)
+            f = chance.choice(("read", "write", "cas"))
+            key = chance.randrange(keys)
+            old = chance.randrange(values)
+            new = chance.randrange(values)
             value = {"read": None, "write": new, "cas": [old, new]}[f]
             line = {"process": client, "type": "invoke", "f": f, "key": key, "value": value}
             invoked[client] = line

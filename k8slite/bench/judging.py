@@ -162,7 +162,8 @@ def _show(rows: list[dict[str, Any]], targets: str, output: str, *, held: bool) 
 
 
 def _report(journal: Path) -> dict[str, Any]:
-    result, page = _measure("report", str(journal)), journal.with_name("report.html")
+    result = _measure("report", str(journal))
+    page = journal.with_name("report.html")
     return {
         **result,
         "journal MB": round(journal.stat().st_size / 1e6),

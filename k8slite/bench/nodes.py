@@ -81,7 +81,8 @@ def run_nodes(nodes: int, pods: int, connections: int, store: str = "raftkv") ->
         if not running.wait(PATIENCE_SECONDS):
             raise BenchFailed(f"only {running.count} of {pods} pods run")
         seconds = time.monotonic() - began
-        memory, processor = made.memory(), made.processor_seconds()
+        memory = made.memory()
+        processor = made.processor_seconds()
     return {
         "nodes": nodes,
         "pods": pods,

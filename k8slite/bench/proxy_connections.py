@@ -60,7 +60,8 @@ def _serve(endpoints: int) -> None:
 
 def _ask(address: str, port: int, seconds: float) -> None:
     """Print how many connections were answered."""
-    count, end = 0, time.monotonic() + seconds
+    count = 0
+    end = time.monotonic() + seconds
     while time.monotonic() < end:
         with socket.create_connection((address, port), timeout=5) as connection:
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET)

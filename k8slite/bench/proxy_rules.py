@@ -81,14 +81,16 @@ def _writer(mode: str) -> Writer:
 async def _measure(arguments: argparse.Namespace) -> dict[str, Any]:
     rng = random.Random(arguments.seed)
     services, slices = make_objects(arguments.services, arguments.endpoints, rng)
-    builder, writer = TableBuilder("node-1"), _writer(arguments.mode)
+    builder = TableBuilder("node-1")
+    writer = _writer(arguments.mode)
     started = time.perf_counter()
     await writer.sync(builder.build(services, slices))
     first = time.perf_counter() - started
     changes = []
     for _ in range(arguments.changes):
         number = rng.randrange(arguments.services)
-        old, other = slices[number], _slice(number, 1, rng)
+        old = slices[number]
+        other = _slice(number, 1, rng)
         new = {**old, "endpoints": other["endpoints"] + old["endpoints"][1:]}
         slices[number] = new
         started = time.perf_counter()

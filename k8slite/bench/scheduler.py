@@ -148,14 +148,16 @@ def bind_pods(
     api = cluster.api
     api.many("/api/v1/nodes", [node_body(number) for number in range(nodes)], connections)
     _await_nodes(api)
-    seen, before = Arrivals(api, "spec.nodeName!=", pods), cluster.processor_seconds()
+    seen = Arrivals(api, "spec.nodeName!=", pods)
+    before = cluster.processor_seconds()
     began = time.monotonic()
     path = f"/api/v1/namespaces/{NAMESPACE}/pods"
     api.many(path, [_pod(number, shape) for number in range(pods)], connections)
     created = time.monotonic() - began
     if not seen.wait(PATIENCE_SECONDS):
         raise BenchFailed(f"only {seen.count} of {pods} pods got a node")
-    seconds, used = time.monotonic() - began, cluster.processor_seconds()
+    seconds = time.monotonic() - began
+    used = cluster.processor_seconds()
     return {
         "per_second": round(pods / seconds),
         "with_events_per_second": round(pods / (_await_events(api, pods) - began)),
@@ -171,12 +173,14 @@ def _await_events(api: Api, pods: int) -> float:
 
     Schedulers drop events if they have too many, so the wait also ends when no more arrive.
     """
-    count, grown_at = 0, time.monotonic()
+    count = 0
+    grown_at = time.monotonic()
     while count < pods and time.monotonic() < grown_at + EVENTS_QUIET_SECONDS:
         page = api.one("GET", f"/api/v1/namespaces/{NAMESPACE}/events?limit=1")
         now = len(page["items"]) + page["metadata"].get("remainingItemCount", 0)
         if now > count:
-            count, grown_at = now, time.monotonic()
+            count = now
+            grown_at = time.monotonic()
         time.sleep(0.1)
     return grown_at
 

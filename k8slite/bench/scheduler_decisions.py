@@ -60,7 +60,9 @@ def measure(nodes: int, pods: int, shape: str) -> dict[str, float]:
         pod = a_pod(number, shape)
         pod["metadata"]["uid"] = pod["metadata"]["name"]
         infos.append(pod_info(pod))
-    rng, start, times = random.Random(1), 0, []
+    rng = random.Random(1)
+    start = 0
+    times = []
     for info in infos:
         began = time.thread_time()
         decision = decide(info, snapshot, start, rng, profile)

@@ -90,7 +90,8 @@ async def open_kubernetes(
             command = [find_program(f"kube-{name}"), *flags, *listen]
             pids[name] = await stack.enter_async_context(_open_server(name, command, port, home))
 
-        target, urls = _credentials(home), [f"http://{each}" for each in stored.endpoints]
+        target = _credentials(home)
+        urls = [f"http://{each}" for each in stored.endpoints]
         await start(
             "apiserver",
             target.port,

@@ -117,7 +117,8 @@ def _compare(
 
 def show(results: dict[str, Any]) -> str:
     """Format the runs and their medians as a table for each control plane."""
-    ours, theirs = _table(results["runs"]), results.get("upstream")
+    ours = _table(results["runs"])
+    theirs = results.get("upstream")
     return f"k8slite\n{ours}\n{theirs['programs']}\n{_table(theirs['runs'])}" if theirs else ours
 
 
@@ -184,9 +185,11 @@ def run_startup(
 
 def idle_cost(pids: Collection[int], seconds: float) -> dict[str, float]:
     """The cores that these processes use in the next seconds, and their wake-ups in each."""
-    began, before = time.monotonic(), _threads(pids)
+    began = time.monotonic()
+    before = _threads(pids)
     time.sleep(seconds)
-    after, seconds = _threads(pids), time.monotonic() - began
+    after = _threads(pids)
+    seconds = time.monotonic() - began
     ran = wakeups = 0.0
     for thread, counts in after.items():
         earlier = before.get(thread, (0.0, 0))

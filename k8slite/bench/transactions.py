@@ -71,7 +71,8 @@ def append_history(
 
     The share `unknown` ends with `info`, and goes on in the database.
     """
-    database, asked = Database(isolation, lag, chance), _transactions(chance, keys)
+    database = Database(isolation, lag, chance)
+    asked = _transactions(chance, keys)
     running: list[tuple[Line | None, list[Any], Iterator[None]]] = []
     idle = list(range(clients))
     while transactions or running:
@@ -98,7 +99,9 @@ def append_history(
 
 def _transactions(chance: random.Random, keys: int) -> Iterator[list[Any]]:
     """Up to four operations each. A key is replaced when it is full, so that reads stay short."""
-    active, appended, fresh = list(range(keys)), [0] * keys, keys
+    active = list(range(keys))
+    appended = [0] * keys
+    fresh = keys
     while True:
         operations: list[Any] = []
         for slot in chance.choices(range(keys), k=chance.randint(1, 4)):

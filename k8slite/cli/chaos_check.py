@@ -125,7 +125,8 @@ def _checker(arguments: argparse.Namespace) -> HistoryChecker:
     from k8slite.grammar.fields import key_of, unknown
     from k8slite.lab.workloads.table import application_loads
 
-    word, loads = arguments.workload, application_loads()
+    word = arguments.workload
+    loads = application_loads()
     if word not in loads:
         raise UsageError(f"--workload: {unknown('workload', word, loads)}")
     fields = {key_of(each): each for each in loads[word].checker.options()}

@@ -89,7 +89,8 @@ def _add_fault(actions: Any, cls: type[Fault]) -> None:
     epilog = None if "target" not in attrs.fields_dict(cls) else TARGETS_HELP
     parser = _add(actions, cls.kind, words, _inject, aliases=cls.aliases, epilog=epilog)
     for option in options_of(cls):
-        dest, text = f"fault_{option.attribute}", _help_of(option, cls).replace("%", "%%")
+        dest = f"fault_{option.attribute}"
+        text = _help_of(option, cls).replace("%", "%%")
         if option.is_positional and option.type is TARGET:
             count = "*" if option.key == "peers" else None if option.required else "?"
             name = "PEER" if option.key == "peers" else "TARGET"
@@ -167,7 +168,8 @@ def _fail_if_unknown_target(arguments: argparse.Namespace, error: Invalid) -> No
 
 
 def _inject(arguments: argparse.Namespace) -> int:
-    fault, is_text = fault_of(arguments), arguments.output == "text"
+    fault = fault_of(arguments)
+    is_text = arguments.output == "text"
     if isinstance(fault, ScriptedFault):
         return _act(arguments, fault)
     with contextlib.closing(RemoteFaults(running(arguments.name).socket)) as faults:
@@ -185,7 +187,9 @@ def _inject(arguments: argparse.Namespace) -> int:
 
 def _follow(arguments: argparse.Namespace, injection: Injection) -> dict[str, Any]:
     """Wait for a fault's effects, print them, and return them as additional output fields."""
-    fault, is_text, later = injection.fault, arguments.output == "text", dict[str, Any]()
+    fault = injection.fault
+    is_text = arguments.output == "text"
+    later = dict[str, Any]()
     waits = not (getattr(arguments, "no_wait", False) or injection.is_armed)
     is_momentary = waits and injection.seconds == 0 and fault.effect != Killed()
     try:

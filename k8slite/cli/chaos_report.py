@@ -85,7 +85,9 @@ def _run(arguments: argparse.Namespace) -> int:
     except OSError as error:
         raise UsageError(error_message(error)) from None
     _progress(large, f"judging {sum(map(len, journal.ops.values())):,} operations")
-    verdict, page, problem = judge(journal, own), None, ""
+    verdict = judge(journal, own)
+    page = None
+    problem = ""
     _progress(large, "drawing")
     try:
         page = write_results(journal, verdict, arguments.report or path.parent).absolute()

@@ -214,7 +214,8 @@ def _run_shard(arguments: argparse.Namespace) -> int:
         raise UsageError("--shard needs --seeds, --report and one scenario, and no --vary")
     if seeds.stop - seeds.start < shard[1]:
         raise UsageError(f"--seeds has too few seeds for {shard[1]} shards")
-    settings, as_json = dict(arguments.set or ()), arguments.output == "json"
+    settings = dict(arguments.set or ())
+    as_json = arguments.output == "json"
     try:
         return run_shard(file, settings, seeds, shard, arguments.report, as_json).exit_code
     except BadFile as error:

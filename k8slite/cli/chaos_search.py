@@ -188,7 +188,8 @@ def _run(arguments: argparse.Namespace) -> int:
     from k8slite.lab.search.run import plan_search
     from k8slite.lab.search.terminal import TerminalProgress, summary
 
-    progress, code = TerminalProgress(), None
+    progress = TerminalProgress()
+    code = None
     try:
         search = plan_search(
             arguments.file,
@@ -222,7 +223,8 @@ def _run(arguments: argparse.Namespace) -> int:
         raise UsageError(f"{arguments.file}: {error}") from None
     except KeyboardInterrupt:
         code = INTERRUPTED
-    result, page = search.result, (search.directory / "report.html").absolute()
+    result = search.result
+    page = (search.directory / "report.html").absolute()
     progress.say("")
     if arguments.output == "json":
         print_json({**result.to_json(), "report": str(page)})

@@ -171,7 +171,8 @@ def _run(arguments: argparse.Namespace) -> int:
     from k8slite.lab.workloads.table import LOAD
     from raftkv.base.own_files import ForeignFile
 
-    load, nodes = _load(arguments), arguments.nodes or max(4, arguments.zones or 0)
+    load = _load(arguments)
+    nodes = arguments.nodes or max(4, arguments.zones or 0)
     passwords = Passwords(load, *arguments.setup or ())
     try:
         namespace, name, _ = LOAD.read({"http": load}).address
@@ -207,7 +208,8 @@ def _run(arguments: argparse.Namespace) -> int:
     except BrokenPipeError:
         raise
     except Exception as error:
-        problem, code = passwords.hide(problem_of(error)), Result.ERROR.exit_code
+        problem = passwords.hide(problem_of(error))
+        code = Result.ERROR.exit_code
     print(f"error: {problem}", file=sys.stderr)
     if suite.as_json:
         print_json(

@@ -75,7 +75,8 @@ def _cell(result: Result) -> str:
 
 
 def _json(result: Result) -> dict[str, Any]:
-    seconds, violations = result.gap_seconds, list(result.violations)
+    seconds = result.gap_seconds
+    violations = list(result.violations)
     return {**result.case._asdict(), "gap_seconds": seconds, "violations": violations}
 
 

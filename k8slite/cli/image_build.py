@@ -164,7 +164,8 @@ def _build(arguments: argparse.Namespace, recipe: Recipe) -> int:
         sys.stderr.write(f"note: {sentence}\n")
 
     with _explained(arguments.image):
-        store, cache = open_store(arguments), user_cache()
+        store = open_store(arguments)
+        cache = user_cache()
         builds = cache.builds if cache else None
         image = build(store, arguments.image, recipe, report, cache=builds, note=note)
         if cache:

@@ -121,7 +121,8 @@ def _list(arguments: argparse.Namespace) -> int:
 def _remove(arguments: argparse.Namespace) -> int:
     from k8slite.kubelet.images.uses import Uses
 
-    store, text = open_store(arguments), arguments.image
+    store = open_store(arguments)
+    text = arguments.image
     used = Uses(store.directory / "used", "").in_use()
     for image in store.images():
         is_last_name = len(image.names) < 2 or text in (image.id, image.id.removeprefix("sha256:"))

@@ -91,7 +91,9 @@ def add_commands(commands: Any) -> None:
 def _up(arguments: argparse.Namespace) -> int:
     from k8slite.cluster.launcher import start as starting
 
-    started, attached, config = time.monotonic(), not arguments.detach, None
+    started = time.monotonic()
+    attached = not arguments.detach
+    config = None
     flags = dict(vars(arguments))
     if arguments.config is not None:
         arguments, config = _with_file(arguments)
@@ -148,7 +150,9 @@ def _up_again(
     from k8slite.cluster.changes.configuring import with_ports_of
 
     spec, place = layout.read()
-    is_running, name, attached = layout.is_running(), arguments.name, not arguments.detach
+    is_running = layout.is_running()
+    name = arguments.name
+    attached = not arguments.detach
     now = spec if is_running else _moved(arguments, spec)
     if has_file:
         from k8slite.cli import reconfigure
@@ -236,7 +240,8 @@ def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) 
     """Refuse flags that would change an existing cluster. Raises CommandFailed."""
     stored = {"runtime": spec.runtime_flag, "store": spec.kept_in, "port": place.port}
     for option, given in given_options(arguments).items():
-        flag, is_now = flag_of(option), stored.get(option, getattr(spec, option))
+        flag = flag_of(option)
+        is_now = stored.get(option, getattr(spec, option))
         if given != is_now and option not in CHANGEABLE and (option, given) not in LEFT_OPEN:
             has = f"with {flag} {is_now}" if not isinstance(is_now, bool) else f"without {flag}"
             raise CommandFailed(

@@ -123,7 +123,8 @@ class Endpoints:
             for server in list(self._servers.values()):
                 since = trio.current_time() - stretched(period)
                 if server.is_awaited() and server.heard_at() <= since:
-                    changed, pinged = await self._check(server, period, headers), True
+                    changed = await self._check(server, period, headers)
+                    pinged = True
                     if changed:
                         if trio.current_time() < calm_at:
                             period = min(2 * period, SLOWDOWN_MAX * usual)

@@ -43,7 +43,8 @@ class Execution:
         query |= dict.fromkeys(("stdin", "stdout", "stderr"), "true")
         target = f"{PODS.path(namespace, pod)}/exec?{urlencode(query, doseq=True)}"
         connection, headers = await client.dial()
-        started, extra = cls(connection), [(k.encode(), v.encode()) for k, v in headers]
+        started = cls(connection)
+        extra = [(k.encode(), v.encode()) for k, v in headers]
         try:
             host = str(connection.address)
             await started._send(events.Request(host, target, [], extra, [PROTOCOL]))

@@ -40,7 +40,8 @@ def inodes_in(directory: Path) -> dict[str, Inode]:
     found = {}
     for top, directories, files in os.walk(directory):
         for path in (os.path.join(top, name) for name in (*directories, *files)):
-            status, generation = os.lstat(path), b""
+            status = os.lstat(path)
+            generation = b""
             if stat.S_ISREG(status.st_mode):
                 with open(path, "rb") as file:
                     generation = fcntl.ioctl(file, FS_IOC_GETVERSION, bytes(8))
@@ -99,7 +100,9 @@ def keep_part(
     directory: Path, saved: Saved, share: float, seed: str, flushed: Collection[Inode]
 ) -> int:
     """Restore a fraction of the directory's lost data, and return the bytes restored."""
-    former, present, kept = saved.inodes, inodes_in(directory), 0
+    former = saved.inodes
+    present = inodes_in(directory)
+    kept = 0
     # ext4 commits changes of names in their order, which is not known here. So new names are kept
     # all together, and only if they were the only such changes.
     new = {path: inode for path, inode in former.items() if path not in present}

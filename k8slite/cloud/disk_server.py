@@ -45,11 +45,9 @@ PR_SET_IO_FLUSHER, PUNCH_HOLE = 57, 3
 # From linux/fuse.h.
 GETATTR, OPEN, READ, WRITE, STATFS, FSYNC, INIT, FALLOCATE = 3, 14, 15, 16, 17, 20, 26, 43
 UNANSWERED = (2, 36, 42)  # FORGET, INTERRUPT, BATCH_FORGET
-REQUEST, REPLY, TRANSFER = (
-    struct.Struct("=IIQ24x"),
-    struct.Struct("=IiQ"),
-    struct.Struct("=8xQI20x"),
-)
+REQUEST = struct.Struct("=IIQ24x")
+REPLY = struct.Struct("=IiQ")
+TRANSFER = struct.Struct("=8xQI20x")
 BIG_WRITES, MAX_PAGES, DIRECT_IO = 1 << 5, 1 << 22, 1
 PAGE_BYTES, WRITE_BYTES_MAX = 4096, 1 << 20
 FOREVER = 1 << 31
@@ -83,14 +81,16 @@ class Image:
         """A byte for each page, so that one that is written again and again is saved once."""
 
     def write(self, data: bytes | memoryview, offset: int) -> int:
-        first, end = offset // PAGE_BYTES, -(-(offset + len(data)) // PAGE_BYTES)
+        first = offset // PAGE_BYTES
+        end = -(-(offset + len(data)) // PAGE_BYTES)
         if self._is_saved.find(b"\0", first, end) >= 0:
             self._save(first * PAGE_BYTES, (end - first) * PAGE_BYTES)
             self._is_saved[first:end] = b"\1" * (end - first)
         return os.pwrite(self.file, data, offset)
 
     def _save(self, offset: int, size: int) -> None:
-        former, place = os.pread(self.file, size, offset), None
+        former = os.pread(self.file, size, offset)
+        place = None
         if former != bytes(size):
             place = self._undo_bytes
             if os.pwrite(self._undo, former, place) < size:
@@ -171,7 +171,8 @@ class Server:
         if operation in UNANSWERED:
             return
         try:
-            code, body = 0, self._answer(operation, request[REQUEST.size :])
+            code = 0
+            body = self._answer(operation, request[REQUEST.size :])
         except OSError as error:
             code, body = error.errno or errno.EIO, b""
         os.writev(self._fuse, [REPLY.pack(REPLY.size + len(body), -code, unique), body])
@@ -199,7 +200,8 @@ class Server:
             pages, flags = WRITE_BYTES_MAX // PAGE_BYTES, BIG_WRITES | MAX_PAGES
             return struct.pack("=4I4xI4xH34x", 7, 28, 0, flags, WRITE_BYTES_MAX, pages)
         if operation == GETATTR:
-            size, mode = os.fstat(self._image.file).st_size, stat.S_IFREG | 0o600
+            size = os.fstat(self._image.file).st_size
+            mode = stat.S_IFREG | 0o600
             return struct.pack("=Q8xQQ44xII20x", FOREVER, 1, size, mode, 1)
         if operation == OPEN:
             return struct.pack("=QI4x", 0, DIRECT_IO)
@@ -226,7 +228,8 @@ class Server:
         delayed.
         """
         is_second, self._has_committed = self._has_committed, False
-        began, (hangs, delay) = time.monotonic(), self._settings()
+        began = time.monotonic()
+        hangs, delay = self._settings()
         if hangs or (delay and not is_second):
             delayed, held = COUNTERS.unpack(os.pread(self._control, COUNTERS.size, SETTINGS.size))
             counters = COUNTERS.pack(delayed + bool(delay and not is_second), held + hangs)

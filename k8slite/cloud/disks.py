@@ -139,7 +139,8 @@ class Disk:
             return
         self._control(FAULTS, SETTINGS.pack(False, False, hangs, delay)[FAULTS:])
         with _opened(self.directory) as held:  # so that the device stays this one
-            device, image = os.fstat(held).st_dev, self._file("image")
+            device = os.fstat(held).st_dev
+            image = self._file("image")
             if os.major(device) == LOOP_MAJOR and device != image.stat().st_dev:
                 name = Path(f"/sys/dev/block/{LOOP_MAJOR}:{os.minor(device)}").resolve().name
                 # Unlike a large file, this is invisible, and deleting files makes no room.
@@ -286,7 +287,8 @@ class Disk:
             served = opened(_serve(stored, control, undo.fileno()))
             os.fstat(served)  # older kernels do not ask FUSE for the size, and would take it for 0
             device = f"/proc/self/fd/{opened(_open_loop(served))}"
-            source, target = os.fsencode(os.readlink(device)), os.fsencode(place)
+            source = os.fsencode(os.readlink(device))
+            target = os.fsencode(place)
             checked(libc.mount(source, target, b"ext4", 0, MOUNT_OPTIONS), f"mount {place}")
 
 
@@ -349,7 +351,8 @@ def _renew(directory: Path) -> None:
     """Replace an empty directory by one like it. That ends the mounts on it in all other mount
     namespaces, such as those of unrelated containers, which would keep the loop device.
     """
-    old, fresh = directory.stat(), directory.with_name(f".{directory.name}.new")
+    old = directory.stat()
+    fresh = directory.with_name(f".{directory.name}.new")
     fresh.mkdir(exist_ok=True)
     os.chown(fresh, old.st_uid, old.st_gid)
     fresh.chmod(old.st_mode)

@@ -74,7 +74,8 @@ class LocalBalancers:
         return placed
 
     def _kept(self, service: Obj) -> str:
-        shown, asked = addresses_of(service), _asked(service)
+        shown = addresses_of(service)
+        asked = _asked(service)
         if asked:
             return asked if asked in shown and self._has(asked) else ""
         return next((ip for ip in shown if self._has(ip)), "")

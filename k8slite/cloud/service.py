@@ -77,7 +77,8 @@ def planned(service: Obj, address: str | None) -> tuple[Obj | None, Obj | None]:
     foreign = service["spec"].get("type") == "LoadBalancer" and service["spec"].get(
         "loadBalancerClass"
     )
-    shown, wanted = addresses_of(service), [address] if address else []
+    shown = addresses_of(service)
+    wanted = [address] if address else []
     if foreign or shown == wanted:
         return marked, None
     balancer = {"ingress": [{"ip": address, "ipMode": "VIP"}]} if address else {}

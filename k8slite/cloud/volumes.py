@@ -32,7 +32,8 @@ class LocalVolumes:
         return {"hostPath": {"path": str(self.directory / name), "type": "DirectoryOrCreate"}}
 
     async def create(self, name: str, copy_of: str = "") -> None:
-        path, draft = self._path(name), self._hidden(name)
+        path = self._path(name)
+        draft = self._hidden(name)
         if await path.exists():
             return
         try:

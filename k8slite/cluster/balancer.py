@@ -88,7 +88,8 @@ async def balance(
 
     While all is well, it asks them only when they wake for their own checks of the store.
     """
-    rotation, is_well = Rotation(timings.withdrawal), False
+    rotation = Rotation(timings.withdrawal)
+    is_well = False
     while True:
         if is_well and not is_starved():
             await trio.sleep(until_beat(now(), 2 * timings.store_check))

@@ -127,7 +127,8 @@ def recording(layout: Layout, spec: ClusterSpec, component: Component) -> Iterat
     yield
     if not options:
         return
-    after, path = _readable(spec, options), layout.config_in_use(component.name)
+    after = _readable(spec, options)
+    path = layout.config_in_use(component.name)
     files = {o: attrs.asdict(file) for o, file in before.items() if after.get(o) == file}
     try:
         write_file(

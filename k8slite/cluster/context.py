@@ -139,7 +139,8 @@ class Context:
 
     def admin_client(self) -> ClientConfig:
         """The client configuration that reaches a working API server soonest during a fault."""
-        config, is_shared = self.client("admin"), self.timings.protections.shared_endpoint
+        config = self.client("admin")
+        is_shared = self.timings.protections.shared_endpoint
         return attrs.evolve(config, endpoints=(self.place.api,)) if is_shared else config
 
 

@@ -51,7 +51,8 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
     record = members.load(context.layout, spec)
     if record.forcing:
         raise ValueError(FORCE_INTERRUPTED)
-    id_, numbers = record.id_of(number), range(1, spec.raft_members + 1)
+    id_ = record.id_of(number)
+    numbers = range(1, spec.raft_members + 1)
     tls = context.tls("store-ca", context.component.name)
     config = ServerConfig(
         id=id_,
@@ -99,7 +100,8 @@ def apiserver_config(context: Context) -> ApiserverConfig:
     store: StoreConfig | EtcdConfig = StoreConfig()
     compact_seconds = COMPACT_SECONDS
     if spec.store == "etcd":
-        store, compact_seconds = etcd_config(spec), compaction_seconds(spec)
+        store = etcd_config(spec)
+        compact_seconds = compaction_seconds(spec)
     elif spec.store == "raftkv":
         store = StoreConfig(tuple(place.raft_clients()), context.tls("store-ca", "store-client"))
     tls = context.tls("ca", "apiserver", require_client=False).server
@@ -228,7 +230,8 @@ async def open_scheduler(context: Context) -> AsyncIterator[Running]:
 
 @asynccontextmanager
 async def open_controller_manager(context: Context) -> AsyncIterator[Running]:
-    component, selection = context.component, context.spec.controllers.split(",")
+    component = context.component
+    selection = context.spec.controllers.split(",")
     async with open_controllers(context, component.role, selection, component.program) as running:
         yield running
 

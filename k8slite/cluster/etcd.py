@@ -56,7 +56,8 @@ def claim_objects(spec: ClusterSpec, layout: Layout) -> None:
     from k8slite.apiserver.store.etcd.ownership import claim
 
     claimed = layout.data("etcd")
-    owner, is_new = _owner(spec, layout), not claimed.exists()
+    owner = _owner(spec, layout)
+    is_new = not claimed.exists()
     trio.run(claim, etcd_config(spec), OsHost("etcd"), owner, is_new)
     claimed.touch()
 

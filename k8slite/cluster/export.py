@@ -123,7 +123,8 @@ def _of_unlisted_export(directory: Path) -> Iterator[str]:
         return
     first_and_last = (directory / SUMMARY, directory / LISTING)
     times = [path.stat().st_mtime for path in first_and_last if path.is_file()]
-    earliest, latest = min(times) - COPY_SECONDS, max(times) + COPY_SECONDS
+    earliest = min(times) - COPY_SECONDS
+    latest = max(times) + COPY_SECONDS
     for path in (*directory.glob("*"), *directory.glob("objects/*"), *directory.glob("logs/*")):
         name = path.relative_to(directory).as_posix()
         beginning = next((b for n, b in BEGINNINGS.items() if re.fullmatch(n, name)), None)

@@ -71,7 +71,8 @@ def from_json(kind: type[T], data: Any, where: str = "") -> T:
 
 
 def _read(kind: Any, data: Any, where: str) -> Any:
-    origin, arguments = get_origin(kind), get_args(kind)
+    origin = get_origin(kind)
+    arguments = get_args(kind)
     if data is None and float in (kind, *arguments) and origin in (None, types.UnionType):
         return math.inf
     if origin is types.UnionType:  # only `X | None`

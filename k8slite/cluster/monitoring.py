@@ -34,7 +34,8 @@ def scrape_address(context: Context) -> Address:
 def prepare_listening(context: Context) -> None:
     """Tell the component's network which namespace has its scrape address."""
     if context.spec.has_plane_addresses and context.spec.bridged:
-        net, cluster = context.host.net, context.layout.network(context.spec.name)
+        net = context.host.net
+        cluster = context.layout.network(context.spec.name)
         assert isinstance(net, InheritingNet), "every component has one"
         net.listen_inside[scrape_address(context)] = path_of(
             namespace_name(cluster, CONTROL_PLANES)

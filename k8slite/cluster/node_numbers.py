@@ -84,7 +84,9 @@ def without_twins(
     Up to format 2, inserting a node into a description could store that. The first of the two has
     the Node and stays. It gets the settings of the second, which the description meant for it.
     """
-    repaired, first, twins = list(settings), dict[str, int](), set()
+    repaired = list(settings)
+    first = dict[str, int]()
+    twins = set()
     for number, node in enumerate(settings, 1):
         if node.name and (original := first.setdefault(node.name, number)) != number:
             repaired[original - 1], repaired[number - 1] = node, type(node)()

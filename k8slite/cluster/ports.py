@@ -95,7 +95,8 @@ def parse_port(text: str) -> Port:
     if max(hosts[-1], targets[-1]) > PORT_MAX or not targets[0] or 0 in hosts[:-1]:
         raise ValueError(f"{text!r}: ports are from 1 to {PORT_MAX}")
     given = (match["address"] or LOOPBACK).strip("[]").replace("localhost", LOOPBACK)
-    address, service = str(ipaddress.ip_address(given)), match["api"] or match["service"] or ""
+    address = str(ipaddress.ip_address(given))
+    service = match["api"] or match["service"] or ""
     return Port(hosts[0], targets[0], address, protocol, service, len(hosts))
 
 

@@ -126,7 +126,8 @@ def _caption(result: dict[str, Any]) -> str:
 
 def _without_targets(output: Sequence[str]) -> list[str]:
     """The measurements alone. The columns of targets are aligned to the right."""
-    lines, columns = [], list[re.Match[str]]()
+    lines = []
+    columns = list[re.Match[str]]()
     for line in (each for each in output if not TARGET_LINE.search(each)):
         columns = columns or list(TARGET_COLUMN.finditer(line))
         cut = {at for column in columns for at in range(*column.span())}

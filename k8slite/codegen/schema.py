@@ -146,7 +146,8 @@ def form_of(schema: dict[str, Any], definitions: dict[str, Any], todo: list[str]
 
 
 def generate() -> dict[str, Any]:
-    definitions, messages = read_definitions(), read_messages()
+    definitions = read_definitions()
+    messages = read_messages()
     by_short = {short_name(n): n for n in definitions}
     by_kind = {
         (k["group"], k["version"], k["kind"]): name
@@ -173,7 +174,8 @@ def generate() -> dict[str, Any]:
 def type_entry(
     name: str, definitions: dict[str, Any], messages: dict[str, Any], todo: list[str]
 ) -> dict[str, Any]:
-    schema, short = definitions[name], short_name(name)
+    schema = definitions[name]
+    short = short_name(name)
     properties = schema.get("properties", {})
     numbers = field_numbers(messages, message_name(name), set(properties))
     required = schema.get("required") or []

@@ -48,7 +48,8 @@ class Expectations:
         is forgotten here, so `observed` must come from the cache.
         """
         objects = {uid(obj): obj for obj in observed}
-        created, deleted = self._created.get(key, {}), self._deleted.get(key, {})
+        created = self._created.get(key, {})
+        deleted = self._deleted.get(key, {})
         for object_uid, obj in [*created.items()]:
             if object_uid in objects or seen(resource_version(obj)):
                 del created[object_uid]

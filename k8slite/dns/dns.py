@@ -87,7 +87,8 @@ async def open_dns(
     """
     datagrams, connections = bind(config.listen.host, config.listen.port)
     zone = Zone(config.domain, config.cluster_ip, config.host_address)
-    services, slices = informers.of(SERVICES), informers.of(ENDPOINT_SLICES)
+    services = informers.of(SERVICES)
+    slices = informers.of(ENDPOINT_SLICES)
     namespaces = informers.of(NAMESPACES)
     services.add_handler(zone.service_changed)
     slices.add_handler(zone.slice_changed)

@@ -97,7 +97,8 @@ class Forwarder:
         failure: bytes | None = None
         for _ in range(ROUNDS):
             for server in self.servers:
-                upstream, asked_at = str(Address(server, self._port)), trio.current_time()
+                upstream = str(Address(server, self._port))
+                asked_at = trio.current_time()
                 try:
                     with trio.move_on_after(TRY_SECONDS):
                         answer = await self._ask(server, query, tcp=tcp)

@@ -188,7 +188,8 @@ def _parse(
     data: bytes, sock: trio.socket.SocketType
 ) -> tuple[packets.Question | bytes | None, Query]:
     """Parse a packet that arrived on a socket, and describe it for the metrics."""
-    now, udp = trio.current_time(), sock.type == socket.SOCK_DGRAM
+    now = trio.current_time()
+    udp = sock.type == socket.SOCK_DGRAM
     question = packets.parse(data, udp=udp)
     kind = question.type if isinstance(question, packets.Question) else ""
     return question, Query(now, "udp" if udp else "tcp", sock.family == socket.AF_INET6, kind)

@@ -53,7 +53,8 @@ class PodsByNode:
         return PodsOfNode(self._informer, node, self._handlers.setdefault(node, []))
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
-        before, after = _node_of(old), _node_of(new)
+        before = _node_of(old)
+        after = _node_of(new)
         for node in {before, after} - {""}:
             for handler in self._handlers.get(node, ()):
                 handler(old if before == node else None, new if after == node else None)
@@ -141,7 +142,8 @@ async def open_fleet(
             )
             nursery.start_soon(statuses.run)
             recorder = _Silent(api, host, "kubelet")
-            fleet, metrics = Fleet(), KubeletMetrics()
+            fleet = Fleet()
+            metrics = KubeletMetrics()
             limit = trio.CapacityLimiter(STARTING_MAX)
             async with trio.open_nursery() as starting:
                 for config in map(adapt, numbers, node_configs(template, numbers, labels)):

@@ -123,7 +123,8 @@ class Kubelet:
 
         They start again whatever their restart policy. Raises RuntimeFailure.
         """
-        context, worker = self._context, self._workers.get(uid)
+        context = self._context
+        worker = self._workers.get(uid)
         if worker is None:
             return []
         running = Observed((), tuple(await context.runtime.list_containers(uid))).running()

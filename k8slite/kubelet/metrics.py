@@ -47,7 +47,8 @@ class KubeletMetrics:
     """The kubelet's metrics: `registry` is served at /metrics, `probes` at /metrics/probes."""
 
     def __init__(self) -> None:
-        self.registry, self.probes = Metrics(HELP), Metrics(HELP)
+        self.registry = Metrics(HELP)
+        self.probes = Metrics(HELP)
         export_build_info(self.registry)
         counter, histogram = self.registry.counter, self.registry.histogram
         kind, operation = ("container_type",), ("operation_type",)

@@ -40,7 +40,8 @@ def describe(error: Exception) -> str:
     """
     if isinstance(error, ExceptionGroup):
         return _printable("; ".join(dict.fromkeys(describe(each) for each in error.exceptions)))
-    text, kind = str(error), type(error).__name__
+    text = str(error)
+    kind = type(error).__name__
     if isinstance(error, EXPECTED):
         return _printable(text or kind)
     report(error, "the work on a pod")

@@ -27,7 +27,8 @@ class JointRestarts:
         """The IDs of the containers whose exits caused a restart."""
         stored = None if file is None else read_json(file)
         if stored is not None:
-            self._since, self._reasons = stored["since"], set(stored["reasons"])
+            self._since = stored["since"]
+            self._reasons = set(stored["reasons"])
 
     def since(self, pod: Obj, observed: Observed, now: float) -> float:
         """Return the time of the last whole-pod restart, or 0.0 if there was none.

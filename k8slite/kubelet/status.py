@@ -201,7 +201,8 @@ def _resources_of_all(spec: Obj) -> Obj:
 
     There are limits if all containers have one, or the pod itself.
     """
-    requests, limits = pod_total(spec, "requests"), pod_total(spec, "limits")
+    requests = pod_total(spec, "requests")
+    limits = pod_total(spec, "limits")
     own = (spec.get("resources") or {}).get("limits") or {}
     all_limits = [(c.get("resources") or {}).get("limits") or {} for c in spec["containers"]]
     kept = {k: v for k, v in limits.items() if k in own or all(k in each for each in all_limits)}

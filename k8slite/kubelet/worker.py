@@ -330,7 +330,8 @@ class PodWorker:
         has_new_image = any(
             is_outdated(find_container(self.pod, old.name) or {}, old) for old in self._replacing
         )
-        began, self._acting = trio.current_time(), True
+        began = trio.current_time()
+        self._acting = True
         for action in actions:
             await self._execute(action, observed)
         if actions:

@@ -131,7 +131,8 @@ class AddressPool:
 
     def load_json(self, stored: dict[str, object]) -> None:
         """Load what `to_json` returned. Ignored if it belongs to another range."""
-        addresses, last = stored.get("addresses"), stored.get("last")
+        addresses = stored.get("addresses")
+        last = stored.get("last")
         if stored.get("network") == str(self.network) and isinstance(addresses, dict):
             self._addresses = {str(pod): str(address) for pod, address in addresses.items()}
             self._last = last if isinstance(last, int) else 1

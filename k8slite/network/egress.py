@@ -95,7 +95,8 @@ def open_egress(namespace: str, inner: Sequence[str], outside: NetnsThread | Non
 
 def close_egress(namespace: str) -> None:
     """End the process that `open_egress` started for the namespace, if there is one."""
-    first, last = f"{PROGRAM}\0".encode(), f"\0{namespace}\0{LINK}\0".encode()
+    first = f"{PROGRAM}\0".encode()
+    last = f"\0{namespace}\0{LINK}\0".encode()
     for pid in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):  # it has ended
             command = Path("/proc", pid, "cmdline").read_bytes()

@@ -67,7 +67,8 @@ def _dump() -> Iterator[bytes]:
         header = HEADER.pack(HEADER.size + ROUTE.size, RTM_GETROUTE, DUMP_REQUEST, 1, 0)
         kernel.send(header + ROUTE.pack(socket.AF_INET, 0))
         while True:
-            data, at = kernel.recv(1 << 16), 0
+            data = kernel.recv(1 << 16)
+            at = 0
             while at < len(data):
                 length, kind, *_ = HEADER.unpack_from(data, at)
                 body = data[at + HEADER.size : at + length]

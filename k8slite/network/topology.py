@@ -235,7 +235,8 @@ def _add_second_family(
 ) -> NodeNetwork:
     """Add IPv6 to a node. The host's interface gets its address with the first node."""
     subnet = switch.second_subnet
-    address, host_address = str(subnet[FIRST_NODE_ADDRESS + node.index]), str(subnet[1])
+    address = str(subnet[FIRST_NODE_ADDRESS + node.index])
+    host_address = str(subnet[1])
     with Rtnl() as host:
         host.add_address(switch.interface, f"{host_address}/{subnet.prefixlen}")
     namespaces.set_sysctls(node.netns, SIX_SYSCTLS)

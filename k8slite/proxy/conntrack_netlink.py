@@ -53,7 +53,8 @@ async def datagram_flows(
 
     Kernels before 5.8 ignore the port and return all flows.
     """
-    ends, by = _attribute(NUMBER, bytes([socket.IPPROTO_UDP])), BY_NUMBER
+    ends = _attribute(NUMBER, bytes([socket.IPPROTO_UDP]))
+    by = BY_NUMBER
     if port:
         ends, by = ends + _attribute(TARGET_PORT, pack(">H", port)), BY_NUMBER | BY_TARGET_PORT
     wanted = _attribute(ORIGINAL | NESTED, _attribute(PROTOCOL | NESTED, ends))

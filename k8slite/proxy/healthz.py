@@ -34,7 +34,8 @@ TEXT: Final = "text/plain; charset=utf-8"
 
 def is_staying(node: Obj | None) -> bool:
     """Return whether load balancers should send new connections to the node. Pure."""
-    metadata, spec = (node or {}).get("metadata") or {}, (node or {}).get("spec") or {}
+    metadata = (node or {}).get("metadata") or {}
+    spec = (node or {}).get("spec") or {}
     taints = [taint["key"] for taint in spec.get("taints") or ()]
     return not metadata.get("deletionTimestamp") and LEAVING_TAINT not in taints
 
@@ -88,7 +89,8 @@ class OwnHealth:
     def _health_response(self, path: str) -> Answer:
         if path not in ("/healthz", "/livez"):
             return respond(404, b"404 page not found\n", TEXT)
-        now, stays = self._host.now(), is_staying(self._node())
+        now = self._host.now()
+        stays = is_staying(self._node())
         times = [str(datetime.fromtimestamp(each, UTC)) for each in (self._written_at, now)]
         response = {"lastUpdated": times[0], "currentTime": times[1], "nodeEligible": stays}
         is_well = now - self._written_at < LATE_SECONDS and (stays or path == "/livez")

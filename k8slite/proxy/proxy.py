@@ -184,7 +184,8 @@ async def open_proxy_over(
     unknown and zone hints are ignored.
     """
     async with open_background() as nursery:
-        services, slices = informers.of(SERVICES), informers.of(ENDPOINT_SLICES)
+        services = informers.of(SERVICES)
+        slices = informers.of(ENDPOINT_SLICES)
         proxy = Proxy(config, services, slices, writer, followers, node)
         nursery.start_soon(proxy.run, name="proxy")
         yield proxy

@@ -247,7 +247,8 @@ class TableBuilder:
         return table
 
     def _fits(self, service: Obj, slices: list[Obj]) -> bool:
-        spec, name = service["spec"], _name(service)
+        spec = service["spec"]
+        name = _name(service)
         endpoints = (endpoint for each in slices for endpoint in each.get("endpoints") or ())
         per_port = sum(len(each.get("addresses") or ()) for each in endpoints)
         per_port += len(spec.get("externalIPs") or ())

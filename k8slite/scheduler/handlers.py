@@ -59,7 +59,8 @@ class Watchers:
 
     async def watch(self, informers: SharedInformers) -> None:
         """Fill the snapshot before the first decision; pods come last."""
-        nodes, pods = informers.of(NODES), informers.of(PODS)
+        nodes = informers.of(NODES)
+        pods = informers.of(PODS)
         kinds: list[tuple[Kind, Handler]] = [
             (NAMESPACES, self._on_space),
             (SERVICES, self._on_service),

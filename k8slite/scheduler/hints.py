@@ -102,7 +102,8 @@ def node_change(old: Obj | None, new: Obj | None) -> Change | None:
         action |= Action.ALLOCATABLE
     if old["metadata"].get("labels") != new["metadata"].get("labels"):
         action |= Action.LABELS
-    before, after = old.get("spec") or {}, new.get("spec") or {}
+    before = old.get("spec") or {}
+    after = new.get("spec") or {}
     same_taints = (before.get("taints") or []) == (after.get("taints") or [])
     if not same_taints or before.get("unschedulable") != after.get("unschedulable"):
         action |= Action.TAINTS

@@ -108,8 +108,10 @@ def make_profile(
     binds = those("bind", Bind)
     if not binds:
         raise ValueError(f"profile {scheduler_name!r}: at least one bind plugin is needed")
-    preparing, filtering = those("preFilter", PreFilter), those("filter", Filter)
-    scoring, pre_scoring = those("score", Score), those("preScore", PreScore)
+    preparing = those("preFilter", PreFilter)
+    filtering = those("filter", Filter)
+    scoring = those("score", Score)
+    pre_scoring = those("preScore", PreScore)
     all_plugins = {plugin.name: plugin for plugins in at.values() for plugin in plugins}
     return Profile(
         scheduler_name=scheduler_name,

@@ -27,7 +27,8 @@ class _Recorder(logging.Handler):
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
-    logger, recorder = logging.getLogger(LOGGER), _Recorder(item)
+    logger = logging.getLogger(LOGGER)
+    recorder = _Recorder(item)
     logger.setLevel(logging.WARNING)  # whatever --log-level says
     logger.addHandler(recorder)
     try:

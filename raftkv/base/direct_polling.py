@@ -100,7 +100,8 @@ def direct_polling() -> Iterator[None]:
 @contextlib.contextmanager
 def delegated(fd: int, read: Callable[[], None]) -> Iterator[None]:
     """Let a polling task call `read` in place of the current task when `fd` is readable."""
-    poller, task = _current.get(), trio.lowlevel.current_task()
+    poller = _current.get()
+    task = trio.lowlevel.current_task()
     if poller is None:
         yield
         return

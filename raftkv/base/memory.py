@@ -78,7 +78,8 @@ class Releaser:
             seconds = self._now() - self._looked[0]
             if seconds < self._rest_seconds:
                 return
-            before, self._rest_seconds = self._used(), PERIOD_SECONDS
+            before = self._used()
+            self._rest_seconds = PERIOD_SECONDS
             # A starved process uses little, but a release would stop it for seconds.
             if before - self._looked[1] < QUIET_SHARE * seconds and not is_starved():
                 self._release()

@@ -103,6 +103,7 @@ class PipeEnd(trio.abc.Stream):
 
 
 def open_pipe() -> tuple[PipeEnd, PipeEnd]:
-    one, other = PipeEnd(), PipeEnd()
+    one = PipeEnd()
+    other = PipeEnd()
     one.other, other.other = other, one
     return one, other

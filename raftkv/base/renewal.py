@@ -51,7 +51,8 @@ _RENEWALS: WeakKeyDictionary[ssl.SSLContext, _Renewal] = WeakKeyDictionary()
 
 def renewing(files: Sequence[str], load: Callable[[], Tls]) -> Tls:
     """Call `load`, and let `current` call it again when the files change. Raises OSError."""
-    renewal, tls = _Renewal(files, load), load()
+    renewal = _Renewal(files, load)
+    tls = load()
     _RENEWALS[tls.client] = _RENEWALS[tls.server] = renewal
     return tls
 

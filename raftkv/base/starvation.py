@@ -60,7 +60,8 @@ class Meter:
         self, times: Callable[[], Times] = times_of, now: Callable[[], float] = time.monotonic
     ) -> None:
         self._times, self._now = times, now
-        self._read_at, self._last = now(), times()
+        self._read_at = now()
+        self._last = times()
         self._waited, self._usual = 0.0, USUAL_WAIT_AT_START
         self._factor, self._contention = 1.0, 0.0
 

@@ -101,17 +101,21 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
 
     An attempt in which a request fails, or none is answered, is repeated and counted.
     """
-    queue, surveys, versions = run_queue(), [], Counter[str]()
+    queue = run_queue()
+    surveys = []
+    versions = Counter[str]()
     if options.kill_leader:
         versions.update({k.decode(): v.version for k, v in (await _copies(running))[0].items()})
     for attempt in range(1, ATTEMPTS + 1):
         with trio.fail_after(START_SECONDS):
             leader = await leader_of(running)
         surveys.append(await survey(running))
-        before, began = await running.usage(), time.monotonic()
+        before = await running.usage()
+        began = time.monotonic()
         async with contextlib.AsyncExitStack() as restarts:
             killed_at, summaries = await _generate(running, leader, clients, options, restarts)
-            after, seconds = await running.usage(), time.monotonic() - began
+            after = await running.usage()
+            seconds = time.monotonic() - began
         if options.kill_leader:
             versions.update(summaries[0]["sent"])
         if not (problem := _problem(summaries, options)):
@@ -191,8 +195,10 @@ def figures(cells: Sequence[Cell]) -> dict[str, Any]:
     Requests and latencies are pooled. CPU time is the mean, memory the maximum, and the failover
     gap the median.
     """
-    first, rounds = cells[0], len(cells)
-    requests, seconds = sum(cell.requests for cell in cells), first.options.seconds * rounds
+    first = cells[0]
+    rounds = len(cells)
+    requests = sum(cell.requests for cell in cells)
+    seconds = first.options.seconds * rounds
     by_member = [sum(each) / rounds for each in zip(*(cell.cpu_us for cell in cells), strict=True)]
     memory = [max(each) for each in zip(*(cell.memory_mb for cell in cells), strict=True)]
     gaps = sorted(round(1000 * cell.gap_seconds) for cell in cells if cell.gap_seconds is not None)

@@ -22,7 +22,8 @@ __all__ = ["histogram", "merged", "percentile", "quantiles_ms", "summary"]
 PERCENTILES: Final = {"p50_ms": 50, "p90_ms": 90, "p99_ms": 99, "p999_ms": 99.9}
 MICROSECONDS_MAX: Final = 3_600_000_000
 BUCKETS_PER_DOUBLING: Final = 1024
-ENVELOPE, ENVELOPE_COOKIE = struct.Struct(">II"), 0x1C849314
+ENVELOPE = struct.Struct(">II")
+ENVELOPE_COOKIE = 0x1C849314
 HEADER, HEADER_COOKIE = struct.Struct(">IIIIQQd"), 0x1C849313
 """The cookie, the bytes of the counts, an offset, the digits, the range of values, and a scale."""
 
@@ -58,7 +59,8 @@ def merged(histograms: Iterable[str]) -> str:
 def quantiles_ms(encoded: str) -> dict[str, float]:
     """The percentiles by the names in `PERCENTILES`; 0 without values."""
     counts = _decode(encoded)
-    buckets, ranks = list(counts), list(itertools.accumulate(counts.values()))
+    buckets = list(counts)
+    ranks = list(itertools.accumulate(counts.values()))
 
     def at(percent: float) -> float:
         rank = int(percent * ranks[-1] / 100 + 0.5)
@@ -97,7 +99,9 @@ def _encode(counts: Counter[int]) -> str:
 def _decode(encoded: str) -> Counter[int]:
     """The counts by bucket, in ascending order."""
     data = zlib.decompress(base64.b64decode(encoded)[ENVELOPE.size :])
-    counts, bucket, at = Counter[int](), 0, HEADER.size
+    counts = Counter[int]()
+    bucket = 0
+    at = HEADER.size
     while at < len(data):
         number, at = read_varint(data, at)
         if number % 2:

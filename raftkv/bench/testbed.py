@@ -51,10 +51,12 @@ async def inspect_testbed(
     A trial cluster runs on the hosts, so that a closed port shows before any measurement.
     """
     if not hosts:
-        usual, parent = directory or tempfile.gettempdir(), data_parent(directory)
+        usual = directory or tempfile.gettempdir()
+        parent = data_parent(directory)
         return Testbed({"": probe_disk(parent)}, avoided_directory="" if parent == usual else usual)
     await check_hosts(hosts[size:])
-    found, names = Testbed(), [host.name for host in hosts[:size]]
+    found = Testbed()
+    names = [host.name for host in hosts[:size]]
     async with open_on_hosts(hosts[:size], options) as running:
         for number, (name, session) in enumerate(zip(names, running.sessions, strict=True)):
             found.machines[name], disk = await session.call("inspect")

@@ -131,7 +131,8 @@ def _complain(message: str, code: int) -> int:
 
 
 def _about_data(arguments: argparse.Namespace, error: KvError) -> str:
-    directory, words = getattr(arguments, "data_dir", ""), str(error)
+    directory = getattr(arguments, "data_dir", "")
+    words = str(error)
     return words if directory in words else f"data directory {directory}: {words}"
 
 

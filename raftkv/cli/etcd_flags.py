@@ -139,7 +139,8 @@ def metrics_addresses(given: argparse.Namespace) -> list[tuple[Address, bool]]:
 
 def apply_etcd_flags(given: argparse.Namespace) -> None:
     """Translate etcd's flags into raftkv's own. Raises UsageError."""
-    secure, peers_secure = bool(given.tls_cert), bool(given.peer_tls_cert)
+    secure = bool(given.tls_cert)
+    peers_secure = bool(given.peer_tls_cert)
     has_address = given.listen_client_urls or given.etcd_listen or given.client_listen
     if given.listen_metrics_urls and not has_address:
         given.listen_client_urls = f"{'https' if secure else 'http'}://{CLIENT_URL}"

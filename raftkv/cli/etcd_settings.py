@@ -132,7 +132,8 @@ def apply_etcd_settings(
 
 def check_other_flags(words: Sequence[str]) -> list[str]:
     """Warnings about the flags that `serve` does not have. Raises UsageError if they matter."""
-    warnings, rest = [], list(words)
+    warnings = []
+    rest = list(words)
     while rest:
         flag, equals, value = rest.pop(0).partition("=")
         if not flag.startswith("--"):
@@ -161,7 +162,8 @@ def _place(name: str) -> str:
 
 def _drop_flags(given: argparse.Namespace, parser: argparse.ArgumentParser) -> list[str]:
     """Reset the etcd flags given on the command line to their defaults, and list them."""
-    dropped, defaults = [], parser.parse_args([])
+    dropped = []
+    defaults = parser.parse_args([])
     for name in SHARED:
         place = _place(name)
         if place in given.flags or (name == "unsafe-no-fsync" and given.unsafe_no_fsync):

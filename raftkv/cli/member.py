@@ -177,7 +177,8 @@ def _config(
 
 def _contexts(arguments: argparse.Namespace) -> tuple[Tls | None, Tls | None]:
     """The TLS for clients, and that between members. Raises UsageError."""
-    own, tls = tls_of(arguments, "peer_tls"), tls_of(arguments, "tls", optional="ca")
+    own = tls_of(arguments, "peer_tls")
+    tls = tls_of(arguments, "tls", optional="ca")
     if tls and not arguments.tls_ca and arguments.client_cert_auth == "true":
         raise UsageError("--client-cert-auth needs --trusted-ca-file, the CA of the clients")
     # etcd's flags say by their URLs whether peers use TLS.

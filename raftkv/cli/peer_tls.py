@@ -79,7 +79,8 @@ async def record(directory: str, tls: bool) -> None:
 
 def with_encryption(config: ServerConfig, arguments: argparse.Namespace) -> ServerConfig:
     """Complete a configuration. Raises UsageError if it would turn peer TLS off by accident."""
-    stage, own = _read_stage(config.data_dir), own_peer_url(arguments)
+    stage = _read_stage(config.data_dir)
+    own = own_peer_url(arguments)
     has_http_url = bool(own) and not is_https(own)
     loses_tls = stage in (Stage.MIGRATING, Stage.REQUIRED) and (has_http_url or not config.peer_tls)
     if loses_tls and not (has_http_url and arguments.listen_peer_urls):
@@ -103,7 +104,8 @@ async def record_start(server: Server) -> Stage | None:
     if not server.listens_for_peers:
         return None
     directory, encryption = server.config.data_dir, server.peers.encryption
-    before, stage = _read_stage(directory), Stage.REQUIRED
+    before = _read_stage(directory)
+    stage = Stage.REQUIRED
     if encryption.listening is None:
         stage = Stage.PLAINTEXT
     elif encryption.allows_plain and before is not Stage.REQUIRED:
@@ -120,7 +122,8 @@ async def follow(server: Server, allow_plaintext_peers: bool = False) -> None:
 
     With `allow_plaintext_peers`, TLS is required only from the next start without that flag.
     """
-    config, stage = server.config, await record_start(server)
+    config = server.config
+    stage = await record_start(server)
     if stage is Stage.PLAINTEXT and config.peer_tls is not None:
         log.warning("the peer URL is http, so other members connect without TLS")
     elif stage is Stage.MIGRATING:

@@ -265,7 +265,8 @@ def _export_stream(source: BinaryIO, target: BinaryIO) -> None:
     from raftkv.mvcc.snapshot import Reader, Verifier
     from raftkv.storage.etcd_backup import etcd_pieces, from_etcd, is_etcd, to_etcd
 
-    verifier, first = Verifier(), source.read(PIECE_BYTES)
+    verifier = Verifier()
+    first = source.read(PIECE_BYTES)
     if is_etcd(first):
         target.write(to_etcd(from_etcd(first + source.read())))
         return
@@ -349,7 +350,8 @@ async def _make(
     from raftkv.mvcc.members import MemberInfo
     from raftkv.recovery import restore_member
 
-    name, host = arguments.name, OsHost()
+    name = arguments.name
+    host = OsHost()
     ids = member_ids(peers or [name])
     if peers:
         joined = joining.Joined(arguments.cluster, ids[name], name, str(peers[name]))

@@ -91,7 +91,8 @@ def _are_strangers(one: Status, other: Status) -> bool:
         return False
     if any(one[f] != other[f] for f in ("cluster", "lineage") if f in one and f in other):
         return True
-    ours, theirs = _incarnations(one), _incarnations(other)
+    ours = _incarnations(one)
+    theirs = _incarnations(other)
     if any(ours[id_] != theirs[id_] for id_ in ours.keys() & theirs.keys()):
         return True
     # Once both have applied the announcement of any member, they know some log in common.

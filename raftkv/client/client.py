@@ -112,7 +112,8 @@ class KvClient(UserRequests):
     ) -> RangeResult:
         kvs, more = first.kvs, first.more
         while more and len(kvs) != limit:
-            start, left = kvs[-1].key + b"\0", limit and limit - len(kvs)
+            start = kvs[-1].key + b"\0"
+            left = limit and limit - len(kvs)
             request = ("range", start, end, left, revision or first.revision, options | UNCOUNTED)
             page = types.range_result(await self.read(request, near=bool(options & SERIALIZABLE)))
             kvs += page.kvs

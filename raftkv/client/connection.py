@@ -434,10 +434,8 @@ class Connection:
                 self._is_idle = True
                 self._silent.set(inf)
                 continue
-            quiet_seconds, silence_seconds = (
-                stretched(self._quiet_seconds),
-                stretched(usual_silence),
-            )
+            quiet_seconds = stretched(self._quiet_seconds)
+            silence_seconds = stretched(usual_silence)
             self.post("hello", VERSION)
             await trio.sleep(max(quiet_seconds, 2 * self.round_trip))
             if self._heard_at >= asked_at:

@@ -95,7 +95,8 @@ class _BackoffNet:
 
     def __init__(self, net: Net, rng: random.Random) -> None:
         self._net, self._rng = net, rng
-        self._delay, self._next_at = BACKOFF_SECONDS, trio.current_time()
+        self._delay = BACKOFF_SECONDS
+        self._next_at = trio.current_time()
 
     async def open_stream(self, address: Address) -> trio.abc.Stream:
         await trio.sleep_until(self._next_at)

@@ -103,7 +103,8 @@ class Gateway:
 
     async def _stream(self, method: Method, call: _Call) -> Answer:
         """Wait for the first message, so that a stream that fails at once has an error's status."""
-        scope, status = trio.CancelScope(), 200
+        scope = trio.CancelScope()
+        status = 200
 
         async def run() -> None:
             with scope, call.output:
@@ -164,7 +165,8 @@ def _refusal(error: GrpcError, status: int = 0) -> Answer:
 
 def _error_line(error: GrpcError) -> bytes:
     """Build the last line of a failed stream, with the error fields of both etcd 3.4 and 3.6."""
-    code, http_code = int(error.status), HTTP_STATUS.get(error.status, 500)
+    code = int(error.status)
+    http_code = HTTP_STATUS.get(error.status, 500)
     fields = {"grpc_code": code, "http_code": http_code, "code": code, "message": error.message}
     return _json({"error": fields}) + b"\n"
 

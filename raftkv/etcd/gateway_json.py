@@ -172,16 +172,20 @@ def _value(field: Any, item: Any, unknown: list[str]) -> Any:
     names = _ENUMERATIONS.get(f"{field.containing_type.name}.{field.name}", ())
     found: Any
     if field.type == field.TYPE_BYTES:
-        found, wanted = _base64(item) if type(item) is str else None, "a string in base64"
+        found = _base64(item) if type(item) is str else None
+        wanted = "a string in base64"
     elif field.type == field.TYPE_STRING:
-        found, wanted = item if type(item) is str else None, "a string"
+        found = item if type(item) is str else None
+        wanted = "a string"
     elif field.type == field.TYPE_BOOL:
-        found, wanted = item if type(item) is bool else None, "true or false"
+        found = item if type(item) is bool else None
+        wanted = "true or false"
     elif names:
         found = names.index(item) if item in names else _integer(item)
         wanted = f"one of {', '.join(names)}"
     else:
-        found, wanted = _integer(item), "a whole number"
+        found = _integer(item)
+        wanted = "a whole number"
     if found is None:
         shown = "the value" if field.name == "password" else f"{item!r:.40}"
         raise ValueError(f"{field.name}: {shown} is not {wanted}")

@@ -83,7 +83,8 @@ class Leases:
         member = self._member
         while (request := await call.receive()) is not None:
             await member.identify(call)  # Its token may have expired since the stream began.
-            revision, ttl = max(member.local.revision, member.revision), 0
+            revision = max(member.local.revision, member.revision)
+            ttl = 0
             if request.ID > 0:
                 try:
                     revision, ttl = await member.read("lease_keep_alive", request.ID)

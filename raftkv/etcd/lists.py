@@ -65,7 +65,8 @@ class Lists:
                     raise
 
     async def _attempt(self, request: Any) -> Parts:
-        response, arrangement = _Response(), Arrangement(request)
+        response = _Response()
+        arrangement = Arrangement(request)
         pages = self._member.pages(translate.to_range(request), request.serializable)
         try:
             async with contextlib.aclosing(pages):

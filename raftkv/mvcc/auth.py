@@ -166,7 +166,8 @@ class AuthTable:
     # --- as part of a snapshot ------------------------------------------------------------------
 
     def dump(self, *, with_secret: bool) -> list[Any]:
-        users, roles = sorted(self.users.items()), sorted(self.roles.items())
+        users = sorted(self.users.items())
+        roles = sorted(self.roles.items())
         return [self.enabled, self.revision, self.secret if with_secret else b"", users, roles]
 
     @classmethod

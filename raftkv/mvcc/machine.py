@@ -400,7 +400,8 @@ class Machine:
     @classmethod
     def loading(cls, pieces: Iterator[bytes]) -> Steps[Machine]:
         """Restore the state in steps, from the pieces of a verified snapshot."""
-        machine, reader = cls(), snapshot.Reader(pieces)
+        machine = cls()
+        reader = snapshot.Reader(pieces)
         tables = yield from snapshot.loading(reader)
         machine.store, machine.leases, machine.members, machine.sessions = tables
         if reader.additions:

@@ -230,7 +230,8 @@ class Verifier:
 
 def pieces_of(data: bytes) -> Iterator[bytes]:
     """A whole snapshot for a `Reader`, after verifying it. Raises SnapshotDamaged."""
-    starts, verifier = range(0, len(data), thresholds.current.snapshot_piece_bytes), Verifier()
+    starts = range(0, len(data), thresholds.current.snapshot_piece_bytes)
+    verifier = Verifier()
     for start in starts:
         verifier.add(data[start : start + thresholds.current.snapshot_piece_bytes])
     verifier.finish()
@@ -285,7 +286,8 @@ def loading(reader: Reader) -> Steps[tuple[Store, LeaseTable, MemberTable, Sessi
     leases = LeaseTable()
     for lease_id, ttl, remaining in granted:
         leases.add(Lease(lease_id, ttl, remaining))
-    live, keys = store.index.live, store.index.live_keys(b"", FROM_KEY)
+    live = store.index.live
+    keys = store.index.live_keys(b"", FROM_KEY)
     while granted and (part := list(islice(keys, PIECE))):
         for key in part:
             if lease := live[key][5]:

@@ -125,7 +125,8 @@ class Store:
         """Commit in steps. The revision becomes visible with the last step."""
         if len(self._pending) <= thresholds.current.step_keys:
             return self.commit()
-        events, digest = LargeRevision(), self.digest
+        events = LargeRevision()
+        digest = self.digest
         for part in slices(self._pending):
             events += part
             digest = _digest(part, digest)
@@ -277,7 +278,8 @@ class Store:
         compacted = self.compact_revision
         bound = min(compacted, self.pins.oldest(compacted), *self._retained)
         log, first, prune = self._log, self._log_first, self.index.prune
-        revision, left = max(self._swept + 1, first), revisions
+        revision = max(self._swept + 1, first)
+        left = revisions
         while revision <= bound and left > 0:
             events = log[revision - first]
             if isinstance(events, LargeRevision):

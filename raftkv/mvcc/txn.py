@@ -84,7 +84,8 @@ def holds(store: Store, compare: Compare) -> bool:
 
 def _holds_at(store: Store, compare: Compare, revision: int) -> Steps[bool]:
     key, end, target, _, _ = compare
-    test, exists = comparison(compare), False
+    test = comparison(compare)
+    exists = False
     if end:
         for pairs in pairs_at(store, key, end, revision):
             if not all(map(test, pairs)):

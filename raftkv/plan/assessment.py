@@ -128,7 +128,8 @@ def _safe_heartbeat(placement: Placement, conditions: Conditions) -> float:
 
 
 def _warnings(placement: Placement, conditions: Conditions) -> Iterator[str]:
-    size, sites = len(placement.voters), placement.sites
+    size = len(placement.voters)
+    sites = placement.sites
     fatal = [site for site in sites if not formulas.survivors(placement, site)]
     if size % 2 == 0:
         yield f"An even size: {size} members survive no more failures than {size - 1}."

@@ -199,7 +199,8 @@ def _conditions(given: argparse.Namespace) -> Conditions:
 
 def _candidates(given: argparse.Namespace, conditions: Conditions) -> list[Assessment]:
     """Assess each explicit placement, and the best spread for each size. Raises ValueError."""
-    sizes, offers = numbers(given.sizes), given.sites or [ZONES]
+    sizes = numbers(given.sizes)
+    offers = given.sites or [ZONES]
     if max(sizes) > MEMBERS_MAX:
         raise ValueError(f"--sizes: at most {MEMBERS_MAX} members")
     if max(map(len, offers)) > SITES_MAX:

@@ -53,7 +53,8 @@ def best_spreads(size: int, offer: Offer) -> list[Assessment]:
     sites = list(offer.everywhere.sites)
     may_fail = (size - 1) // 2
     fewest = math.ceil(size / may_fail) if may_fail else math.inf
-    best, widest = _Best(offer), _Best(offer)
+    best = _Best(offer)
+    widest = _Best(offer)
     if len(sites) < fewest:
         for count in range(1, min(size, len(sites)) + 1):
             for chosen in itertools.combinations(sites, count):
@@ -107,7 +108,8 @@ def _suits_witnesses(placement: Placement, conditions: Conditions) -> bool:
 
 def _search(size: int, fewest: int, best: _Best) -> None:
     everywhere, conditions = best.offer.everywhere, best.offer.conditions
-    sites, between = list(everywhere.sites), everywhere.round_trips.between
+    sites = list(everywhere.sites)
+    between = everywhere.round_trips.between
     slow = {site: everywhere.leader_in(site).slow_seconds for site in sites}
     trip = {a: {b: between(a, b) + slow[b] for b in sites} for a in sites}
     fixed = conditions.sync_seconds + conditions.work_seconds

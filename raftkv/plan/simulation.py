@@ -59,7 +59,8 @@ async def _run(
     pairs: Sequence[Pair],
     leader: Member,
 ) -> Simulated:
-    found, work = Simulated(), conditions.work_seconds
+    found = Simulated()
+    work = conditions.work_seconds
     with contextlib.ExitStack() as delays, contextlib.suppress(trio.TooSlowError):
         cluster = _Cluster(world, placement, conditions, [client for _, client in pairs], delays)
         await cluster.start(leader)

@@ -50,7 +50,8 @@ def _recommendation(assessments: Sequence[Assessment]) -> str:
     best = recommend(assessments)
     if best.leaderless:
         return f"No candidate is recommended. {best.leaderless}"
-    size, fatal = len(best.placement.voters), best.fatal_sites
+    size = len(best.placement.voters)
+    fatal = best.fatal_sites
     survives = (
         f"the loss of {' or '.join(fatal)} stops it"
         if fatal
@@ -218,7 +219,8 @@ def as_json(assessments: Sequence[Assessment], conditions: Conditions) -> dict[s
 def as_html(assessments: Sequence[Assessment], conditions: Conditions, command: str) -> str:
     longest = max(route.formula.commit for each in assessments for route in each.routes)
 
-    best, badge = _recommended(assessments), page.badge("pass", "recommended")
+    best = _recommended(assessments)
+    badge = page.badge("pass", "recommended")
 
     def table(
         shown: Table, writes: Sequence[float], numbers_from: int, winner: int = -1

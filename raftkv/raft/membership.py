@@ -73,7 +73,8 @@ def decode(data: bytes) -> tuple[Configuration, bytes]:
 def changed(old: Configuration, change: Change) -> Configuration:
     """The configuration after `change`. Raises ChangeRefused."""
     member = change.member
-    voters, learners = set(old.voters), set(old.learners)
+    voters = set(old.voters)
+    learners = set(old.learners)
     if member <= 0:
         raise ChangeRefused(f"member id must be positive, not {member}")
     if change.kind is ChangeKind.ADD_LEARNER:

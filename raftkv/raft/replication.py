@@ -125,7 +125,8 @@ def _begin_read_round(core: Core) -> None:
 
     An idle leader asks every member, so that the round serves as its next heartbeat.
     """
-    sequence, commit = core.reads.begin_round(), core.log.commit
+    sequence = core.reads.begin_round()
+    commit = core.log.commit
     asked = core.reads.quickest or core.configuration.voters
     if core.quiet_elapsed >= core.config.heartbeat_ticks:
         asked, core.quiet_elapsed = core.configuration.members, 0

@@ -108,7 +108,8 @@ class Access:
 
         The others are refused as linearizable reads, since a deposed leader may lack a permission.
         """
-        leases, permitted = self._machine().leases, []
+        leases = self._machine().leases
+        permitted = []
         known: dict[ReplyTo, Rights] = {}
         for proposal in proposals:
             caller, request_id, command = proposal
@@ -125,7 +126,8 @@ class Access:
 
     def permitted_reads(self, reads: list[Read]) -> list[Read]:
         """Refuse the reads that are not allowed, and return the others."""
-        leases, permitted = self._machine().leases, []
+        leases = self._machine().leases
+        permitted = []
         known: dict[ReplyTo, Rights] = {}
         for read in reads:
             caller, request_id, op, arguments = read

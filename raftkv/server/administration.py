@@ -35,7 +35,8 @@ class Administration:
     def change_membership(
         self, session: Session, request_id: int, command: MemberChange, listens_for_peers: bool
     ) -> None:
-        replica, proposal = self.replica, Proposal(session.caller, request_id, command)
+        replica = self.replica
+        proposal = Proposal(session.caller, request_id, command)
 
         def update() -> None:
             configuration, table = replica.node.configuration, replica.machine.members

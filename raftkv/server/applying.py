@@ -187,7 +187,8 @@ class Applier:
     def _apply_special(self, command: Command, index: int) -> Steps[Result]:
         """Apply a command that may be long, or that other parts have to know of."""
         machine = self.machine
-        write, is_new = unwrapped(command), machine.is_new(command)
+        write = unwrapped(command)
+        is_new = machine.is_new(command)
         if len(self._news) > thresholds.current.apply_events:  # An entry can hold many deletions.
             self._tell_watches()
             yield

@@ -49,7 +49,8 @@ class Backups:
         backup = self._open.get(session)
         if backup is None:
             raise InvalidRequest("no backup is open on this connection; it may have expired")
-        gathered, size = [backup.first], len(backup.first)
+        gathered = [backup.first]
+        size = len(backup.first)
         backup.first, backup.was_read = b"", True
         while size < PIECE_BYTES:
             piece = next(backup.pieces, None)

@@ -146,7 +146,10 @@ class DirectSession(Session):
     outbox: DirectOutbox
 
     def __init__(self, number: int, dispatch: Callable[[Session, list[Any], bool], None]) -> None:
-        self.number, self.outbox, self.greeted, self.watches = number, DirectOutbox(), True, {}
+        self.number = number
+        self.outbox = DirectOutbox()
+        self.greeted = True
+        self.watches = {}
         self.caller = Caller(self.outbox)
         self._dispatch = dispatch
 

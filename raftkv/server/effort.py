@@ -29,7 +29,8 @@ class Effort:
 
     def check_txn(self, command: Command) -> None:
         """Run `check_effort` on a txn, unless the command only asks for its earlier result."""
-        machine, txn = self.machine(), unwrapped(command)
+        machine = self.machine()
+        txn = unwrapped(command)
         if txn[0] == "txn" and machine.is_new(command):
             check_effort(machine.store, txn)
 

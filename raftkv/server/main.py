@@ -293,7 +293,8 @@ class Server:
 
     def _ticked(self) -> None:
         """The periodic work of all parts, done while the replica is awake. Raises DataLost."""
-        replica, now = self.replica, trio.current_time()
+        replica = self.replica
+        now = trio.current_time()
         self.snapshots.tick(replica.node, replica.applied, replica.machine.size)
         release_memory()
         self.peers.check()
@@ -396,7 +397,8 @@ class Server:
     # --- for the sessions (Service) -------------------------------------------------------------
 
     def hello(self) -> list[Any]:
-        config, identity = self.config, self.identities.own().to_wire()
+        config = self.config
+        identity = self.identities.own().to_wire()
         return [config.cluster, config.id, config.display_name, SESSIONS, identity, WATCH_LEADER]
 
     def refusal(self) -> KvError | None:

@@ -38,7 +38,8 @@ class PeerMetrics:
         self._round_trips = metrics.histogram(
             "etcd_network_peer_round_trip_time_seconds", ("To",), ROUND_TRIP_BUCKETS
         )
-        known, local = peers.peers.values(), f"{peers.me.id:x}"
+        known = peers.peers.values()
+        local = f"{peers.me.id:x}"
         metrics.gauge(
             "etcd_network_peer_sent_failures_total",
             ("To",),

@@ -189,7 +189,8 @@ class Peers:
 
     def check(self) -> None:
         """Keep idle streams alive, and close those whose peer ignores what we keep sending."""
-        now, limit = trio.current_time(), stretched(self._silence_seconds)
+        now = trio.current_time()
+        limit = stretched(self._silence_seconds)
         for peer in self.peers.values():
             peer.keep_alive(now)
             since = peer.unanswered_since

@@ -59,7 +59,8 @@ def _read_page(store: Store, arguments: list[Any]) -> Steps[RangeResult]:
     if is_first or revision not in store.pins:
         store.check_revision(revision)
     revision, page = revision or store.revision, thresholds.current.page_pairs
-    keys_only, count_only = bool(options & KEYS_ONLY), bool(options & COUNT_ONLY)
+    keys_only = bool(options & KEYS_ONLY)
+    count_only = bool(options & COUNT_ONLY)
     read: Range = ("range", key, end, min(limit or page, page), revision, keys_only, count_only)
     with store.retain(revision):
         found = yield from read_range(store, read, store.revision, counts=is_first)

@@ -139,7 +139,8 @@ class Replica:
         self._leaderless_since: float | None = trio.current_time()
         self._sync_since: float | None = None
         self.syncs = self.leader_changes = 0
-        self.sync_seconds, self.commit_seconds = Series(SYNC_BOUNDS), Series(SYNC_BOUNDS)
+        self.sync_seconds = Series(SYNC_BOUNDS)
+        self.commit_seconds = Series(SYNC_BOUNDS)
 
     @property
     def applied(self) -> int:
@@ -166,7 +167,8 @@ class Replica:
                 await trio.lowlevel.checkpoint()
             self._gather()
             if node.has_effects():
-                begun, syncs = trio.current_time(), self.syncs
+                begun = trio.current_time()
+                syncs = self.syncs
                 await self._carry_out(node.take_effects())
                 if self.syncs != syncs:
                     self.commit_seconds.observe(trio.current_time() - begun)
@@ -235,7 +237,8 @@ class Replica:
 
     def _enough(self, waiting: int) -> bool:
         """Whether to propose now. A follower does so at once, so that requests are refused."""
-        in_flight, now = self.pending.in_flight, trio.current_time()
+        in_flight = self.pending.in_flight
+        now = trio.current_time()
         return not self.is_leader or self._batching.enough(waiting, in_flight, now, contention())
 
     async def _carry_out(self, effects: Effects) -> None:

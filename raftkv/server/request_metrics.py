@@ -79,7 +79,9 @@ class RequestTimer:
 
     def received(self, requests: list[Any]) -> None:
         """Start timing requests, which have not been validated yet."""
-        methods, waiting, now = self._metrics.methods, self._waiting, self._now()
+        methods = self._metrics.methods
+        waiting = self._waiting
+        now = self._now()
         for request in requests:
             try:
                 method = methods[request[5][0] if request[1] == ONCE else request[1]]

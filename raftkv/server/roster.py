@@ -117,7 +117,8 @@ class Roster(ReplyTo):
     def _told(self, member: int) -> MemberInfo | None:
         me = self._peers.me
         if member == me.id:
-            told_address, client = str(me.peer_address()), str(me.client_address())
+            told_address = str(me.peer_address())
+            client = str(me.client_address())
             return MemberInfo(me.id, me.name, told_address, client, me.incarnation)
         peer = self._peers.peers.get(member)
         if peer is None or not peer.incarnation:
@@ -166,7 +167,8 @@ class Roster(ReplyTo):
         """The connected learners that were added to become voters."""
         found = []
         for member in node.configuration.learners:
-            info, peer = table.get(member), self._peers.peers.get(member)
+            info = table.get(member)
+            peer = self._peers.peers.get(member)
             if info and info.promote and peer and peer.connected:
                 found.append(member)
         return found

@@ -186,7 +186,8 @@ class Snapshots:
 
     def _first_needed(self, node: RaftNode, usual: int) -> int:
         """Find the index after which members catching up from a snapshot still need the log."""
-        progress, whole = node.status().progress, node.log_bytes(node.last_index)
+        progress = node.status().progress
+        whole = node.log_bytes(node.last_index)
         needed = {
             id_: max(sent, progress[id_].match)
             for id_, sent in self._sent.items()

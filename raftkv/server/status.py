@@ -33,7 +33,8 @@ class _Member(Protocol):
 def status(server: _Member) -> dict[str, Any]:
     """The member's status, with sizes in bytes and times in seconds. It iterates over no keys."""
     config, replica = server.config, server.replica
-    machine, raft = replica.machine, replica.node.status()
+    machine = replica.machine
+    raft = replica.node.status()
     return {
         "version": VERSION,
         "release": RELEASE,

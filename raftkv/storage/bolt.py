@@ -79,14 +79,16 @@ class _Writer:
         return level[0][1]
 
     def _leaf(self, pairs: Sequence[Pair], flag: int) -> int:
-        place, heads = LEAF_ENTRY.size * len(pairs), []
+        place = LEAF_ENTRY.size * len(pairs)
+        heads = []
         for key, value in pairs:
             heads.append(LEAF_ENTRY.pack(flag, place, len(key), len(value)))
             place += len(key) + len(value) - LEAF_ENTRY.size
         return self._page(LEAF, heads, [each for pair in pairs for each in pair])
 
     def _branch(self, keys: Sequence[Pair]) -> int:
-        place, heads = BRANCH_ENTRY.size * len(keys), []
+        place = BRANCH_ENTRY.size * len(keys)
+        heads = []
         for key, page in keys:
             heads.append(BRANCH_ENTRY.pack(place, len(key), *CHECKSUM.unpack(page)))
             place += len(key) - BRANCH_ENTRY.size

@@ -179,7 +179,8 @@ def from_etcd(data: bytes) -> Machine:
 
 
 def _auth(buckets: Mapping[bytes, Iterable[tuple[bytes, bytes]]]) -> AuthTable:
-    table, state = AuthTable(), dict(buckets.get(b"auth", ()))
+    table = AuthTable()
+    state = dict(buckets.get(b"auth", ()))
     table.enabled = state.get(b"authEnabled") == b"\x01"
     table.revision = max(1, int.from_bytes(state.get(b"authRevision", b"")[: INTEGER.size]))
     for name, message in buckets.get(b"authUsers", ()):
@@ -230,12 +231,15 @@ def _store(rows: Iterable[tuple[bytes, bytes]], compacted: int, digest: int) -> 
 
 def _pair(message: bytes, revision: int, deleted: bool) -> Kv:
     fields = _fields(message)
-    key, value = fields.get(1, b""), fields.get(5, b"")
+    key = fields.get(1, b"")
+    value = fields.get(5, b"")
     if not isinstance(key, bytes) or not isinstance(value, bytes):
         raise SnapshotDamaged("the database has an invalid key")
     if deleted:
         return key, b"", 0, revision, 0, 0
-    created, version, lease = _integer(fields, 2), _integer(fields, 4), _integer(fields, 6)
+    created = _integer(fields, 2)
+    version = _integer(fields, 4)
+    lease = _integer(fields, 6)
     return key, value, created, revision, version, lease
 
 

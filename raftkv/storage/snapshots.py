@@ -91,7 +91,8 @@ def open_stored(disk: Disk, meta: SnapshotMeta, name: str = "") -> Iterator[Stor
     except FileNotFoundError:
         raise SnapshotDamaged(f"{name} is missing") from None
     with file:
-        header, head = file.read(HEADER), msgpack.packb(meta)
+        header = file.read(HEADER)
+        head = msgpack.packb(meta)
         found = file.read(len(head))
         if not header.startswith(MAGIC) or not found:
             raise SnapshotDamaged(f"{name} is not a snapshot file of this program")

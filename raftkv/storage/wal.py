@@ -362,7 +362,8 @@ class _Terms:
 
 def _check_identity(found: Identity, expected: Identity) -> None:
     for what in ("cluster", "member"):
-        wanted, has = getattr(expected, what), getattr(found, what)
+        wanted = getattr(expected, what)
+        has = getattr(found, what)
         if wanted and wanted != has:
             raise WrongCluster(f"the log belongs to {what} {has}, not {wanted}")
 

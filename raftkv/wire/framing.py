@@ -113,7 +113,8 @@ class FrameReader:
                 return []
             buffer = self._buffer
         frames: list[tuple[int, list[Any]]] = []
-        position, end = 0, len(buffer)
+        position = 0
+        end = len(buffer)
         view = memoryview(buffer)
         try:
             while True:

@@ -157,7 +157,8 @@ _STRUCTURAL = {"string": "string", "boolean": "boolean", "integer": "numeric", "
 
 
 def _structural(schema: Obj, value: Any, path: str, found: Problems) -> None:
-    type_, properties = schema.get("type"), schema.get("properties") or {}
+    type_ = schema.get("type")
+    properties = schema.get("properties") or {}
     if schema.get("x-kubernetes-int-or-string"):
         return
     if type_ == "array":

@@ -31,7 +31,8 @@ def _part(key: str, *, required: bool = False) -> Callable[..., str]:
 
 
 def _check(text: str, verb: str) -> str:
-    current, question = account.get(), _part("verb")(text, verb)
+    current = account.get()
+    question = _part("verb")(text, verb)
     if question not in current.decisions:
         raise NoDecision(question)
     return current.decisions[question]

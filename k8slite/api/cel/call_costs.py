@@ -35,7 +35,8 @@ class Range(NamedTuple):
         return Range(min(self.least, other.least), max(self.most, other.most))
 
 
-NOTHING, ONE = Range(0, 0), Range(1, 1)
+NOTHING = Range(0, 0)
+ONE = Range(1, 1)
 ANY_SIZE = Range(0, MOST)
 _TRAVERSAL, _REGEX = 0.1, 0.25
 _NAME_FORMAT_REGEX = 128

@@ -87,7 +87,8 @@ class _Checker:
     def _name(self, path: list[Any], scope: _Scope) -> Type:
         """Check `a.b.c`. Its variable is a local `a`, or else the longest declared prefix."""
         parts = _parts(path)
-        length, found = 1, scope.get(parts[0])
+        length = 1
+        found = scope.get(parts[0])
         if found is None:
             for length in range(len(parts), 0, -1):
                 name = ".".join(parts[:length]).removeprefix(".")
@@ -199,7 +200,8 @@ class _Checker:
             keys.append(self._visit(entry.map_key, scope))
             value = self._visit(entry.value, scope)
             values.append(self._unwrap(entry.value, value) if entry.optional_entry else value)
-        key, value = self._inference.common(keys), self._inference.fresh()
+        key = self._inference.common(keys)
+        value = self._inference.fresh()
         # Values are assigned one by one, so a later dyn does not widen the type of the first.
         if not all(self._inference.assign([(each, value)]) for each in values):
             value = DYN

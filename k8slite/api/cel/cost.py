@@ -31,7 +31,9 @@ from k8slite.api.meta import Obj
 
 __all__ = ["rule_cost"]
 
-_LIST_COST, _MAP_COST, _STRUCT_COST = Range(10, 10), Range(30, 30), Range(40, 40)
+_LIST_COST = Range(10, 10)
+_MAP_COST = Range(30, 30)
+_STRUCT_COST = Range(40, 40)
 _SCALARS = frozenset((1, 2, 3, 4))  # BOOL, INT64, UINT64, DOUBLE
 _TEXTS = frozenset((5, 6))  # STRING, BYTES
 _TIMES = frozenset((2, 3))  # TIMESTAMP, DURATION
@@ -296,7 +298,8 @@ class _Estimate:
             self._entries[expr.id] = joined
 
     def _copy_size(self, to: Any, source: Any) -> None:
-        size, entries = self._find_size(source), self._find_entries(source)
+        size = self._find_size(source)
+        entries = self._find_entries(source)
         if size is not None:
             self._sizes[to.id] = size
         if entries is not None:

@@ -101,17 +101,20 @@ class _Compiler:
         return _free(code) if is_constant(expr) else code
 
     def _comprehension(self, loop: Any, scope: _Scope) -> Code:
-        over, initial = self.node(loop.iter_range, scope), self.node(loop.accu_init, scope)
+        over = self.node(loop.iter_range, scope)
+        initial = self.node(loop.accu_init, scope)
         total, first, second = range(self.slots, self.slots + 3)
         self.slots += 3
         scope = {**scope, loop.accu_var: total}
         result = self.node(loop.result, scope)
         scope = {**scope, loop.iter_var: first, loop.iter_var2: second}
-        goes_on, step = self.node(loop.loop_condition, scope), self.node(loop.loop_step, scope)
+        goes_on = self.node(loop.loop_condition, scope)
+        step = self.node(loop.loop_step, scope)
         has_two = bool(loop.iter_var2)
 
         def run(account: Account) -> Any:
-            pairs, slots = _pairs(over(account), has_two), account.slots
+            pairs = _pairs(over(account), has_two)
+            slots = account.slots
             try:
                 slots[total] = initial(account)
             except ValueError as error:  # `cel.bind` fails only if its variable is used
@@ -165,7 +168,8 @@ def _free(code: Code) -> Code:
         if known:
             return known[0]
         cost = account.cost
-        value, account.cost = code(account), cost
+        value = code(account)
+        account.cost = cost
         if value:  # an empty list or map may become an accumulator, which is changed in place
             known.append(value)
         return value
@@ -249,7 +253,8 @@ def _presence(operand: Code, field: str) -> Code:
 
 def _index(look_up: Callable[[Any, Any], Any], operand: Code, key: Code, refund: int) -> Code:
     def run(account: Account) -> Any:
-        container, wanted = operand(account), key(account)
+        container = operand(account)
+        wanted = key(account)
         found = look_up(container, wanted)
         account.cost += (found is not NONE) - refund
         return found
@@ -418,7 +423,8 @@ def _map(struct: Any, operands: list[Code]) -> Code:
         account.cost += _MAP_COST
         made = {}
         for key, item, is_optional in zip(operands[::2], operands[1::2], optional, strict=True):
-            own, value = _key(key(account)), item(account)
+            own = _key(key(account))
+            value = item(account)
             if not is_optional:
                 made[own] = value
             elif _optional(value).present:

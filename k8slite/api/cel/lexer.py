@@ -90,7 +90,8 @@ def decode(token: Token, sign: int = 1) -> dict[str, object]:
 
 
 def _integer(text: str, type_name: str, most: int) -> int:
-    digits, base = text.lstrip("0x") or "0", 16 if text.startswith("0x") else 10
+    digits = text.lstrip("0x") or "0"
+    base = 16 if text.startswith("0x") else 10
     if len(digits) > _DIGITS_MAX or int(digits, base) > most:
         raise ValueError(f"invalid {'hex ' if base == 16 else ''}{type_name} literal")
     return int(digits, base)

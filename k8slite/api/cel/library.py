@@ -18,7 +18,8 @@ from k8slite.api.cel.values import OPAQUE_NAMES
 
 __all__ = ["new_environment"]
 
-_LIST, _JSON_OBJECT = t.list_of(DYN), t.map_of(t.STRING, DYN)
+_LIST = t.list_of(DYN)
+_JSON_OBJECT = t.map_of(t.STRING, DYN)
 _SCALARS = {
     Field.TYPE_BOOL: t.BOOL,
     Field.TYPE_STRING: t.STRING,

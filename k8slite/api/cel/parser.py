@@ -92,7 +92,8 @@ class _Parser:
 
     def _unary(self) -> Node:
         self._require(_STARTS)
-        first, start = self._peek(), self._index
+        first = self._peek()
+        start = self._index
         if first.kind not in ("!", "-") or (first.kind == "-" and self._peek(1).kind in _SIGNED):
             return self._member()
         while last := self._accept(first.kind):
@@ -138,7 +139,8 @@ class _Parser:
         return self._take().text.strip("`")
 
     def _call(self, target: Node | None, name: str) -> Node:
-        position, args = self._take().position, []
+        position = self._take().position
+        args = []
         self._require(_STARTS | {")"})
         if self._peek().kind != ")":
             args.append(self._expression(",", ")"))

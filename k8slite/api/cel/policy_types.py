@@ -17,7 +17,8 @@ def _message(name: str, strings: str, **others: t.Type) -> t.Message:
     return t.Message(t.object_type(f"kubernetes.{name}"), fields)
 
 
-_STRINGS, _LABELS = t.list_of(t.STRING), t.map_of(t.STRING, t.STRING)
+_STRINGS = t.list_of(t.STRING)
+_LABELS = t.map_of(t.STRING, t.STRING)
 _KIND = _message("GroupVersionKind", "group version kind")
 _RESOURCE = _message("GroupVersionResource", "group version resource")
 _USER = _message("UserInfo", "username uid", groups=_STRINGS, extra=t.map_of(t.STRING, _STRINGS))

@@ -66,7 +66,8 @@ def _is_integer(text: str) -> bool:
 
 
 def _compare(left: str, right: str) -> int:
-    a, b = Decimal(left), Decimal(right)
+    a = Decimal(left)
+    b = Decimal(right)
     return (a > b) - (a < b)
 
 

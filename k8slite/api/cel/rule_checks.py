@@ -101,7 +101,8 @@ def _uncorrelated(schema: Obj, path: str, within: str) -> Iterator[tuple[str, st
 
 def _old_values(schema: Obj, path: str, within: str) -> Iterator[FieldError]:
     for i, rule in enumerate(schema["x-kubernetes-validations"]):
-        at, source = f"{path}.x-kubernetes-validations[{i}]", rule.get("rule") or ""
+        at = f"{path}.x-kubernetes-validations[{i}]"
+        source = rule.get("rule") or ""
         if names_old(source) and within:
             detail = "oldSelf cannot be used on the uncorrelatable portion of the schema within "
             yield invalid_value(f"{at}.rule", source, detail + within)

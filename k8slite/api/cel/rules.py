@@ -306,7 +306,8 @@ def is_same(schema: Any, new: Any, old: Any) -> bool:
     if not isinstance(schema, dict):
         return False
     if isinstance(new, dict) and isinstance(old, dict):
-        known, extra = schema.get("properties") or {}, schema.get("additionalProperties")
+        known = schema.get("properties") or {}
+        extra = schema.get("additionalProperties")
         return new.keys() == old.keys() and all(
             is_same(known.get(name, extra), item, old[name]) for name, item in new.items()
         )
@@ -346,7 +347,8 @@ def convert(schema: Obj, value: Any, *, root: bool = False) -> Any:
 
 
 def _convert_object(schema: Obj, value: Obj, *, root: bool) -> Obj:
-    known, extra = properties_of(schema, root=root), schema.get("additionalProperties")
+    known = properties_of(schema, root=root)
+    extra = schema.get("additionalProperties")
     if isinstance(extra, dict):
         return {name: convert(extra, item) for name, item in value.items()}
     if not known:

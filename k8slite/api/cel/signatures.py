@@ -36,8 +36,11 @@ from k8slite.api.cel.values import OPAQUE_NAMES
 
 _Signatures = Iterator[tuple[str, Overload]]
 
-_K, _V = type_variable("K"), type_variable("V")
-_LIST, _MAP, _OPTIONAL = list_of(_V), map_of(_K, _V), optional_of(_V)
+_K = type_variable("K")
+_V = type_variable("V")
+_LIST = list_of(_V)
+_MAP = map_of(_K, _V)
+_OPTIONAL = optional_of(_V)
 _NUMBERS = (INT, UINT, DOUBLE)
 _ORDERED = (*_NUMBERS, BOOL, STRING, BYTES, TIMESTAMP, DURATION)
 _ORDERS = {"_<_": "less", "_<=_": "less_equals", "_>_": "greater", "_>=_": "greater_equals"}

@@ -52,7 +52,8 @@ class Type(NamedTuple):
 
 BOOL, INT, UINT, DOUBLE, STRING, BYTES = map(Type, _PRIMITIVES)
 TIMESTAMP, DURATION = map(Type, _WELL_KNOWN)
-DYN, NULL = Type("dyn"), Type("null_type")
+DYN = Type("dyn")
+NULL = Type("null_type")
 ANY = Type("any")
 """Like dyn, except that a device selector may have it as its result."""
 ERROR = Type("*error*")

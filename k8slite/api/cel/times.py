@@ -45,7 +45,8 @@ def parse_timestamp(text: str) -> Timestamp:
         when = datetime.fromisoformat(match[1] + match[3])
     except ValueError:
         raise ValueError(_not_convertible("Timestamp")) from None
-    second, fraction = timedelta(seconds=1), int((match[2] or "")[:9].ljust(9, "0"))
+    second = timedelta(seconds=1)
+    fraction = int((match[2] or "")[:9].ljust(9, "0"))
     offset = (when.utcoffset() or timedelta()) // second
     return timestamp((when - _EPOCH) // second * SECOND + fraction, offset)
 

@@ -97,7 +97,8 @@ def with_unordered(value: Any, shape: dict[str, Any]) -> Any:
     `fields`.
     """
     if shape and isinstance(value, dict):
-        fields, others = shape.get("fields", {}), shape.get("values", {})
+        fields = shape.get("fields", {})
+        others = shape.get("values", {})
         return {key: with_unordered(item, fields.get(key, others)) for key, item in value.items()}
     if shape and isinstance(value, list):
         items = [with_unordered(item, shape.get("items", {})) for item in value]
@@ -189,7 +190,8 @@ _ORDERED: Final = frozenset((bool, str, bytes, Timestamp, Duration))
 
 def is_less(left: Any, right: Any, or_equal: bool = False) -> bool:
     """Compare two CEL values with `<` or `<=`. Raises ValueError if they are not comparable."""
-    one, other = type(left), type(right)
+    one = type(left)
+    other = type(right)
     if (one in _NUMBERS and other in _NUMBERS) or (one is other and one in _ORDERED):
         if left != left or right != right:
             raise ValueError("NaN values cannot be ordered")

@@ -32,7 +32,8 @@ def _order(text: str) -> tuple[Any, ...]:
 
 
 def _compare(left: str, right: str) -> int:
-    a, b = _order(left), _order(right)
+    a = _order(left)
+    b = _order(right)
     return (a > b) - (a < b)
 
 

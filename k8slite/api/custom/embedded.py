@@ -27,7 +27,8 @@ def below(schema: Any, value: Any, path: str) -> list[tuple[Any, Any, str]]:
         return [(schema.get("items"), item, f"{path}[{i}]") for i, item in enumerate(value)]
     if not isinstance(value, dict):
         return []
-    properties, extra = schema.get("properties") or {}, schema.get("additionalProperties")
+    properties = schema.get("properties") or {}
+    extra = schema.get("additionalProperties")
     head = f"{path}." if path else ""
     return [
         (properties[name], item, head + name)

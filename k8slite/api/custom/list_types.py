@@ -29,7 +29,8 @@ def validate_list_types(schema: Any, value: Any, path: str = "") -> list[FieldEr
 
 
 def _unique(items: list[Any], path: str) -> list[FieldError]:
-    errors, seen = [], dict[bytes, int]()
+    errors = []
+    seen = dict[bytes, int]()
     for i, item in enumerate(items):
         text = orjson.dumps(item, option=orjson.OPT_SORT_KEYS)
         seen[text] = seen.get(text, 0) + 1

@@ -47,7 +47,8 @@ def _prune(schema: Any, value: Any, path: str, unknown: list[str]) -> None:
         return
     if not isinstance(value, dict):
         return
-    properties, extra = known.get("properties") or {}, known.get("additionalProperties")
+    properties = known.get("properties") or {}
+    extra = known.get("additionalProperties")
     embedded = known.get("x-kubernetes-embedded-resource")
     for name in list(value):
         if embedded and name in TYPE_FIELDS:
@@ -140,7 +141,8 @@ def _lacking(schema: Any, value: Any) -> Iterator[tuple[Any, str | int, Any]]:
     if isinstance(schema, dict) and isinstance(value, list):
         inner = [(i, schema.get("items")) for i in range(len(value))]
     elif isinstance(schema, dict) and isinstance(value, dict):
-        properties, extra = schema.get("properties") or {}, schema.get("additionalProperties")
+        properties = schema.get("properties") or {}
+        extra = schema.get("additionalProperties")
         for name, own in properties.items():
             if name not in value and own.get("default") is not None:
                 yield value, name, own["default"]

@@ -99,7 +99,8 @@ def _validate_string(schema: Obj, value: str, path: str, errors: list[FieldError
 
 
 def _check_range(schema: Obj, value: float, what: str, path: str, errors: list[FieldError]) -> None:
-    type_, form = schema.get("type", ""), schema.get("format", "")
+    type_ = schema.get("type", "")
+    form = schema.get("format", "")
     if not is_within(type_, form, value):
         named = f"with format {form}" if form else "(default format)"
         detail = f"{what} value must be of type {type_} {named} in {path}"
@@ -136,7 +137,8 @@ def _validate_number(schema: Obj, value: float, path: str, errors: list[FieldErr
 
 
 def _validate_list(schema: Obj, value: list[Any], path: str, errors: list[FieldError]) -> None:
-    most, least = schema.get("maxItems"), schema.get("minItems")
+    most = schema.get("maxItems")
+    least = schema.get("minItems")
     if most is not None and len(value) > most:
         errors.append(too_many(path, len(value), most))
     if least is not None and len(value) < least:
@@ -151,7 +153,8 @@ def _validate_list(schema: Obj, value: list[Any], path: str, errors: list[FieldE
 
 
 def _validate_object(schema: Obj, value: Obj, path: str, errors: list[FieldError]) -> None:
-    most, least = schema.get("maxProperties"), schema.get("minProperties")
+    most = schema.get("maxProperties")
+    least = schema.get("minProperties")
     if most is not None and len(value) > most:
         errors.append(too_many(path, len(value), most))
     if least is not None and len(value) < least:

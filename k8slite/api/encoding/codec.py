@@ -117,7 +117,8 @@ def from_parsed(
 
 def _custom(raw: Obj, expected: Kind | Expected, body: bytes) -> Obj:
     """Check apiVersion, kind and metadata of a custom resource."""
-    api_version, kind = raw.get("apiVersion") or "", raw.get("kind") or ""
+    api_version = raw.get("apiVersion") or ""
+    kind = raw.get("kind") or ""
     text = (body or orjson.dumps(raw)).decode(errors="replace")
     if not kind:
         why = f"Object 'Kind' is missing in '{text}'"
@@ -216,7 +217,8 @@ def _not_an_object(raw: Any) -> str:
 
 def _check_kind(raw: Obj, expected: Kind | Expected, body: bytes) -> None:
     """Reject a body of another kind. Missing apiVersion and kind are accepted."""
-    api_version, kind = raw.get("apiVersion") or "", raw.get("kind") or ""
+    api_version = raw.get("apiVersion") or ""
+    kind = raw.get("kind") or ""
     for name, value in (("APIVersion", api_version), ("Kind", kind)):
         if type(value) is not str:
             field = "apiVersion" if name == "APIVersion" else "kind"

@@ -54,7 +54,8 @@ def _field(word: str) -> _Field:
         return _Field("", "", word[1:], pointer=False, many=False)
     head, _, kind = word.partition(":")
     name, _, alias = head.partition("=")
-    many, pointer = kind.startswith("[]"), kind.startswith("*")
+    many = kind.startswith("[]")
+    pointer = kind.startswith("*")
     bare = kind.removeprefix("[]").removeprefix("*") or "-"
     return _Field(name, alias or _json_name(name), bare, pointer, many)
 

@@ -83,7 +83,8 @@ def _spec(type_: Type, value: Obj, unknown: list[str] | None) -> Obj:
         text = b"" if _specs.key((type_.name, made)) == key else orjson.dumps(made)
         _specs.keep(key, (text, tuple(fields)))
     else:
-        text, fields = known[0], list(known[1])
+        text = known[0]
+        fields = list(known[1])
         made = orjson.loads(text) if text else value
     if unknown is not None:
         unknown.extend(fields)

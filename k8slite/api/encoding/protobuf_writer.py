@@ -33,7 +33,8 @@ _CLOSING = b"\x1a\x00\x22\x00"
 
 def encode(obj: Obj) -> bytes | None:
     """Encode an object, list or Status with its envelope; None if it has no message type."""
-    api_version, kind = obj.get("apiVersion") or "", obj.get("kind") or ""
+    api_version = obj.get("apiVersion") or ""
+    kind = obj.get("kind") or ""
     body = _whole(obj, api_version, kind)
     return None if body is None else enveloped(api_version, kind, body)
 
@@ -50,7 +51,8 @@ def _opening(api_version: str, kind: str) -> bytes:
 
 def write_list(metadata: Obj, items: Iterable[bytes]) -> bytes:
     """Encode a list message from its already encoded items."""
-    out, tag = [_metadata({"metadata": metadata}, "ListMeta", 1)], _tag(2)
+    out = [_metadata({"metadata": metadata}, "ListMeta", 1)]
+    tag = _tag(2)
     for item in items:
         out += tag, varint(len(item)), item
     return b"".join(out)
@@ -96,7 +98,8 @@ def _metadata(obj: Obj, type_name: str, number: int) -> bytes:
 
 def write_message(type_: Type, obj: Obj) -> bytes:
     """Encode the object's message. Unknown fields are omitted."""
-    out, writers = b"", _writers(type_)
+    out = b""
+    writers = _writers(type_)
     for name, value in obj.items():
         if value is not None and name in writers:
             out += writers[name](value)
@@ -145,7 +148,8 @@ def _writer(field: Field, numbers: tuple[int, ...]) -> _Write:
 
 def _one(field: Field, number: int) -> _Write:
     """Encode a single value. None only occurs in lists and maps."""
-    code, tag = field.code, _tag(number)
+    code = field.code
+    tag = _tag(number)
     if code == "s":
 
         def text(value: str | None) -> bytes:

@@ -52,7 +52,8 @@ def _matches(expression: Obj, values: Mapping[str, str]) -> bool:
             return not has
         case "Gt" | "Lt":
             try:
-                number, bound = parse_int(values.get(key, "")), parse_int(wanted[0])
+                number = parse_int(values.get(key, ""))
+                bound = parse_int(wanted[0])
             except (ValueError, IndexError):
                 return False
             return number > bound if operator == "Gt" else number < bound

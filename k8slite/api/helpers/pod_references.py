@@ -15,7 +15,8 @@ def references_of(pod: Obj) -> Iterator[tuple[str, str]]:
     """Yields (plural, name): secrets, configmaps, persistentvolumeclaims, serviceaccounts and
     resourceclaims in the pod's namespace, and clustertrustbundles. May contain duplicates.
     """
-    spec, status = pod["spec"], pod.get("status") or {}
+    spec = pod["spec"]
+    status = pod.get("status") or {}
     if spec.get("serviceAccountName"):
         yield "serviceaccounts", spec["serviceAccountName"]
     for secret in spec.get("imagePullSecrets") or ():

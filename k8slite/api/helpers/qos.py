@@ -25,9 +25,11 @@ def qos_class(pod: Obj) -> str:
         owners = [c.get("resources") or {} for c in containers]
     any_set, guaranteed = False, True
     for resources in owners:
-        requests, limits = resources.get("requests") or {}, resources.get("limits") or {}
+        requests = resources.get("requests") or {}
+        limits = resources.get("limits") or {}
         for name in _COUNTED:
-            request, limit = _positive(requests.get(name)), _positive(limits.get(name))
+            request = _positive(requests.get(name))
+            limit = _positive(limits.get(name))
             any_set = any_set or request is not None or limit is not None
             if limit is None or (request is not None and request != limit):
                 guaranteed = False

@@ -139,7 +139,8 @@ def scopes_of(quota: Obj) -> list[Obj]:
 
 
 def in_scope(term: Obj, kind: Kind, obj: Obj) -> bool:
-    scope, operator = term["scopeName"], term.get("operator", "Exists")
+    scope = term["scopeName"]
+    operator = term.get("operator", "Exists")
     if scope == "VolumeAttributesClass":
         if kind.resource != "persistentvolumeclaims":
             return False
@@ -267,7 +268,8 @@ def _at_least(total: Amounts, least: Amounts) -> Amounts:
 
 
 def _of_service(spec: Obj) -> Amounts:
-    type_, ports = spec.get("type", "ClusterIP"), len(spec.get("ports") or ())
+    type_ = spec.get("type", "ClusterIP")
+    ports = len(spec.get("ports") or ())
     taken: Amounts = {"services": "1"}
     if type_ == "LoadBalancer":
         taken["services.loadbalancers"] = "1"

@@ -38,7 +38,8 @@ def uncovered(held: Sequence[Obj], wanted: Sequence[Obj]) -> list[Obj]:
 
 
 def _pieces(rule: Obj) -> Iterator[Obj]:
-    verbs, names = rule.get("verbs") or (), rule.get("resourceNames") or ()
+    verbs = rule.get("verbs") or ()
+    names = rule.get("resourceNames") or ()
     for group, resource, verb in product(
         rule.get("apiGroups") or (), rule.get("resources") or (), verbs
     ):

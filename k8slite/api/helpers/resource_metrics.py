@@ -115,8 +115,10 @@ def _metadata(of: Obj, created: str) -> Obj:
 
 
 def _usage(measured: Obj) -> Obj | None:
-    cpu, memory = measured.get("cpu") or {}, measured.get("memory") or {}
-    cores, working_set = cpu.get("usageNanoCores"), memory.get("workingSetBytes")
+    cpu = measured.get("cpu") or {}
+    memory = measured.get("memory") or {}
+    cores = cpu.get("usageNanoCores")
+    working_set = memory.get("workingSetBytes")
     if cores is None or working_set is None:
         return None
     return {"cpu": canonical(f"{cores}n"), "memory": f"{-(-working_set // 1024)}Ki"}

@@ -103,7 +103,8 @@ def _loosened(schema: Obj, found: Obj) -> Obj:
     """Drop types that v2 clients would enforce too strictly: they reject null, and unknown fields
     beside known ones. kube-apiserver does the same for custom resources.
     """
-    nullable, preserves = schema.get("nullable") is True, schema.get(_PRESERVE) is True
+    nullable = schema.get("nullable") is True
+    preserves = schema.get(_PRESERVE) is True
     dropped = {"items", "properties"} if nullable or preserves else set()
     untyped = nullable or (preserves and found.get("type") == "object")
     if untyped or (found.get("type") == "array" and ("items" in dropped or "items" not in found)):

@@ -81,7 +81,8 @@ def document(kinds: Sequence[Kind], custom: Mapping[str, Obj] = {}) -> Obj:
 
     `custom` is the openAPIV3Schema of each kind that is not built in, by its name.
     """
-    schemas, paths = Schemas(), {}
+    schemas = Schemas()
+    paths = {}
     if not custom:
         group, version = kinds[0].group, kinds[0].version
         paths[f"/{group_path(group, version)}/"] = discovery_path(

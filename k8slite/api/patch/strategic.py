@@ -142,7 +142,8 @@ def _delete_primitives(original: Obj, name: str, doomed: Any) -> None:
 def _merge_in_order(type_: Type | None, original: Obj, patch: Obj) -> None:
     """Merge the lists for which the patch specifies an order, and remove them from the patch."""
     for name in [k[len(_ORDER) :] for k in patch if k.startswith(_ORDER)]:
-        order, changes = patch.pop(_ORDER + name), patch.pop(name, None)
+        order = patch.pop(_ORDER + name)
+        changes = patch.pop(name, None)
         field = type_.fields.get(name) if type_ is not None else None
         before = original.get(name)
         for value in (order, before, changes):
@@ -222,7 +223,8 @@ def _scalar(value: Any) -> Any:
 
 def _directed(key: str, original: list[Any], patch: list[Any]) -> tuple[list[Any], list[Any]]:
     """Apply the directives in list items. Returns what remains of both lists."""
-    replace, doomed = False, set()
+    replace = False
+    doomed = set()
     for element in filter(_is_marked, patch):
         if element[_PATCH] == "delete":
             doomed.add(_identity(key, element))

@@ -124,7 +124,8 @@ def _host_ports(pod: Pod) -> Found | None:
     if not taken:
         return None
     numbers = sorted({port for ports in taken.values() for port in ports})
-    verb, noun = plural("uses", taken, "use"), plural("hostPort", numbers)
+    verb = plural("uses", taken, "use")
+    noun = plural("hostPort", numbers)
     return Found("hostPort", f"{containers(list(taken))} {verb} {noun} {', '.join(numbers)}")
 
 
@@ -202,7 +203,8 @@ def bad_seccomp(context: Obj) -> str:
 
 def seccomp(pod: Pod) -> Found | None:
     """Check that the pod does not disable seccomp."""
-    who, kinds = setters(pod, bad_seccomp), quoted(values(pod, bad_seccomp))
+    who = setters(pod, bad_seccomp)
+    kinds = quoted(values(pod, bad_seccomp))
     text = f"{who} must not set securityContext.seccompProfile.type to {kinds}"
     return Found("seccompProfile", text) if who else None
 

@@ -47,7 +47,8 @@ def policy_of(labels: Mapping[str, str]) -> Asked:
 
     def read(mode: str, otherwise: str) -> Policy:
         key = f"{PREFIX}{mode}"
-        level, version = labels.get(key, PRIVILEGED), labels.get(f"{key}-version", "latest")
+        level = labels.get(key, PRIVILEGED)
+        version = labels.get(f"{key}-version", "latest")
         if level not in _LEVELS:
             hint = f"must be one of {', '.join(_LEVELS)}"
             errors.append(invalid_value(f"metadata.labels[{key}]", level, hint))
@@ -60,7 +61,8 @@ def policy_of(labels: Mapping[str, str]) -> Asked:
 
     enforce = read("enforce", "restricted")
     enforce_is_read = not errors
-    audit, warn = read("audit", PRIVILEGED), read("warn", PRIVILEGED)
+    audit = read("audit", PRIVILEGED)
+    warn = read("warn", PRIVILEGED)
     if f"{PREFIX}warn" not in labels and enforce_is_read and enforce.is_stricter_than(warn):
         named = f"{PREFIX}warn-version" in labels
         warn = Policy(enforce.level, warn.version if named else enforce.version)

@@ -197,7 +197,8 @@ def _create_job(o: Obj) -> None:
     spec = o["spec"]
     if spec.get("manualSelector"):
         return
-    name, uid = o["metadata"].get("name", ""), o["metadata"].get("uid", "")
+    name = o["metadata"].get("name", "")
+    uid = o["metadata"].get("uid", "")
     labels = spec["template"].setdefault("metadata", {}).setdefault("labels", {})
     for prefix in ("", "batch.kubernetes.io/"):  # existing labels are validated later
         labels.setdefault(f"{prefix}controller-uid", uid)
@@ -259,7 +260,8 @@ def _create_volume(o: Obj) -> None:
 
 def _data_source(spec: Obj) -> None:
     """Restrict dataSource to claims and snapshots, and keep it consistent with dataSourceRef."""
-    source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
+    source = spec.get("dataSource")
+    reference = spec.get("dataSourceRef")
     if reference is not None and reference.get("namespace"):
         spec.pop("dataSourceRef")
         reference = None
@@ -273,7 +275,8 @@ def _data_source(spec: Obj) -> None:
 
 
 def _may_be_source(source: Obj) -> bool:
-    group, kind = source.get("apiGroup") or "", source.get("kind")
+    group = source.get("apiGroup") or ""
+    kind = source.get("kind")
     return (group, kind) in (
         ("", "PersistentVolumeClaim"),
         ("snapshot.storage.k8s.io", "VolumeSnapshot"),

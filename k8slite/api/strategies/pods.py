@@ -33,7 +33,8 @@ def _app_armor(pod: Obj) -> None:
 
 def _merge_label_keys(pod: Obj) -> None:
     """Apply `matchLabelKeys`: add the pod's own label values to its selectors."""
-    labels, spec = pod["metadata"].get("labels") or {}, pod["spec"]
+    labels = pod["metadata"].get("labels") or {}
+    spec = pod["spec"]
     terms = list(spec.get("topologySpreadConstraints") or ())
     for field in ("podAffinity", "podAntiAffinity"):
         affinity = (spec.get("affinity") or {}).get(field) or {}
@@ -86,7 +87,8 @@ def update_pod_status(status: Obj, was: Obj) -> None:
     for field in _KEPT_IF_UNTOLD:
         if field in was:
             status.setdefault(field, copy(was[field]))
-    first, all_ = status.get("podIP"), status.get("podIPs")
+    first = status.get("podIP")
+    all_ = status.get("podIPs")
     if first and (not all_ or all_[0].get("ip") != first):
         status["podIPs"] = [{"ip": first}]
     elif all_:

@@ -24,8 +24,10 @@ def _drop_by_type(spec: Obj) -> None:
 
 def update_service(new: Obj, old: Obj) -> None:
     """Keep allocated addresses and node ports that the client has left out."""
-    spec, was = new["spec"], old.get("spec") or {}
-    type_, before = spec.get("type"), was.get("type")
+    spec = new["spec"]
+    was = old.get("spec") or {}
+    type_ = spec.get("type")
+    before = was.get("type")
     if type_ != "ExternalName" and before != "ExternalName":
         _keep_addresses(spec, was)
         for field in ("ipFamilies", "ipFamilyPolicy"):
@@ -49,7 +51,8 @@ def update_service(new: Obj, old: Obj) -> None:
 
 def _keep_addresses(spec: Obj, was: Obj) -> None:
     """Keep `clusterIP` and `clusterIPs` consistent for clients that know only the former."""
-    ip, ips = was.get("clusterIP"), was.get("clusterIPs")
+    ip = was.get("clusterIP")
+    ips = was.get("clusterIPs")
     if not spec.get("clusterIP") and ip:
         spec["clusterIP"] = ip
     if ips and (spec.get("clusterIP") == ip) and not spec.get("clusterIPs"):
@@ -85,7 +88,8 @@ def _checks_health(spec: Obj) -> bool:
 
 def _forget_unused(spec: Obj, was: Obj) -> None:
     """Drop values that only the old Service used, unless the client changed them."""
-    type_, before = spec.get("type"), was.get("type")
+    type_ = spec.get("type")
+    before = was.get("type")
 
     def forget(*fields: str) -> None:
         for field in fields:

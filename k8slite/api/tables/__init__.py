@@ -45,7 +45,8 @@ def columns_of(kind: Kind, printer_columns: Sequence[Obj] | None = None) -> list
         described = [(_NAME, "")]
         for c in printer_columns:
             said = c.get("description") or f"{_CUSTOM_COLUMN}: {c.get('jsonPath', '')}"
-            type_, format_ = c.get("type", "string"), c.get("format", "")
+            type_ = c.get("type", "string")
+            format_ = c.get("format", "")
             described.append((Column(c["name"], type_, format_, c.get("priority", 0)), said))
     return [
         {
@@ -72,7 +73,8 @@ def cells_of(
     make = CELLS.get(f"{kind.plural}.{kind.version}.{kind.group}") or CELLS.get(kind.resource)
     if make is not None:
         return make(o, now)
-    name, created = o["metadata"]["name"], o["metadata"].get("creationTimestamp")
+    name = o["metadata"]["name"]
+    created = o["metadata"].get("creationTimestamp")
     if [c.type for c in kind.columns] == ["string", "date"]:
         return [name, created]
     return [name, age(created, now)]

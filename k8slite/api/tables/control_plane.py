@@ -82,7 +82,8 @@ def _api_service(o: Obj, now: float) -> list[Any]:
 
 
 def _certificate_request(o: Obj, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     seconds = spec.get("expirationSeconds")
     types = {c.get("type") for c in status.get("conditions") or ()}
     state = [t for t in ("Denied", "Approved") if t in types][:1] or ["Pending"]

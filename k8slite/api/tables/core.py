@@ -44,7 +44,8 @@ def _restartable_init(pod: Obj) -> set[str]:
 
 def pod_cells(pod: Obj, now: float) -> list[Any]:
     """Return a pod's table cells, like printPod in kubernetes/pkg/printers/internalversion."""
-    spec, status = pod.get("spec") or {}, pod.get("status") or {}
+    spec = pod.get("spec") or {}
+    status = pod.get("status") or {}
     sidecars = _restartable_init(pod)
     total = len(spec.get("containers") or ()) + len(sidecars)
     summary = _Summary(status.get("reason") or status.get("phase") or "")
@@ -113,7 +114,8 @@ def _init_containers(pod: Obj, sidecars: set[str], summary: _Summary) -> bool:
         if status.get("name") in sidecars:
             summary.sidecars.append(status)
         state = status.get("state") or {}
-        terminated, waiting = state.get("terminated"), state.get("waiting")
+        terminated = state.get("terminated")
+        waiting = state.get("waiting")
         if terminated is not None and terminated.get("exitCode") == 0:
             continue
         if status.get("name") in sidecars and status.get("started"):
@@ -147,7 +149,8 @@ def _regular_containers(pod: Obj, summary: _Summary) -> None:
     for status in reversed(statuses):
         summary.count(status)
         state = status.get("state") or {}
-        waiting, terminated = state.get("waiting"), state.get("terminated")
+        waiting = state.get("waiting")
+        terminated = state.get("terminated")
         if waiting is not None and waiting.get("reason"):
             summary.reason = waiting["reason"]
         elif terminated is not None:
@@ -356,13 +359,15 @@ def _modes(modes: list[str] | None) -> str:
 
 
 def _class_of_storage(o: Obj) -> str:
-    notes, claim_spec = o["metadata"].get("annotations") or {}, (o.get("spec") or {})
+    notes = o["metadata"].get("annotations") or {}
+    claim_spec = o.get("spec") or {}
     old = notes.get("volume.beta.kubernetes.io/storage-class")
     return (claim_spec.get("storageClassName") or "") if old is None else str(old)
 
 
 def _claim(o: Obj, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     bound = bool(spec.get("volumeName"))
     capacity = (status.get("capacity") or {}).get("storage", "0") if bound else ""
     phase = status.get("phase", "")
@@ -380,7 +385,8 @@ def _claim(o: Obj, now: float) -> list[Any]:
 
 
 def _volume(o: Obj, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     reference = spec.get("claimRef")
     claim = f"{reference.get('namespace', '')}/{reference.get('name', '')}" if reference else ""
     terminating = o["metadata"].get("deletionTimestamp")
@@ -415,7 +421,8 @@ def _component_status(o: Obj, now: float) -> list[Any]:
     for condition in o.get("conditions") or ():
         if condition.get("type") == "Healthy":
             status = "Healthy" if condition.get("status") == "True" else "Unhealthy"
-            message, error = condition.get("message", ""), condition.get("error", "")
+            message = condition.get("message", "")
+            error = condition.get("error", "")
             return [o["metadata"]["name"], status, message, error]
     return [o["metadata"]["name"], "Unknown", "", ""]
 

@@ -10,7 +10,8 @@ from k8slite.api.tables.core import NONE, UNSET, created
 
 
 def _name_of_class(o: Obj, *domains: str) -> str:
-    notes, name = o["metadata"].get("annotations") or {}, str(o["metadata"]["name"])
+    notes = o["metadata"].get("annotations") or {}
+    name = str(o["metadata"]["name"])
     default = any(notes.get(f"{domain}/is-default-class") == "true" for domain in domains)
     return f"{name} (default)" if default else name
 
@@ -80,7 +81,8 @@ def _resource_claim(o: Obj, now: float) -> list[Any]:
 def _resource_slice(o: Obj, now: float) -> list[Any]:
     spec = o.get("spec") or {}
     pool = (spec.get("pool") or {}).get("name", "")
-    node, driver = spec.get("nodeName") or "", spec.get("driver", "")
+    node = spec.get("nodeName") or ""
+    driver = spec.get("driver", "")
     return [o["metadata"]["name"], node, driver, pool, created(o, now)]
 
 

@@ -21,7 +21,8 @@ def _template_columns(spec: Obj) -> list[str]:
 
 
 def _deployment(o: Obj, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     return [
         o["metadata"]["name"],
         f"{status.get('readyReplicas', 0)}/{spec.get('replicas', 0)}",
@@ -34,7 +35,8 @@ def _deployment(o: Obj, now: float) -> list[Any]:
 
 
 def _replica_set(o: Obj, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     return [
         o["metadata"]["name"],
         spec.get("replicas", 0),
@@ -53,7 +55,8 @@ def _replication_controller(o: Obj, now: float) -> list[Any]:
 
 
 def _stateful_set(o: Obj, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     return [
         o["metadata"]["name"],
         f"{status.get('readyReplicas', 0)}/{spec.get('replicas', 0)}",
@@ -63,7 +66,8 @@ def _stateful_set(o: Obj, now: float) -> list[Any]:
 
 
 def _daemon_set(o: Obj, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     node_selector = ((spec.get("template") or {}).get("spec") or {}).get("nodeSelector")
     return [
         o["metadata"]["name"],
@@ -80,7 +84,8 @@ def _daemon_set(o: Obj, now: float) -> list[Any]:
 
 
 def _job(o: Obj, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     succeeded = status.get("succeeded", 0)
     if spec.get("completions") is not None:
         completions = f"{succeeded}/{spec['completions']}"
@@ -127,7 +132,8 @@ def _job_duration(status: Obj, now: float) -> str:
 
 
 def _cron_job(o: Obj, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     last = status.get("lastScheduleTime")
     job = (spec.get("jobTemplate") or {}).get("spec") or {}
     return [
@@ -159,7 +165,8 @@ def _scale(o: Obj, now: float) -> list[Any]:
 
 
 def _autoscaler_v1(o: Obj, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     wanted = spec.get("targetCPUUtilizationPercentage")
     current = status.get("currentCPUUtilizationPercentage")
     shown = f"{current}%" if current is not None else "<unknown>"
@@ -180,7 +187,8 @@ def _autoscaler_v2(o: Obj, now: float) -> list[Any]:
 def _metric(metric: Obj, current: Obj) -> str:
     type_ = metric.get("type", "")
     field = type_[:1].lower() + type_[1:]
-    source, now = metric.get(field) or {}, (current.get(field) or {}).get("current") or {}
+    source = metric.get(field) or {}
+    now = (current.get(field) or {}).get("current") or {}
     target = source.get("target") or {}
     name = source.get("name", "")
     prefix = f"{name}: " if type_ in ("Resource", "ContainerResource") else ""
@@ -195,7 +203,8 @@ def _metric(metric: Obj, current: Obj) -> str:
 
 
 def _autoscaler(o: Obj, targets: str, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     reference = spec.get("scaleTargetRef") or {}
     minimum = spec.get("minReplicas")
     return [
@@ -210,7 +219,8 @@ def _autoscaler(o: Obj, targets: str, now: float) -> list[Any]:
 
 
 def _disruption_budget(o: Obj, now: float) -> list[Any]:
-    spec, status = o.get("spec") or {}, o.get("status") or {}
+    spec = o.get("spec") or {}
+    status = o.get("status") or {}
     low, high = spec.get("minAvailable"), spec.get("maxUnavailable")
     return [
         o["metadata"]["name"],

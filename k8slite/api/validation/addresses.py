@@ -13,7 +13,8 @@ from k8slite.api.values import names
 
 def validate_ip_address(o: Obj) -> list[FieldError]:
     errors: Errors = []
-    at, parent = "spec.parentRef", (o.get("spec") or {}).get("parentRef")
+    at = "spec.parentRef"
+    parent = (o.get("spec") or {}).get("parentRef")
     if parent is None:
         return [required(at)]
     if parent.get("group"):
@@ -37,7 +38,8 @@ def validate_ip_address_update(new: Obj, old: Obj) -> list[FieldError]:
 
 def validate_service_cidr(o: Obj) -> list[FieldError]:
     errors: Errors = []
-    at, ranges = "spec.cidrs", (o.get("spec") or {}).get("cidrs") or []
+    at = "spec.cidrs"
+    ranges = (o.get("spec") or {}).get("cidrs") or []
     if not ranges:
         return [required(at, "at least one CIDR required")]
     if len(ranges) > 2:

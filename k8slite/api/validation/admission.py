@@ -192,7 +192,8 @@ def _match_conditions(conditions: list[Obj], variables: _Scope, path: str, error
         errors.append(too_many(path, len(conditions), CONDITIONS_MAX))
     seen: set[str] = set()
     for i, condition in enumerate(conditions):
-        at, name = f"{path}[{i}]", condition.get("name", "")
+        at = f"{path}[{i}]"
+        name = condition.get("name", "")
         source = (condition.get("expression") or "").strip()
         if not source:
             errors.append(required(f"{at}.expression"))
@@ -228,7 +229,8 @@ def validate_admission_policy(o: Obj) -> list[FieldError]:
     usable = _without(known, "variables")
     _match_conditions(conditions, usable, "spec.matchConditions", errors)
     for i, variable in enumerate(spec.get("variables") or ()):
-        at, name = f"spec.variables[{i}]", variable.get("name") or ""
+        at = f"spec.variables[{i}]"
+        name = variable.get("name") or ""
         if not name.strip():
             errors.append(required(f"{at}.name", "name is not specified"))
         elif not _IDENTIFIER.fullmatch(name) or name in _RESERVED:
@@ -256,7 +258,8 @@ _RESERVED = frozenset(
 
 
 def _param_kind(kind: Obj, path: str, errors: Errors) -> None:
-    api, at = kind.get("apiVersion") or "", f"{path}.apiVersion"
+    api = kind.get("apiVersion") or ""
+    at = f"{path}.apiVersion"
     group, _, version = api.rpartition("/")
     if not api:
         errors.append(required(at))
@@ -295,7 +298,8 @@ def _mutations(spec: Obj, known: _Scope, errors: Errors) -> None:
     if not mutations:
         errors.append(required("spec.mutations", "mutations must contain at least one item"))
     for i, mutation in enumerate(mutations):
-        at, type_ = f"spec.mutations[{i}]", mutation.get("patchType", "")
+        at = f"spec.mutations[{i}]"
+        type_ = mutation.get("patchType", "")
         if not type_:
             errors.append(required(f"{at}.patchType"))
         elif type_ in _PATCHES:
@@ -332,7 +336,8 @@ def _mutable(match: Obj, path: str, errors: Errors) -> None:
 
 
 def _validations(o: Obj, spec: Obj, known: _Scope, errors: Errors) -> None:
-    validations, audits = spec.get("validations") or [], spec.get("auditAnnotations") or []
+    validations = spec.get("validations") or []
+    audits = spec.get("auditAnnotations") or []
     if not validations and not audits:
         detail = "validations or auditAnnotations must contain at least one item"
         errors.append(required("spec.validations", detail))
@@ -373,7 +378,8 @@ def _audit_annotations(audits: list[Obj], policy: str, known: _Scope, errors: Er
         detail = f"must not have more than {AUDITS_MAX} auditAnnotations"
         errors.append(invalid_value(path, shown, detail))
     for i, audit in enumerate(audits):
-        at, key = f"{path}[{i}]", audit.get("key", "")
+        at = f"{path}[{i}]"
+        key = audit.get("key", "")
         full = f"{policy}/{key}"
         check_all(names.check_qualified_name(full), f"{at}.key", full, errors)
         source = audit.get("valueExpression") or ""
@@ -418,7 +424,8 @@ def validate_admission_binding(o: Obj) -> list[FieldError]:
 
 
 def _param_reference(reference: Obj, path: str, errors: Errors) -> None:
-    name, selector = reference.get("name") or "", reference.get("selector")
+    name = reference.get("name") or ""
+    selector = reference.get("selector")
     both = "name and selector are mutually exclusive"
     if name:
         check_all(names.check_path_segment(name), f"{path}.name", name, errors)
@@ -430,7 +437,8 @@ def _param_reference(reference: Obj, path: str, errors: Errors) -> None:
             errors.append(forbidden_field(f"{path}.selector", both))
     elif not name:
         errors.append(required(path, "one of name or selector must be specified"))
-    action, at = reference.get("parameterNotFoundAction"), f"{path}.parameterNotFoundAction"
+    action = reference.get("parameterNotFoundAction")
+    at = f"{path}.parameterNotFoundAction"
     required_one_of(action, ("Deny", "Allow"), at, errors)
 
 

@@ -35,7 +35,8 @@ def validate_csi_node(o: Obj) -> list[FieldError]:
     errors: Errors = []
     seen: set[str] = set()
     for i, driver in enumerate((o.get("spec") or {}).get("drivers") or ()):
-        at, name = f"spec.drivers[{i}]", driver.get("name", "")
+        at = f"spec.drivers[{i}]"
+        name = driver.get("name", "")
         csi_driver_name(name, f"{at}.name", errors)
         node = driver.get("nodeID", "")
         if not node:
@@ -101,10 +102,12 @@ _ONE_SOURCE = "must specify exactly one of inlineVolumeSpec and persistentVolume
 
 def validate_attachment(o: Obj) -> list[FieldError]:
     errors: Errors = []
-    spec, at = o.get("spec") or {}, "spec.source"
+    spec = o.get("spec") or {}
+    at = "spec.source"
     csi_driver_name(spec.get("attacher", ""), "spec.attacher", errors)
     source = spec.get("source") or {}
-    name, inline = source.get("persistentVolumeName"), source.get("inlineVolumeSpec")
+    name = source.get("persistentVolumeName")
+    inline = source.get("inlineVolumeSpec")
     if name is None and inline is None:
         errors.append(required(at, _ONE_SOURCE))
     elif name is not None and inline is not None:

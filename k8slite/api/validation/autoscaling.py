@@ -30,8 +30,10 @@ def validate_autoscaler_update(new: Obj, old: Obj) -> list[FieldError]:
 
 def _judged(o: Obj, old: Obj | None) -> list[FieldError]:
     errors: Errors = []
-    spec, was = o.get("spec") or {}, (old or {}).get("spec") or {}
-    minimum, maximum = spec.get("minReplicas"), spec.get("maxReplicas", 0)
+    spec = o.get("spec") or {}
+    was = (old or {}).get("spec") or {}
+    minimum = spec.get("minReplicas")
+    maximum = spec.get("maxReplicas", 0)
     least = 0 if was.get("minReplicas") == 0 else 1
     if minimum is not None and minimum < least:
         detail = f"must be greater than or equal to {least}"
@@ -41,7 +43,8 @@ def _judged(o: Obj, old: Obj | None) -> list[FieldError]:
     if minimum is not None and maximum < minimum:
         detail = "must be greater than or equal to `minReplicas`"
         errors.append(invalid_value("spec.maxReplicas", maximum, detail))
-    target, before = spec.get("scaleTargetRef") or {}, was.get("scaleTargetRef") or {}
+    target = spec.get("scaleTargetRef") or {}
+    before = was.get("scaleTargetRef") or {}
     stays = old is not None and _type_of(target) == _type_of(before)
     core = target.get("kind") == "ReplicationController"
     _reference(target, "spec.scaleTargetRef", errors, judges_version=not stays, core=core)
@@ -122,7 +125,8 @@ def _named_target(source: Obj, path: str, errors: Errors) -> Obj:
 
 def _target(source: Obj, path: str, errors: Errors) -> Obj:
     target: Obj = source.get("target") or {}
-    at, type_ = f"{path}.target", target.get("type", "")
+    at = f"{path}.target"
+    type_ = target.get("type", "")
     if not type_:
         errors.append(required(f"{at}.type", "must specify a metric target type"))
     if type_ not in ("Utilization", "Value", "AverageValue"):
@@ -146,7 +150,8 @@ def _object(source: Obj, path: str, errors: Errors) -> None:
 
 def _external(source: Obj, path: str, errors: Errors) -> None:
     target = _named_target(source, path, errors)
-    value, average = target.get("value"), target.get("averageValue")
+    value = target.get("value")
+    average = target.get("averageValue")
     if value is None and average is None:
         detail = "must set either a target value for metric or a per-pod target"
         errors.append(required(f"{path}.target.averageValue", detail))
@@ -168,7 +173,8 @@ def _resource(source: Obj, path: str, errors: Errors) -> None:
 
 
 def _container_resource(source: Obj, path: str, errors: Errors) -> None:
-    name, container = source.get("name", ""), source.get("container", "")
+    name = source.get("name", "")
+    container = source.get("container", "")
     if name:
         container_resource_name(name, f"{path}.name", errors)
     else:
@@ -182,7 +188,8 @@ def _container_resource(source: Obj, path: str, errors: Errors) -> None:
 
 def _utilization(source: Obj, path: str, errors: Errors) -> None:
     target = _target(source, path, errors)
-    percent, average = target.get("averageUtilization"), target.get("averageValue")
+    percent = target.get("averageUtilization")
+    average = target.get("averageValue")
     if percent is None and average is None:
         detail = "must set either a target raw value or a target utilization"
         errors.append(required(f"{path}.target.averageUtilization", detail))
@@ -201,13 +208,15 @@ _CHECKS: dict[str, Callable[[Obj, str, Errors], None]] = {
 
 
 def _rules(rules: Obj, path: str, errors: Errors) -> None:
-    window, at = rules.get("stabilizationWindowSeconds"), f"{path}.stabilizationWindowSeconds"
+    window = rules.get("stabilizationWindowSeconds")
+    at = f"{path}.stabilizationWindowSeconds"
     if window is not None and window < 0:
         errors.append(invalid_value(at, window, "must be greater than or equal to zero"))
     if window is not None and window > WINDOW_SECONDS_MAX:
         detail = f"must be less than or equal to {WINDOW_SECONDS_MAX}"
         errors.append(invalid_value(at, window, detail))
-    selects, known = rules.get("selectPolicy"), ("Disabled", "Max", "Min")
+    selects = rules.get("selectPolicy")
+    known = ("Disabled", "Max", "Min")
     if selects is not None and selects not in known:
         errors.append(not_supported(f"{path}.selectPolicy", selects, known))
     if not rules.get("policies"):
@@ -219,7 +228,8 @@ def _rules(rules: Obj, path: str, errors: Errors) -> None:
 
 
 def _policy(policy: Obj, path: str, errors: Errors) -> None:
-    type_, known = policy.get("type", ""), ("Percent", "Pods")
+    type_ = policy.get("type", "")
+    known = ("Percent", "Pods")
     one_of(type_, known, f"{path}.type", errors)
     for field in ("value", "periodSeconds"):
         if policy.get(field, 0) <= 0:

@@ -174,7 +174,8 @@ def _certificate_problem(text: str) -> str:
 def _conditions(conditions: list[Obj], errors: Errors) -> None:
     seen: set[str] = set()
     for i, condition in enumerate(conditions):
-        at, type_ = f"status.conditions[{i}]", condition.get("type", "")
+        at = f"status.conditions[{i}]"
+        type_ = condition.get("type", "")
         if not type_:
             errors.append(required(f"{at}.type"))
         status = condition.get("status", "")
@@ -204,13 +205,15 @@ def validate_certificate_status(new: Obj, old: Obj) -> list[FieldError]:
 
 def _update(new: Obj, old: Obj, part: str) -> list[FieldError]:
     errors = validate_certificate_request(new)
-    now, was = new.get("status") or {}, old.get("status") or {}
+    now = new.get("status") or {}
+    was = old.get("status") or {}
     for type_ in _FINAL:
         if len(_of_type(now, type_)) < len(_of_type(was, type_)):
             detail = f'updates may not remove a condition of type "{type_}"'
             errors.append(forbidden_field("status.conditions", detail))
     for type_ in () if part == "approval" else _DECISIONS:
-        mine, theirs = _of_type(now, type_), _of_type(was, type_)
+        mine = _of_type(now, type_)
+        theirs = _of_type(was, type_)
         if len(mine) > len(theirs):
             detail = f'updates may not add a condition of type "{type_}"'
             errors.append(forbidden_field("status.conditions", detail))

@@ -40,8 +40,10 @@ _PLACE = ("driver", "pool", "device")
 
 def validate_claim_status(new: Obj, old: Obj) -> list[FieldError]:
     errors: Errors = []
-    now, was = new.get("status") or {}, old.get("status") or {}
-    allocation, before = now.get("allocation"), was.get("allocation")
+    now = new.get("status") or {}
+    was = old.get("status") or {}
+    allocation = now.get("allocation")
+    before = was.get("allocation")
     users = now.get("reservedFor") or []
     _users(users, errors)
     _devices(now.get("devices") or [], allocation or {}, errors)
@@ -115,7 +117,8 @@ def _devices(devices: list[Obj], allocation: Obj, errors: Errors) -> None:
         for result in (allocation.get("devices") or {}).get("results") or ()
     ]
     for i, device in enumerate(devices):
-        at, place = f"status.devices[{i}]", tuple(device.get(field) for field in _PLACE)
+        at = f"status.devices[{i}]"
+        place = tuple(device.get(field) for field in _PLACE)
         _place(device, at, errors)
         if place not in given:
             shown = "/".join(str(part or "") for part in place)
@@ -128,8 +131,10 @@ def _devices(devices: list[Obj], allocation: Obj, errors: Errors) -> None:
 
 
 def _allocation(allocation: Obj, requests: dict[Any, list[Any]], errors: Errors) -> None:
-    at, devices = "status.allocation.devices", allocation.get("devices") or {}
-    results, configurations = devices.get("results") or [], devices.get("config") or []
+    at = "status.allocation.devices"
+    devices = allocation.get("devices") or {}
+    results = devices.get("results") or []
+    configurations = devices.get("config") or []
     if len(results) > _MOST_RESULTS:
         errors.append(too_many(f"{at}.results", len(results), _MOST_RESULTS))
     for i, result in enumerate(results[:_MOST_RESULTS]):
@@ -140,7 +145,8 @@ def _allocation(allocation: Obj, requests: dict[Any, list[Any]], errors: Errors)
     if len(configurations) > _MOST_CONFIGURATIONS:
         errors.append(too_many(f"{at}.config", len(configurations), _MOST_CONFIGURATIONS))
     for i, config in enumerate(configurations[:_MOST_CONFIGURATIONS]):
-        where, source = f"{at}.config[{i}]", config.get("source", "")
+        where = f"{at}.config[{i}]"
+        source = config.get("source", "")
         required_one_of(source, ("FromClaim", "FromClass"), f"{where}.source", errors)
         references(config.get("requests") or [], requests, f"{where}.requests", errors)
         configuration(config, where, errors)

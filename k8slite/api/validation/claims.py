@@ -52,7 +52,8 @@ def claim_spec(spec: Obj, path: str, errors: Errors) -> None:
         one_of(spec["volumeMode"], ("Block", "Filesystem"), f"{path}.volumeMode", errors)
     _data_source(spec.get("dataSource"), f"{path}.dataSource", errors, False)
     _data_source(spec.get("dataSourceRef"), f"{path}.dataSourceRef", errors, True)
-    old_way, reference = spec.get("dataSource"), spec.get("dataSourceRef")
+    old_way = spec.get("dataSource")
+    reference = spec.get("dataSourceRef")
     if old_way is not None and reference is not None:
         if reference.get("namespace"):
             detail = "may not be specified when dataSourceRef.namespace is specified"
@@ -72,7 +73,8 @@ def _without_empty(source: Obj) -> Obj:
 def _data_source(source: Obj | None, path: str, errors: Errors, _reference: bool) -> None:
     if source is None:
         return
-    group, kind = source.get("apiGroup") or "", source.get("kind", "")
+    group = source.get("apiGroup") or ""
+    kind = source.get("kind", "")
     if not source.get("name"):
         errors.append(required(f"{path}.name"))
     if not kind:

@@ -74,7 +74,8 @@ def _topologies(terms: list[Obj], errors: Errors) -> None:
         seen: set[str] = set()
         shape: Obj = {}
         for j, expression in enumerate(expressions):
-            key, values = expression.get("key", ""), expression.get("values") or []
+            key = expression.get("key", "")
+            values = expression.get("values") or []
             if not values:
                 errors.append(required(f"{at}[{j}].values"))
             for k, value, again in with_repeats(values):
@@ -113,7 +114,8 @@ def validate_csi_driver(o: Obj) -> list[FieldError]:
     _token_requests(requests, errors)
     for mode in spec.get("volumeLifecycleModes") or ():
         one_of(mode, ("Ephemeral", "Persistent"), "spec.volumeLifecycleModes", errors)
-    period, at = spec.get("nodeAllocatableUpdatePeriodSeconds"), "spec.serviceAccountTokenInSecrets"
+    period = spec.get("nodeAllocatableUpdatePeriodSeconds")
+    at = "spec.serviceAccountTokenInSecrets"
     if period is not None and period < 10:
         detail = "must be greater than or equal to 10 seconds"
         where = "spec.nodeAllocatableUpdatePeriodSeconds"
@@ -128,7 +130,8 @@ def validate_csi_driver(o: Obj) -> list[FieldError]:
 def _token_requests(requests: list[Obj], errors: Errors) -> None:
     audiences: set[str] = set()
     for i, request in enumerate(requests):
-        at, audience = f"spec.tokenRequests[{i}]", request.get("audience", "")
+        at = f"spec.tokenRequests[{i}]"
+        audience = request.get("audience", "")
         if audience in audiences:
             errors.append(duplicate(f"{at}.audience", audience))
             continue
@@ -175,7 +178,8 @@ def validate_runtime_class_update(new: Obj, old: Obj) -> list[FieldError]:
 
 def validate_csi_driver_update(new: Obj, old: Obj) -> list[FieldError]:
     errors = validate_csi_driver(new)
-    now, was = new.get("spec") or {}, old.get("spec") or {}
+    now = new.get("spec") or {}
+    was = old.get("spec") or {}
     for field, called in (
         ("attachRequired", "attachedRequired"),
         ("volumeLifecycleModes", "volumeLifecycleModes"),
@@ -194,7 +198,8 @@ _SYSTEM_PRIORITIES = {
 
 def validate_priority_class(o: Obj) -> list[FieldError]:
     errors: Errors = []
-    name, value = o["metadata"].get("name", ""), o.get("value", 0)
+    name = o["metadata"].get("name", "")
+    value = o.get("value", 0)
     if name.startswith("system-"):
         problem = _system_class_problem(name, value, o.get("globalDefault", False))
         if problem:

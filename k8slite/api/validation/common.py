@@ -114,7 +114,8 @@ def label_selector(selector: Obj, path: str, errors: Errors) -> None:
         validate_labels(selector["matchLabels"], f"{path}.matchLabels", errors)
     for i, expression in enumerate(selector.get("matchExpressions") or ()):
         at = f"{path}.matchExpressions[{i}]"
-        operator, values = expression.get("operator", ""), expression.get("values") or []
+        operator = expression.get("operator", "")
+        values = expression.get("values") or []
         if operator in ("In", "NotIn"):
             if not values:
                 errors.append(

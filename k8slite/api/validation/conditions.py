@@ -26,13 +26,15 @@ _LONGEST_REASON, _LONGEST_MESSAGE = 1024, 32 * 1024
 def validate_conditions(conditions: list[Obj], path: str, errors: Errors) -> None:
     seen: set[str] = set()
     for i, condition in enumerate(conditions):
-        at, type_ = f"{path}[{i}]", condition.get("type", "")
+        at = f"{path}[{i}]"
+        type_ = condition.get("type", "")
         unique(type_, seen, f"{at}.type", errors)
         _condition(condition, at, errors)
 
 
 def _condition(condition: Obj, path: str, errors: Errors) -> None:
-    type_, reason = condition.get("type", ""), condition.get("reason", "")
+    type_ = condition.get("type", "")
+    reason = condition.get("reason", "")
     check_all(names.check_qualified_name(type_), f"{path}.type", type_, errors)
     one_of(condition.get("status", ""), ("False", "True", "Unknown"), f"{path}.status", errors)
     generation = condition.get("observedGeneration", 0)

@@ -114,8 +114,10 @@ def validate_node_update(new: Obj, old: Obj) -> list[FieldError]:
         if again:
             shown = {"Type": address.get("type", ""), "Address": address.get("address", "")}
             errors.append(duplicate(f"status.addresses[{i}]", shown))
-    spec, was = new.get("spec") or {}, old.get("spec") or {}
-    ranges, before = spec.get("podCIDRs") or [], was.get("podCIDRs") or []
+    spec = new.get("spec") or {}
+    was = old.get("spec") or {}
+    ranges = spec.get("podCIDRs") or []
+    before = was.get("podCIDRs") or []
     if before and len(ranges) == len(before):
         changed = sum(mine != theirs for mine, theirs in zip(ranges, before, strict=True))
     else:
@@ -148,7 +150,8 @@ def validate_namespace_update(_new: Obj, _old: Obj) -> list[FieldError]:
 
 def validate_config_map(o: Obj) -> list[FieldError]:
     errors: Errors = []
-    text, binary = o.get("data") or {}, o.get("binaryData") or {}
+    text = o.get("data") or {}
+    binary = o.get("binaryData") or {}
     size = 0
     for key, value in text.items():
         check_all(names.check_config_key(key), f"data[{key}]", key, errors)

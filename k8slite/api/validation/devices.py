@@ -91,7 +91,8 @@ def known_requests(spec: Obj) -> dict[Any, list[Any]]:
 
 
 def _claim_spec(spec: Obj, path: str, errors: Errors) -> None:
-    devices, at = spec.get("devices") or {}, f"{path}.devices"
+    devices = spec.get("devices") or {}
+    at = f"{path}.devices"
     requests = devices.get("requests") or []
     known = known_requests(spec)
     if _each(requests, _ITEMS_MAX, f"{at}.requests", errors, _request):
@@ -99,7 +100,8 @@ def _claim_spec(spec: Obj, path: str, errors: Errors) -> None:
 
     def constraint(item: Obj, where: str, errors: Errors) -> None:
         references(item.get("requests") or [], known, f"{where}.requests", errors)
-        match, distinct = item.get("matchAttribute"), item.get("distinctAttribute")
+        match = item.get("matchAttribute")
+        distinct = item.get("distinctAttribute")
         if match is not None:
             _full_name(match, f"{where}.matchAttribute", errors)
         elif distinct is not None:
@@ -125,7 +127,8 @@ _ONE_OF = "exactly one of `exactly` or `firstAvailable` is required"
 def _request(request: Obj, path: str, errors: Errors) -> None:
     name = request.get("name", "")
     check_all(names.check_dns_label(name), f"{path}.name", name, errors)
-    exactly, first = request.get("exactly"), request.get("firstAvailable") or []
+    exactly = request.get("exactly")
+    first = request.get("firstAvailable") or []
     if exactly is None and not first:
         errors.append(required(path, _ONE_OF))
     elif exactly is not None and first:
@@ -147,7 +150,8 @@ def _wanted(o: Obj, path: str, errors: Errors) -> None:
     class_ = o.get("deviceClassName", "")
     required_name(class_, names.check_dns_subdomain, f"{path}.deviceClassName", errors)
     _each(o.get("selectors") or (), _ITEMS_MAX, f"{path}.selectors", errors, _selector)
-    mode, count = o.get("allocationMode", ""), o.get("count", 0)
+    mode = o.get("allocationMode", "")
+    count = o.get("count", 0)
     if mode == "All":
         if count:
             detail = "must not be specified when allocationMode is 'All'"
@@ -166,7 +170,8 @@ def _selector(selector: Obj, path: str, errors: Errors) -> None:
     if cel is None:
         errors.append(required(f"{path}.cel"))
         return
-    at, source = f"{path}.cel.expression", cel.get("expression", "")
+    at = f"{path}.cel.expression"
+    source = cel.get("expression", "")
     if len(source.encode()) > _EXPRESSION_MAX_BYTES:
         errors.append(too_long(at, _EXPRESSION_MAX_BYTES))
         return
@@ -180,7 +185,9 @@ def _selector(selector: Obj, path: str, errors: Errors) -> None:
 
 
 def _toleration(o: Obj, path: str, errors: Errors) -> None:
-    key, value, operator = o.get("key", ""), o.get("value", ""), o.get("operator", "")
+    key = o.get("key", "")
+    value = o.get("value", "")
+    operator = o.get("operator", "")
     if key:
         check_all(names.check_qualified_name(key), f"{path}.key", key, errors)
     if operator == "Exists":
@@ -229,7 +236,8 @@ def references(items: list[str], known: dict[Any, list[Any]], path: str, errors:
 
 
 def configuration(o: Obj, path: str, errors: Errors) -> None:
-    opaque, at = o.get("opaque"), f"{path}.opaque"
+    opaque = o.get("opaque")
+    at = f"{path}.opaque"
     if opaque is None:
         errors.append(required(at))
         return
@@ -322,12 +330,14 @@ def validate_slice(o: Obj) -> list[FieldError]:
 
 
 def _pool(pool: Obj, errors: Errors) -> None:
-    name, at = pool.get("name", ""), "spec.pool.name"
+    name = pool.get("name", "")
+    at = "spec.pool.name"
     if not name:
         errors.append(required(at))
     for part in name.split("/") if name else ():
         check_all(names.check_dns_subdomain(part), at, part, errors)
-    count, generation = pool.get("resourceSliceCount", 0), pool.get("generation", 0)
+    count = pool.get("resourceSliceCount", 0)
+    generation = pool.get("generation", 0)
     if count <= 0:
         detail = "must be greater than zero"
         errors.append(invalid_value("spec.pool.resourceSliceCount", count, detail))
@@ -340,7 +350,8 @@ def _places(spec: Obj, fields: tuple[str, ...], path: str, errors: Errors) -> No
     """Check that exactly one field selects the nodes of a slice or device."""
     given = []
     for field in fields:
-        value, at = spec.get(field), f"{path}.{field}"
+        value = spec.get(field)
+        at = f"{path}.{field}"
         if value is None:
             continue
         if field == "nodeSelector":
@@ -367,7 +378,8 @@ def _places(spec: Obj, fields: tuple[str, ...], path: str, errors: Errors) -> No
 def _device(device: Obj, path: str, errors: Errors) -> None:
     name = device.get("name", "")
     check_all(names.check_dns_label(name), f"{path}.name", name, errors)
-    attributes, capacity = device.get("attributes") or {}, device.get("capacity") or {}
+    attributes = device.get("attributes") or {}
+    capacity = device.get("capacity") or {}
     total = len(attributes) + len(capacity)
     if total > _ATTRIBUTES_MAX:
         detail = f"the total number of attributes and capacities must not exceed {_ATTRIBUTES_MAX}"
@@ -381,7 +393,8 @@ def _device(device: Obj, path: str, errors: Errors) -> None:
             at = f"{path}.capacity[{key}].requestPolicy"
             errors.append(forbidden_field(at, "allowMultipleAllocations must be true"))
     for i, taint in enumerate(device.get("taints") or ()):
-        at, key = f"{path}.taints[{i}]", taint.get("key", "")
+        at = f"{path}.taints[{i}]"
+        key = taint.get("key", "")
         check_all(names.check_qualified_name(key), f"{at}.key", key, errors)
         text = taint.get("value", "")
         check_all(names.check_label_value(text), f"{at}.value", text, errors)
@@ -441,7 +454,8 @@ def _attribute(value: Obj, path: str, errors: Errors) -> None:
 
 def validate_slice_update(new: Obj, old: Obj) -> list[FieldError]:
     errors = validate_slice(new)
-    now, was = new.get("spec") or {}, old.get("spec") or {}
+    now = new.get("spec") or {}
+    was = old.get("spec") or {}
     pool, before = ((s.get("pool") or {}).get("name", "") for s in (now, was))
     for field, mine, theirs in (
         ("pool.name", pool, before),

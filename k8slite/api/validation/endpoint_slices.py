@@ -21,7 +21,8 @@ _MOST_HINTS = 8
 
 def validate_endpoint_slice(o: Obj) -> list[FieldError]:
     errors: Errors = []
-    type_, endpoints = o.get("addressType", ""), o.get("endpoints") or []
+    type_ = o.get("addressType", "")
+    endpoints = o.get("endpoints") or []
     required_one_of(type_, ("FQDN", "IPv4", "IPv6"), "addressType", errors)
     if len(endpoints) > _MOST_ENDPOINTS:
         errors.append(too_many("endpoints", len(endpoints), _MOST_ENDPOINTS))

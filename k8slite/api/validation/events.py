@@ -37,7 +37,8 @@ def _get(o: Obj, field: str) -> Any:
 def validate_core_event(o: Obj, reporter: str = "reportingComponent") -> Errors:
     """Apply the rules common to both Event groups, which are stricter with an `eventTime`."""
     errors: Errors = []
-    space, own = _get(o, "involvedObject").get("namespace", ""), o["metadata"].get("namespace", "")
+    space = _get(o, "involvedObject").get("namespace", "")
+    own = o["metadata"].get("namespace", "")
     timed = bool(o.get("eventTime"))
     if space:
         matches = timed or space == own

@@ -16,7 +16,8 @@ _BAD_PORT = "port is not valid: must be between 1 and 65535, inclusive"
 
 
 def client_config(config: Obj, path: str, errors: Errors) -> None:
-    url, service = config.get("url"), config.get("service")
+    url = config.get("url")
+    service = config.get("service")
     if (url is None) is (service is None):
         errors.append(required(path, "exactly one of url or service is required"))
         return
@@ -103,7 +104,8 @@ def review_versions(versions: list[str], missing: str, path: str, errors: Errors
 def validate_api_service(o: Obj) -> list[FieldError]:
     errors: Errors = []
     spec = o.get("spec") or {}
-    version, group = spec.get("version", ""), spec.get("group", "")
+    version = spec.get("version", "")
+    group = spec.get("group", "")
     wanted: Any = f"{version}.{group}"
     if o["metadata"].get("name") != wanted:
         detail = f'must be `spec.version+"."+spec.group`: "{wanted}"'
@@ -121,8 +123,10 @@ def validate_api_service(o: Obj) -> list[FieldError]:
     if not 0 < high <= 1000:
         detail = "must be positive and less than 1000"
         errors.append(invalid_value("spec.versionPriority", high, detail))
-    bundle, trusting = spec.get("caBundle") or "", spec.get("insecureSkipTLSVerify", False)
-    service, at = spec.get("service"), "spec.insecureSkipTLSVerify"
+    bundle = spec.get("caBundle") or ""
+    trusting = spec.get("insecureSkipTLSVerify", False)
+    service = spec.get("service")
+    at = "spec.insecureSkipTLSVerify"
     if service is None:
         if bundle:
             size = len(bundle) * 3 // 4 - bundle.count("=")

@@ -56,8 +56,10 @@ _PRECEDENCE_MAX = 10000
 
 def validate_flow_schema(o: Obj) -> list[FieldError]:
     errors: Errors = []
-    name, spec = o["metadata"].get("name", ""), o.get("spec") or {}
-    at, precedence = "spec.matchingPrecedence", spec.get("matchingPrecedence", 0)
+    name = o["metadata"].get("name", "")
+    spec = o.get("spec") or {}
+    at = "spec.matchingPrecedence"
+    precedence = spec.get("matchingPrecedence", 0)
     if precedence <= 0:
         errors.append(invalid_value(at, precedence, "must be a positive value"))
     if precedence > _PRECEDENCE_MAX:
@@ -68,7 +70,8 @@ def validate_flow_schema(o: Obj) -> list[FieldError]:
         errors.append(invalid_value(at, precedence, detail))
     by = spec.get("distinguisherMethod")
     if by is not None and by.get("type") not in ("ByNamespace", "ByUser"):
-        shown, known = {"Type": by.get("type", "")}, ("ByNamespace", "ByUser")
+        shown = {"Type": by.get("type", "")}
+        known = ("ByNamespace", "ByUser")
         errors.append(not_supported("spec.distinguisherMethod.type", shown, known))
     at = "spec.priorityLevelConfiguration.name"
     level = (spec.get("priorityLevelConfiguration") or {}).get("name", "")
@@ -89,7 +92,8 @@ def validate_conditions(o: Obj) -> list[FieldError]:
     errors: Errors = []
     seen: set[str] = set()
     for i, condition in enumerate((o.get("status") or {}).get("conditions") or ()):
-        at, type_ = f"status.conditions[{i}].type", condition.get("type", "")
+        at = f"status.conditions[{i}].type"
+        type_ = condition.get("type", "")
         unique(type_, seen, at, errors)
         if not type_:
             errors.append(required(at, "must not be empty"))
@@ -103,7 +107,8 @@ def _rule(rule: Obj, path: str, errors: Errors) -> None:
         errors.append(required(f"{path}.subjects", detail))
     for i, subject in enumerate(subjects):
         _subject(subject, f"{path}.subjects[{i}]", errors)
-    resources, others = rule.get("resourceRules") or [], rule.get("nonResourceRules") or []
+    resources = rule.get("resourceRules") or []
+    others = rule.get("nonResourceRules") or []
     if not resources and not others:
         detail = "at least one of resourceRules and nonResourceRules has to be non-empty"
         errors.append(required(path, detail))
@@ -122,7 +127,8 @@ def _subject(subject: Obj, path: str, errors: Errors) -> None:
     if own is None:
         errors.append(not_supported(f"{path}.kind", kind, sorted(_SUBJECTS)))
         return
-    who, at = subject.get(own), f"{path}.{own}"
+    who = subject.get(own)
+    at = f"{path}.{own}"
     if who is None:
         errors.append(required(at, f"{own} is required when subject kind is '{kind}'"))
     else:
@@ -134,7 +140,8 @@ def _subject(subject: Obj, path: str, errors: Errors) -> None:
 
 
 def _who(who: Obj, path: str, errors: Errors, *, account: bool) -> None:
-    name, space = who.get("name", ""), who.get("namespace", "")
+    name = who.get("name", "")
+    space = who.get("namespace", "")
     if not name:
         errors.append(required(f"{path}.name"))
     elif account and name != "*":
@@ -185,7 +192,8 @@ def _resource_rule(rule: Obj, path: str, errors: Errors) -> None:
             detail = f"resource rules must supply at least one {one}"
             errors.append(required(f"{path}.{field}", detail))
         _alone(rule.get(field) or [], many, f"{path}.{field}", errors)
-    spaces, at = rule.get("namespaces") or [], f"{path}.namespaces"
+    spaces = rule.get("namespaces") or []
+    at = f"{path}.namespaces"
     if not spaces and not rule.get("clusterScope"):
         detail = "resource rules that are not cluster scoped must supply at least one namespace"
         errors.append(required(at, detail))
@@ -200,7 +208,8 @@ def _resource_rule(rule: Obj, path: str, errors: Errors) -> None:
 
 def _other_rule(rule: Obj, path: str, errors: Errors) -> None:
     _verbs(rule.get("verbs") or [], f"{path}.verbs", errors)
-    urls, at = rule.get("nonResourceURLs") or [], f"{path}.nonResourceURLs"
+    urls = rule.get("nonResourceURLs") or []
+    at = f"{path}.nonResourceURLs"
     if not urls:
         errors.append(required(at, "nonResourceURLs must contain at least one value"))
     elif "*" in urls:
@@ -231,8 +240,11 @@ def _url_problem(url: str) -> str:
 
 def validate_priority_level(o: Obj) -> list[FieldError]:
     errors: Errors = []
-    name, spec = o["metadata"].get("name", ""), o.get("spec") or {}
-    type_, limited, exempt = spec.get("type", ""), spec.get("limited"), spec.get("exempt")
+    name = o["metadata"].get("name", "")
+    spec = o.get("spec") or {}
+    type_ = spec.get("type", "")
+    limited = spec.get("limited")
+    exempt = spec.get("exempt")
     if (name == "exempt") is not (type_ == "Exempt"):
         detail = "type must be 'Exempt' if and only if name is 'exempt'"
         errors.append(invalid_value("spec.type", type_, detail))
@@ -266,7 +278,8 @@ def _mandatory_level(name: str, spec: Obj, errors: Errors) -> None:
 
 
 def _shares(o: Obj, path: str, errors: Errors) -> None:
-    shares, percent = o.get("nominalConcurrencyShares"), o.get("lendablePercent")
+    shares = o.get("nominalConcurrencyShares")
+    percent = o.get("lendablePercent")
     if shares is not None and shares < 0:
         detail = "must be a non-negative integer"
         errors.append(invalid_value(f"{path}.nominalConcurrencyShares", shares, detail))
@@ -288,7 +301,8 @@ def _limited(limited: Obj, errors: Errors) -> None:
 
 
 def _response(response: Obj, path: str, errors: Errors) -> None:
-    type_, queuing = response.get("type", ""), response.get("queuing")
+    type_ = response.get("type", "")
+    queuing = response.get("queuing")
     if type_ == "Reject":
         if queuing is not None:
             detail = "must be nil if limited.limitResponse.type is not Limited"

@@ -56,7 +56,9 @@ def _policy_port(port: Obj, path: str, errors: Errors) -> None:
     protocol = port.get("protocol")
     if protocol is not None:
         one_of(protocol, _PROTOCOLS, f"{path}.protocol", errors)
-    number, end, at = port.get("port"), port.get("endPort"), f"{path}.endPort"
+    number = port.get("port")
+    end = port.get("endPort")
+    at = f"{path}.endPort"
     if isinstance(number, int):
         port_number(number, f"{path}.port", errors)
         if end is not None:
@@ -134,7 +136,8 @@ def validate_ingress_update(new: Obj, _old: Obj) -> list[FieldError]:
 def validate_ingress(o: Obj) -> list[FieldError]:
     errors: Errors = []
     spec = o.get("spec") or {}
-    rules, backend = spec.get("rules") or [], spec.get("defaultBackend")
+    rules = spec.get("rules") or []
+    backend = spec.get("defaultBackend")
     if not rules and backend is None:
         detail = "either `defaultBackend` or `rules` must be specified"
         errors.append(invalid_value("spec", [], detail))
@@ -178,7 +181,8 @@ _BAD_IN_PATHS = ("//", "/./", "/../", "%2f", "%2F")
 
 
 def _ingress_path(item: Obj, path: str, errors: Errors) -> None:
-    type_, where = item.get("pathType"), item.get("path", "")
+    type_ = item.get("pathType")
+    where = item.get("path", "")
     if type_ is None:
         errors.append(required(f"{path}.pathType", "pathType must be specified"))
         return
@@ -202,7 +206,8 @@ def _ingress_path(item: Obj, path: str, errors: Errors) -> None:
 
 
 def _backend(backend: Obj, path: str, errors: Errors) -> None:
-    service, resource = backend.get("service"), backend.get("resource")
+    service = backend.get("service")
+    resource = backend.get("resource")
     if service is not None and resource is not None:
         detail = "cannot set both resource and service backends"
         errors.append(invalid_value(path, "", detail))
@@ -220,7 +225,8 @@ def _reference(reference: Obj, path: str, errors: Errors) -> None:
     if group is not None:
         check_all(names.check_dns_subdomain(group), f"{path}.apiGroup", group, errors)
     for field in ("kind", "name"):
-        value, at = reference.get(field), f"{path}.{field}"
+        value = reference.get(field)
+        at = f"{path}.{field}"
         if value:
             check_all(names.check_path_segment(value), at, value, errors)
         else:
@@ -228,7 +234,8 @@ def _reference(reference: Obj, path: str, errors: Errors) -> None:
 
 
 def _backend_service(service: Obj, path: str, errors: Errors) -> None:
-    name, port = service.get("name", ""), service.get("port") or {}
+    name = service.get("name", "")
+    port = service.get("port") or {}
     required_name(name, names.check_dns_label, f"{path}.service.name", errors)
     if port.get("name") and port.get("number"):
         detail = "cannot set both port name & port number"
@@ -257,7 +264,8 @@ def validate_ingress_class(o: Obj) -> list[FieldError]:
         return errors
     at = "spec.parameters"
     _reference(parameters, at, errors)
-    scope, space = parameters.get("scope"), parameters.get("namespace")
+    scope = parameters.get("scope")
+    space = parameters.get("namespace")
     if scope is None:
         errors.append(required(f"{at}.scope"))
     elif scope not in ("Cluster", "Namespace"):
@@ -275,7 +283,8 @@ def validate_ingress_class(o: Obj) -> list[FieldError]:
 
 def validate_ingress_class_update(new: Obj, old: Obj) -> list[FieldError]:
     errors: Errors = []
-    now, was = (new.get("spec") or {}).get("controller"), (old.get("spec") or {}).get("controller")
+    now = (new.get("spec") or {}).get("controller")
+    was = (old.get("spec") or {}).get("controller")
     if now != was:
         errors.append(invalid_value("spec.controller", now, IMMUTABLE))
     return errors + validate_ingress_class(new)

@@ -97,13 +97,12 @@ def _opposites(scopes: list[str], path: str, shown: Any, errors: Errors) -> None
 
 
 def _scope_selector(spec: Obj, counted: list[str], errors: Errors) -> None:
-    at, whole = (
-        "spec.scopeSelector.matchExpressions",
-        internal("ScopeSelector", spec["scopeSelector"]),
-    )
+    at = "spec.scopeSelector.matchExpressions"
+    whole = internal("ScopeSelector", spec["scopeSelector"])
     expressions = spec["scopeSelector"].get("matchExpressions") or []
     for expression in expressions:
-        scope, operator = expression.get("scopeName", ""), expression.get("operator", "")
+        scope = expression.get("scopeName", "")
+        operator = expression.get("operator", "")
         values = expression.get("values") or []
         _scope(scope, counted, f"{at}.scopeName", scope, at, whole, errors)
         if scope in _OF_PODS and operator != "Exists":

@@ -91,7 +91,8 @@ def _binding(o: Obj, kinds: tuple[str, ...], namespaced: bool) -> list[FieldErro
 def _subject(subject: Obj, namespaced: bool, path: str, errors: Errors) -> None:
     if not subject.get("name"):
         errors.append(required(f"{path}.name"))
-    kind, group = subject.get("kind", ""), subject.get("apiGroup", "")
+    kind = subject.get("kind", "")
+    group = subject.get("apiGroup", "")
     if kind == "ServiceAccount":
         if subject.get("name"):
             value = subject["name"]

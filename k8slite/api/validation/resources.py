@@ -82,7 +82,8 @@ def quantity_value(name: str, text: str, path: str, errors: Errors) -> None:
 def resource_requirements(
     resources: Obj, claim_names: set[str], path: str, errors: Errors, pod_level: bool = False
 ) -> None:
-    limits, requests = resources.get("limits") or {}, resources.get("requests") or {}
+    limits = resources.get("limits") or {}
+    requests = resources.get("requests") or {}
     for name, text in limits.items():
         _name_and_value(name, text, f"{path}.limits[{name}]", errors, pod_level)
         _pages(name, text, f"{path}.limits[{name}]", errors)
@@ -142,7 +143,8 @@ def resource_claims(claims: list[Obj], known: set[str], path: str, errors: Error
     detail += f": {', '.join(sorted(known))}" if known else " which is empty"
     seen: set[str] = set()
     for i, claim in enumerate(claims):
-        at, name = f"{path}[{i}]", claim.get("name", "")
+        at = f"{path}[{i}]"
+        name = claim.get("name", "")
         if not name:
             errors.append(required(at))
             continue

@@ -20,7 +20,8 @@ def validate_access_review(
     """
     errors: list[FieldError] = []
     spec = review.get("spec") or {}
-    resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
+    resource = spec.get("resourceAttributes")
+    path = spec.get("nonResourceAttributes")
     shown = {field.title(): (path or {}).get(field, "") for field in ("path", "verb")}
     if resource is not None and path is not None:
         detail = "cannot be specified in combination with resourceAttributes"
@@ -51,7 +52,8 @@ def validate_access_review(
 
 def _selector(selector: Obj, path: str, errors: Errors) -> None:
     """Validate a review's selector, allowing unknown operators from newer clients."""
-    raw, requirements = selector.get("rawSelector"), selector.get("requirements") or ()
+    raw = selector.get("rawSelector")
+    requirements = selector.get("requirements") or ()
     if raw and requirements:
         detail = "may not specified at the same time as requirements"
         errors.append(invalid_value(f"{path}.rawSelector", raw, detail))

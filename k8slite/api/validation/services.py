@@ -52,12 +52,15 @@ def validate_service(o: Obj) -> list[FieldError]:
 def _service(o: Obj, old: Obj) -> list[FieldError]:
     """Validate a Service. `old` is {} on creation."""
     errors: Errors = []
-    spec, annotations = o.get("spec") or {}, o["metadata"].get("annotations") or {}
-    hints, mode = annotations.get(_HINTS), annotations.get(_MODE)
+    spec = o.get("spec") or {}
+    annotations = o["metadata"].get("annotations") or {}
+    hints = annotations.get(_HINTS)
+    mode = annotations.get(_MODE)
     if None not in (hints, mode) and hints != mode:
         detail = f"must match annotations[{_HINTS}] when both are specified"
         errors.append(invalid_value(f"metadata.annotations[{_MODE}]", mode, detail))
-    type_, headless = spec.get("type", ""), spec.get("clusterIP") == "None"
+    type_ = spec.get("type", "")
+    headless = spec.get("clusterIP") == "None"
     ports = spec.get("ports") or []
     _type_and_ports(spec, type_, headless, ports, errors)
     names_seen: set[str] = set()
@@ -140,7 +143,8 @@ def _affinity_timeout(spec: Obj, errors: Errors) -> None:
 
 
 def _cluster_ips(spec: Obj, was: Obj, type_: str, errors: Errors) -> None:
-    families, policy = spec.get("ipFamilies") or [], spec.get("ipFamilyPolicy")
+    families = spec.get("ipFamilies") or []
+    policy = spec.get("ipFamilyPolicy")
     for i, name, again in with_repeats(families):
         one_of(name, ("IPv4", "IPv6"), f"spec.ipFamilies[{i}]", errors)
         if again:
@@ -148,7 +152,8 @@ def _cluster_ips(spec: Obj, was: Obj, type_: str, errors: Errors) -> None:
     if policy is not None:
         known = ("PreferDualStack", "RequireDualStack", "SingleStack")
         one_of(policy, known, "spec.ipFamilyPolicy", errors)
-    ip, ips = spec.get("clusterIP", ""), spec.get("clusterIPs") or []
+    ip = spec.get("clusterIP", "")
+    ips = spec.get("clusterIPs") or []
     if type_ == "ExternalName":
         return
     if ips and not ip:
@@ -212,7 +217,8 @@ def _node_ports(type_: str, ports: list[Obj], errors: Errors) -> None:
 
 def _source_ranges(spec: Obj, annotations: dict[str, str], old: Obj, errors: Errors) -> None:
     """Validate the field, or else the old annotation if it is new."""
-    ranges, noted = spec.get(_SOURCES) or [], annotations.get(_RANGES)
+    ranges = spec.get(_SOURCES) or []
+    noted = annotations.get(_RANGES)
     at = "spec.LoadBalancerSourceRanges" if ranges else f"metadata.annotations[{_RANGES}]"
     if not ranges and noted is None:
         return
@@ -243,7 +249,8 @@ def _balancer(spec: Obj, type_: str, errors: Errors) -> None:
 
 
 def _policies(spec: Obj, type_: str, errors: Errors) -> None:
-    external, internal = spec.get("externalTrafficPolicy"), spec.get("internalTrafficPolicy")
+    external = spec.get("externalTrafficPolicy")
+    internal = spec.get("internalTrafficPolicy")
     if external is not None and not externally_accessible(spec):
         detail = "may only be set for externally-accessible services"
         errors.append(invalid_value("spec.externalTrafficPolicy", external, detail))
@@ -268,7 +275,8 @@ _ONCE = "may not change once set"
 
 def validate_service_update(new: Obj, old: Obj) -> list[FieldError]:
     errors: Errors = []
-    spec, was = new.get("spec") or {}, old.get("spec") or {}
+    spec = new.get("spec") or {}
+    was = old.get("spec") or {}
     if "ExternalName" not in (spec.get("type"), was.get("type")):
         headless, before = (s.get("clusterIPs") == ["None"] for s in (spec, was))
         if not (headless and before):
@@ -280,7 +288,8 @@ def validate_service_update(new: Obj, old: Obj) -> list[FieldError]:
     if balanced and value != was.get("loadBalancerClass"):
         errors.append(invalid_value("spec.loadBalancerClass", value, _ONCE))
     local = spec.get("externalTrafficPolicy") == was.get("externalTrafficPolicy") == "Local"
-    port, before_port = spec.get("healthCheckNodePort"), was.get("healthCheckNodePort")
+    port = spec.get("healthCheckNodePort")
+    before_port = was.get("healthCheckNodePort")
     if balanced and local and port != before_port:
         errors.append(forbidden_field("spec.healthCheckNodePort", IMMUTABLE))
     return errors + _service(new, old)
@@ -291,7 +300,9 @@ def _kept_ips(spec: Obj, was: Obj, errors: Errors) -> None:
 
     The primary IP cannot change. A secondary one can be added, and removed by the policy.
     """
-    at, now, before = "spec.clusterIPs", spec.get("clusterIPs") or [], was.get("clusterIPs") or []
+    at = "spec.clusterIPs"
+    now = spec.get("clusterIPs") or []
+    before = was.get("clusterIPs") or []
     if before and not now:
         detail = "primary clusterIP can not be unset"
         errors.append(invalid_value(f"{at}[0]", None, detail))
@@ -303,7 +314,8 @@ def _kept_ips(spec: Obj, was: Obj, errors: Errors) -> None:
 
 
 def _kept_families(spec: Obj, was: Obj, errors: Errors) -> None:
-    now, before = spec.get("ipFamilies") or [], was.get("ipFamilies") or []
+    now = spec.get("ipFamilies") or []
+    before = was.get("ipFamilies") or []
     kept = len(before) if len(before) == len(now) else min(1, len(before), len(now))
     for i in range(kept):
         if now[i] != before[i]:

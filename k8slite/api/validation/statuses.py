@@ -62,7 +62,9 @@ def _balancer(new: Obj, old: Obj) -> list[FieldError]:
     before = ((old.get("status") or {}).get("loadBalancer") or {}).get("ingress") or ()
     kept = [each.get("ip") for each in before]
     for i, each in enumerate(given):
-        at, ip, host = f"status.loadBalancer.ingress[{i}]", each.get("ip"), each.get("hostname")
+        at = f"status.loadBalancer.ingress[{i}]"
+        ip = each.get("ip")
+        host = each.get("hostname")
         if ip:
             check_ip(ip, f"{at}.ip", errors, kept)
         if is_service:

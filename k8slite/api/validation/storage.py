@@ -39,8 +39,10 @@ _ATTRIBUTES = "volumeAttributesClassName"
 
 def validate_claim_update(new: Obj, old: Obj) -> list[FieldError]:
     errors = validate_claim(new)
-    spec, was = new.get("spec") or {}, old.get("spec") or {}
-    mine, theirs = copy(spec), copy(was)
+    spec = new.get("spec") or {}
+    was = old.get("spec") or {}
+    mine = copy(spec)
+    theirs = copy(was)
     if not was.get("volumeName"):
         put_back(theirs, mine, ("volumeName",))
     _class_update(new, old, mine, theirs, errors)
@@ -70,7 +72,8 @@ def _class_update(new: Obj, old: Obj, mine: Obj, theirs: Obj, errors: Errors) ->
     noted, before = (
         (o["metadata"].get("annotations") or {}).get(_BETA_CLASS, "") for o in (new, old)
     )
-    chosen, was = mine.get("storageClassName"), theirs.get("storageClassName")
+    chosen = mine.get("storageClassName")
+    was = theirs.get("storageClassName")
     if was is None and chosen is not None:
         if before and chosen == before and noted in ("", before):
             del mine["storageClassName"]
@@ -243,7 +246,8 @@ _SOURCE_IS_FIXED = "spec.persistentvolumesource is immutable after creation"
 
 def validate_persistent_volume_update(new: Obj, old: Obj) -> list[FieldError]:
     errors = validate_persistent_volume(new)
-    spec, was = new.get("spec") or {}, old.get("spec") or {}
+    spec = new.get("spec") or {}
+    was = old.get("spec") or {}
     source, before = ({k: copy(s[k]) for k in PERSISTENT_SOURCES if k in s} for s in (spec, was))
     secret = "controllerExpandSecretRef"
     if source.get("csi") and before.get("csi") and secret not in before["csi"]:
@@ -255,7 +259,8 @@ def validate_persistent_volume_update(new: Obj, old: Obj) -> list[FieldError]:
         )
     if spec.get("volumeMode") != was.get("volumeMode"):
         errors.append(invalid_value("volumeMode", spec.get("volumeMode"), IMMUTABLE))
-    affinity, fixed = spec.get("nodeAffinity"), was.get("nodeAffinity")
+    affinity = spec.get("nodeAffinity")
+    fixed = was.get("nodeAffinity")
     if fixed is not None and affinity != fixed and affinity != _with_stable_labels(fixed):
         shown = internal("VolumeNodeAffinity", affinity)
         detail = f"{IMMUTABLE}, except for updating from beta label to GA"

@@ -105,7 +105,8 @@ def validate_deployment(o: Obj) -> list[FieldError]:
 
 
 def _deployment_strategy(strategy: Obj, errors: Errors) -> None:
-    type_, rolling = strategy.get("type", ""), strategy.get("rollingUpdate")
+    type_ = strategy.get("type", "")
+    rolling = strategy.get("rollingUpdate")
     if type_ == "Recreate":
         if rolling is not None:
             detail = "may not be specified when strategy `type` is 'Recreate'"
@@ -116,7 +117,8 @@ def _deployment_strategy(strategy: Obj, errors: Errors) -> None:
             errors.append(required("spec.strategy.rollingUpdate", detail))
             return
         at = "spec.strategy.rollingUpdate"
-        unavailable, surge = rolling.get("maxUnavailable", 0), rolling.get("maxSurge", 0)
+        unavailable = rolling.get("maxUnavailable", 0)
+        surge = rolling.get("maxSurge", 0)
         int_or_percent(unavailable, f"{at}.maxUnavailable", errors)
         int_or_percent(surge, f"{at}.maxSurge", errors)
         if is_zero(unavailable) and is_zero(surge):
@@ -136,7 +138,8 @@ def validate_deployment_update(new: Obj, old: Obj) -> list[FieldError]:
 
 def immutable(new: Obj, old: Obj, field: str, errors: Errors, type_name: str = "") -> None:
     """Add an error if a spec field has changed. `type_name` is the type shown in the message."""
-    now, was = (new.get("spec") or {}).get(field), (old.get("spec") or {}).get(field)
+    now = (new.get("spec") or {}).get(field)
+    was = (old.get("spec") or {}).get(field)
     if now != was:
         shown = internal(type_name, now) if type_name else now
         errors.append(invalid_value(f"spec.{field}", shown, IMMUTABLE))
@@ -204,7 +207,8 @@ def validate_daemon_set(o: Obj) -> list[FieldError]:
 
 
 def _daemon_strategy(strategy: Obj, errors: Errors) -> None:
-    type_, rolling = strategy.get("type"), strategy.get("rollingUpdate")
+    type_ = strategy.get("type")
+    rolling = strategy.get("rollingUpdate")
     if type_ == "OnDelete":
         return
     if type_ != "RollingUpdate":
@@ -215,12 +219,14 @@ def _daemon_strategy(strategy: Obj, errors: Errors) -> None:
     if rolling is None:
         errors.append(required(at))
         return
-    unavailable, surge = rolling.get("maxUnavailable", 0), rolling.get("maxSurge", 0)
+    unavailable = rolling.get("maxUnavailable", 0)
+    surge = rolling.get("maxSurge", 0)
     int_or_percent(unavailable, f"{at}.maxUnavailable", errors)
     int_or_percent(surge, f"{at}.maxSurge", errors)
     not_more_than_100_percent(unavailable, f"{at}.maxUnavailable", errors)
     not_more_than_100_percent(surge, f"{at}.maxSurge", errors)
-    has_unavailable, has_surge = not is_zero(unavailable), not is_zero(surge)
+    has_unavailable = not is_zero(unavailable)
+    has_surge = not is_zero(surge)
     if has_unavailable and has_surge:
         detail = "may not be set when maxUnavailable is non-zero"
         errors.append(invalid_value(f"{at}.maxSurge", surge, detail))
@@ -319,7 +325,8 @@ def _stateful_rolling(rolling: Obj | None) -> Obj | None:
 
 
 def _stateful_strategy(strategy: Obj, errors: Errors) -> None:
-    type_, rolling = strategy.get("type", ""), strategy.get("rollingUpdate")
+    type_ = strategy.get("type", "")
+    rolling = strategy.get("rollingUpdate")
     if not type_:
         errors.append(required("spec.updateStrategy"))
     elif type_ == "OnDelete":
@@ -356,7 +363,8 @@ _STATEFUL_MUTABLE = frozenset(
 
 
 def validate_stateful_set_update(new: Obj, old: Obj) -> list[FieldError]:
-    spec, was = new.get("spec") or {}, old.get("spec") or {}
+    spec = new.get("spec") or {}
+    was = old.get("spec") or {}
     errors: Errors = []
     wrong_before: Errors = []
     _stateful_spec(was, wrong_before)

@@ -25,7 +25,8 @@ def addresses_of(first: str, ranges: str) -> list[str]:
     others = other_ranges(ranges)
     if not others or not first:
         return [first]
-    network, address = ipaddress.ip_network(first_range(ranges)), ipaddress.ip_address(first)
+    network = ipaddress.ip_network(first_range(ranges))
+    address = ipaddress.ip_address(first)
     if address not in network:
         return [first]
     number = int(address) - int(network.network_address)

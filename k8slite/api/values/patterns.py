@@ -68,7 +68,8 @@ def find_all(pattern: str, text: str) -> Iterator[str]:
 
     As in Go, an empty match directly after another match is skipped.
     """
-    data, end = text.encode(), -1
+    data = text.encode()
+    end = -1
     for match in _compiled(pattern).finditer(data):
         within_a_character = b"\x80" <= data[match.end() : match.end() + 1] < b"\xc0"
         if match.end() > end and not within_a_character:

@@ -94,13 +94,16 @@ def _split(text: str) -> tuple[Decimal, str]:
     if match is None:
         raise QuantityError(_why(text))
     sign, digits, binary, decimal, exponent = match.groups()
-    number, family, shift = Decimal(digits), "decimal", DECIMAL[decimal or ""]
+    number = Decimal(digits)
+    family = "decimal"
+    shift = DECIMAL[decimal or ""]
     if binary:
         number, family = _EXACT.multiply(number, Decimal(1024 ** BINARY[binary])), "binary"
     elif exponent is not None:
         if len(exponent) > _EXPONENT_DIGITS_MAX:
             raise QuantityError(WRONG_SUFFIX)
-        family, shift = "exponent", int(exponent)
+        family = "exponent"
+        shift = int(exponent)
     magnitude = number.adjusted() + shift
     if not number:
         return Decimal(0), family

@@ -67,7 +67,8 @@ def _parse(text: str, *, is_request: bool) -> Url | None:
     if re.search(r"[\x00-\x1f\x7f]", text):
         return None
     match = _SCHEME.match(text)
-    scheme, host = match[1].lower() if match else "", ""
+    scheme = match[1].lower() if match else ""
+    host = ""
     path, _, query = text[match.end() if match else 0 :].partition("?")
     if not path.startswith("/"):
         return Url(scheme, query=query) if scheme else None

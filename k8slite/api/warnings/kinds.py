@@ -33,7 +33,8 @@ def service_warnings(new: Obj, old: Obj | None) -> Warnings:
         instead = "service.kubernetes.io/topology-mode"
         yield f"annotation {_HINTS} is deprecated, please use {instead} instead"
     spec = new["spec"]
-    type_, external = spec.get("type"), spec.get("externalIPs") or ()
+    type_ = spec.get("type")
+    external = spec.get("externalIPs") or ()
     headless = type_ == "ClusterIP" and spec.get("clusterIP") == "None"
     if headless:
         fields = {
@@ -113,7 +114,8 @@ def policy_warnings(new: Obj, old: Obj | None) -> Warnings:
     for field, peers in (("ingress", "from"), ("egress", "to")):
         for i, rule in enumerate(spec.get(field) or ()):
             for j, peer in enumerate(rule.get(peers) or ()):
-                block, at = peer.get("ipBlock") or {}, f"spec.{field}[{i}].{peers}[{j}].ipBlock"
+                block = peer.get("ipBlock") or {}
+                at = f"spec.{field}[{i}].{peers}[{j}].ipBlock"
                 yield from range_warnings(block.get("cidr", ""), f"{at}.cidr")
                 for k, hole in enumerate(block.get("except") or ()):
                     yield from range_warnings(hole, f"{at}.except[{k}]")

@@ -126,7 +126,8 @@ def _placement(spec: Obj, path: str) -> Warnings:
         term = weighted.get("preference") or {}
         yield from term_warnings(term, f"{at}.{_PREFERRED}[{i}].preference", preferred=True)
     for i, constraint in enumerate(spec.get("topologySpreadConstraints") or ()):
-        at, key = f"{path}.topologySpreadConstraints[{i}]", constraint.get("topologyKey", "")
+        at = f"{path}.topologySpreadConstraints[{i}]"
+        key = constraint.get("topologyKey", "")
         if key in OUTDATED_LABELS:
             yield f"{at}.topologyKey: {key} is {OUTDATED_LABELS[key]}"
         if constraint.get("labelSelector") is None:
@@ -165,7 +166,8 @@ def _profiles(spec: Obj, annotations: Obj, root: str) -> Warnings:
     if _SECCOMP in annotations and not context.get("seccompProfile"):
         yield f"{root}metadata.annotations[{_SECCOMP}]: {instead}"
     for container, _ in _containers(spec, ""):
-        own, name = container.get("securityContext") or {}, container.get("name", "")
+        own = container.get("securityContext") or {}
+        name = container.get("name", "")
         if _SECCOMP_OF + name in annotations and not own.get("seccompProfile"):
             yield f"{root}metadata.annotations[{_SECCOMP_OF}{name}]: {instead}"
         has_field = own.get("appArmorProfile") or context.get("appArmorProfile")
@@ -179,7 +181,8 @@ def _environment(variables: Sequence[Obj], path: str) -> Warnings:
     """Warn about environment variables that are overwritten without using the previous value."""
     seen: set[str] = set()
     for i, variable in enumerate(variables):
-        name, value = variable.get("name", ""), variable.get("value", "")
+        name = variable.get("name", "")
+        value = variable.get("value", "")
         before = f"$({name})"
         uses = before in value and value != before and not variable.get("valueFrom")
         if name in seen and not uses:
@@ -219,8 +222,10 @@ def _ports(spec: Obj, path: str) -> Warnings:
 
 
 def _clash(port: Obj, other: Obj) -> str:
-    mine, theirs = port.get("hostPort", 0), other.get("hostPort", 0)
-    here, there = port.get("hostIP", ""), other.get("hostIP", "")
+    mine = port.get("hostPort", 0)
+    theirs = other.get("hostPort", 0)
+    here = port.get("hostIP", "")
+    there = other.get("hostIP", "")
     if (mine, here) == (theirs, there):
         return "duplicate"
     if not mine or not theirs:

@@ -100,7 +100,8 @@ async def _no_plugins() -> None:
 async def _mutate(attributes: Attributes, plugins: Callable[[], Awaitable[None]]) -> None:
     """Run policies, then webhooks. If one changed the object, run plugins and reinvocations."""
     shared = Reinvocation()
-    of_policies, of_webhooks = Pass(shared), Pass(shared)
+    of_policies = Pass(shared)
+    of_webhooks = Pass(shared)
     await mutating_policies(attributes, of_policies)
     await mutating_webhooks(attributes, of_webhooks)
     if shared.wanted:

@@ -31,7 +31,8 @@ async def device_admin_access(call: Call, new: Obj, old: Obj | None) -> None:
         wanted = [(request.get("exactly") or {}).get("adminAccess") for request in requests]
         path = "spec.devices.requests[{}].adminAccess"
     elif call.info.subresource == "status" and True not in _granted(old):
-        wanted, path = _granted(new), "status.allocation.devices.results[{}].adminAccess"
+        wanted = _granted(new)
+        path = "status.allocation.devices.results[{}].adminAccess"
     else:
         return
     if True in wanted and not await _is_labelled(call):
@@ -65,7 +66,8 @@ async def claim_status_authority(call: Call, new: Obj, old: Obj | None) -> None:
     """Check the extra permissions that parts of a claim's status need. Raises ApiError 422."""
     if old is None or call.info.subresource != "status":
         return
-    now, was = new.get("status") or {}, old.get("status") or {}
+    now = new.get("status") or {}
+    was = old.get("status") or {}
     asked = attributes_of(call.info)
     problems: list[FieldError] = []
     if any(now.get(part) != was.get(part) for part in ("allocation", "reservedFor")):
@@ -110,7 +112,8 @@ def _changed_drivers(now: Obj, was: Obj) -> list[str]:
         parts = ("driver", "pool", "device", "shareID")
         return {tuple(d.get(p) for p in parts): d for d in status.get("devices") or ()}
 
-    after, before = by_device(now), by_device(was)
+    after = by_device(now)
+    before = by_device(was)
     changed = {key[0] for key in {*after, *before} if after.get(key) != before.get(key)}
     return sorted(changed)
 

@@ -27,7 +27,8 @@ class _Buckets:
 
     def take(self, key: str) -> bool:
         """Take a token. Returns False if there is none."""
-        limit, now = self.limit, trio.current_time()
+        limit = self.limit
+        now = trio.current_time()
         left, at = self._left.pop(key, (float(limit.burst), now))
         left = min(limit.burst, left + (now - at) * limit.per_second)
         self._left[key] = (left - 1 if left >= 1 else left), now

@@ -15,7 +15,8 @@ _OLD_CLASS = "kubernetes.io/ingress.class"
 
 async def default_ingress_class(call: Call, new: Obj, old: Obj | None) -> None:
     """Set the default class if none is given. Raises ApiError 403 if there are two."""
-    spec, metadata = new.setdefault("spec", {}), new["metadata"]
+    spec = new.setdefault("spec", {})
+    metadata = new["metadata"]
     if old is not None or spec.get("ingressClassName") is not None:
         return
     if _OLD_CLASS in (metadata.get("annotations") or {}):

@@ -83,7 +83,8 @@ async def within_limits(call: Call, new: Obj, old: Obj | None) -> None:
 
 def _check(item: Obj, resources: Obj, problems: list[str], *, limits_too: bool = True) -> None:
     type_ = item["type"]
-    requests, limits = resources.get("requests") or {}, resources.get("limits") or {}
+    requests = resources.get("requests") or {}
+    limits = resources.get("limits") or {}
     for name, bound in (item.get("min") or {}).items():
         head = f"minimum {name} usage per {type_} is {bound}"
         if name not in requests:

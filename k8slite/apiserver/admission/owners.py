@@ -22,7 +22,8 @@ async def may_set_owners(call: Call, new: Obj, old: Obj | None) -> None:
     before = ((old or {}).get("metadata") or {}).get("ownerReferences") or []
     if owners == before or call.info.subresource == "status":
         return
-    kind, name = call.kind, new["metadata"].get("name", "")
+    kind = call.kind
+    name = new["metadata"].get("name", "")
     asked = Attributes("delete", kind.group, kind.plural, "", call.namespace, call.info.name)
     if not await call.may(asked):
         why = "cannot set an ownerRef on a resource you can't delete: , <nil>"

@@ -44,7 +44,8 @@ async def service_account(call: Call, new: Obj, old: Obj | None) -> None:
     """Set the service account, which must exist, and mount its token. Raises ApiError 403."""
     if old is not None:
         return
-    metadata, spec = new["metadata"], new.setdefault("spec", {})
+    metadata = new["metadata"]
+    spec = new.setdefault("spec", {})
     if MIRROR in (metadata.get("annotations") or {}):
         return
     name = spec.get("serviceAccountName") or spec.get("serviceAccount") or "default"
@@ -164,7 +165,8 @@ async def one_default_priority(call: Call, new: Obj, old: Obj | None) -> None:
     """Refuse a second default PriorityClass. Raises ApiError 403."""
     if not new.get("globalDefault"):
         return
-    default, name = _default_priority(call), shown_name(new)
+    default = _default_priority(call)
+    name = shown_name(new)
     if default and (old is None or default["metadata"]["name"] != name):
         message = (
             f"PriorityClass {default['metadata']['name']} is already marked as default. "

@@ -166,7 +166,8 @@ def _shown(term: Obj) -> str:
 def _refusal(call: Call, new: Obj, entry: Entry, more: Amounts) -> str:
     quota = entry.parsed()
     name, status = quota["metadata"]["name"], quota["status"]
-    hard, used = status["hard"], status.get("used") or {}
+    hard = status["hard"]
+    used = status.get("used") or {}
     if call.kind.resource == "pods":
         missing = missing_requests(new, hard)
         if missing:

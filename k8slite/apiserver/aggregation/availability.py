@@ -90,7 +90,8 @@ async def _round(core: Core, looked: dict[str, tuple[Hashable, float]]) -> bool:
 def _inputs(core: Core, service: Service) -> Hashable:
     """Return the inputs of the check, besides the other server's state."""
     obj, reference = service.obj, service.reference
-    name, namespace = reference.get("name", ""), reference.get("namespace", "")
+    name = reference.get("name", "")
+    namespace = reference.get("namespace", "")
     own = obj["spec"], obj["metadata"].get("labels"), obj["metadata"].get("uid")
     entry = core.watch_cache.cache(SERVICES).get(namespace, name)
     spec = (entry.parsed().get("spec") or {}) if entry else {}
@@ -131,7 +132,8 @@ async def _look(core: Core, entry: Entry) -> bool:
 def _check_service(core: Core, service: Service) -> None:
     """Check Service and endpoints. Raises _Unavailable."""
     reference = service.reference
-    name, namespace = reference.get("name", ""), reference.get("namespace", "")
+    name = reference.get("name", "")
+    namespace = reference.get("namespace", "")
     shown = f'service/{name} in "{namespace}"'
     entry = core.watch_cache.cache(SERVICES).get(namespace, name)
     if entry is None:

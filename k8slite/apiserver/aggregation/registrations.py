@@ -90,7 +90,8 @@ def _of_definitions(context: Context) -> Iterator[tuple[str, str]]:
 
 
 def _write(context: Context, group: str, version: str, managed: str) -> Write:
-    name, priority = f"{version}.{group}", priority_of(group, version)
+    name = f"{version}.{group}"
+    priority = priority_of(group, version)
     spec: Obj = {
         "version": version,
         "groupPriorityMinimum": priority.group,

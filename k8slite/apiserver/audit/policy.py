@@ -112,7 +112,8 @@ def _rule(given: Obj, policy: Obj, at: str) -> Rule:
         known = ", ".join(f'"{each}"' for each in LEVELS)
         raise ValueError(f'{at}.level: Unsupported value: "{level}": supported values: {known}')
     urls = _texts(given, "nonResourceURLs", at)
-    resources, namespaces = _list(given, "resources", at), _texts(given, "namespaces", at)
+    resources = _list(given, "resources", at)
+    namespaces = _texts(given, "namespaces", at)
     if urls and (resources or namespaces):
         raise ValueError(
             f"{at}.nonResourceURLs: Invalid value: rules cannot apply to both regular "

@@ -69,7 +69,8 @@ class ServiceAccountTokens:
         private = claims.get("kubernetes.io") or {}
         namespace = private.get("namespace", "")
         account = private.get("serviceaccount") or {}
-        name, uid = account.get("name", ""), account.get("uid", "")
+        name = account.get("name", "")
+        uid = account.get("uid", "")
         if self._find(SERVICE_ACCOUNTS, namespace, name, uid, now) is None:
             return None
         extra: dict[str, tuple[str, ...]] = {

@@ -19,7 +19,8 @@ NODES = "system:nodes"
 NODE_PREFIX = "system:node:"
 DEFAULT_CHAIN = (Settings("Node"), Settings("RBAC"))
 ALWAYS_ALLOWED = frozenset(("/healthz", "/readyz", "/livez"))
-ALLOWED, NO_OPINION = Decision(True), Decision(False)
+ALLOWED = Decision(True)
+NO_OPINION = Decision(False)
 
 
 def attributes_of(info: RequestInfo) -> Attributes:

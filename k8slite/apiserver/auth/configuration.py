@@ -132,7 +132,8 @@ def read_authentication(text: str) -> Authentication:
 
 def _issuer(given: Obj, at: str) -> Issuer:
     issuer = given.get("issuer") or {}
-    url, audiences = issuer.get("url", ""), tuple(_list(issuer, "audiences", f"{at}.issuer"))
+    url = issuer.get("url", "")
+    audiences = tuple(_list(issuer, "audiences", f"{at}.issuer"))
     if not str(url).startswith("https://"):
         raise ValueError(f'{at}.issuer.url: Invalid value: "{url}": URL scheme must be https')
     discovery = issuer.get("discoveryURL") or f"{url.rstrip('/')}/.well-known/openid-configuration"
@@ -164,7 +165,9 @@ def _issuer(given: Obj, at: str) -> Issuer:
 def _mapping(given: Any, at: str, *, prefixed: bool) -> Mapping | None:
     if not given:
         return None
-    claim, expression, prefix = given.get("claim"), given.get("expression"), given.get("prefix")
+    claim = given.get("claim")
+    expression = given.get("expression")
+    prefix = given.get("prefix")
     if bool(claim) == bool(expression):
         if not claim:
             return None
@@ -211,7 +214,8 @@ def read_authorization(text: str) -> tuple[Authorizer, ...]:
 
 
 def _authorizer(given: Obj, at: str) -> Authorizer:
-    type_, name = given.get("type", ""), given.get("name", "")
+    type_ = given.get("type", "")
+    name = given.get("name", "")
     if type_ in ("Node", "RBAC", "AlwaysAllow", "AlwaysDeny"):
         return Authorizer(type_, name)
     if type_ != "Webhook":

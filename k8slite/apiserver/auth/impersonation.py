@@ -39,7 +39,8 @@ def wanted_user(request: Request) -> User | None:
     """
     if b" ".join(request.headers).find(b"impersonate-") < 0:
         return None
-    name, uid = request.header(b"impersonate-user"), request.header(b"impersonate-uid")
+    name = request.header(b"impersonate-user")
+    uid = request.header(b"impersonate-uid")
     groups = request.values(b"impersonate-group")
     extra = {
         unquote(header[len(EXTRA) :].decode("latin-1")): request.values(header)
@@ -104,7 +105,8 @@ class _Mode:
         """Yield the permissions needed to act as `wanted`, or a reason why nobody may."""
         verb, group = self.verb, "authentication.k8s.io"
         own = group if self.name else ""
-        node, account = self.name and _node_of(wanted.name), _account_of(wanted.name)
+        node = self.name and _node_of(wanted.name)
+        account = _account_of(wanted.name)
         if node:
             node = "*" if self.name == "associated-node" else node
             yield Attributes(verb, own, "nodes", name=node), ""
@@ -196,7 +198,8 @@ class Impersonator:
 
 def _complete(wanted: User, mode: _Mode) -> User:
     """Add the groups that such a user always has."""
-    groups, account = wanted.groups, _account_of(wanted.name)
+    groups = wanted.groups
+    account = _account_of(wanted.name)
     if account and not groups:
         groups = "system:serviceaccounts", f"system:serviceaccounts:{account[0]}"
     elif mode.name and _node_of(wanted.name):

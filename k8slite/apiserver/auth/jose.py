@@ -48,7 +48,8 @@ def read_token(text: str) -> Token:
         raise InvalidToken("malformed token") from error
     if not isinstance(header, dict) or not isinstance(claims, dict):
         raise InvalidToken("malformed token")
-    algorithm, key_id = str(header.get("alg", "")), str(header.get("kid", ""))
+    algorithm = str(header.get("alg", ""))
+    key_id = str(header.get("kid", ""))
     return Token(algorithm, key_id, claims, f"{parts[0]}.{parts[1]}".encode(), signature)
 
 

@@ -91,7 +91,8 @@ def _source_of(claim: str, claims: Obj) -> Obj | None:
     """Return where a claim is to be fetched (OpenID Connect Core, 5.6.2). Raises InvalidToken."""
     if not claim or claim in claims or "_claim_names" not in claims:
         return None
-    names, sources = claims["_claim_names"], claims.get("_claim_sources")
+    names = claims["_claim_names"]
+    sources = claims.get("_claim_sources")
     if not isinstance(names, dict) or not isinstance(sources, dict):
         raise InvalidToken("_claim_names and _claim_sources must both be objects")
     if claim not in names:
@@ -176,7 +177,8 @@ class OpenIdConnect:
         """Return the value of a claim, from a token that the source or any other issuer
         has signed.
         """
-        url, secret = str(source["endpoint"]), str(source.get("access_token") or "")
+        url = str(source["endpoint"])
+        secret = str(source.get("access_token") or "")
         try:
             with trio.fail_after(FETCH_SECONDS):
                 answer = await Remote(self._backends, url, issuer.ca, secret).send("GET", None)

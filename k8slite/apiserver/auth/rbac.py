@@ -207,7 +207,8 @@ def _aggregated(roles: list[Entry]) -> dict[str, list[Rule]]:
 
 def _grants_in(binding: Entry) -> dict[tuple[str, str, str], _Grant]:
     """Return a binding's grants, keyed by (namespace, subject kind, subject name)."""
-    namespace, role = binding.namespace, binding.peek()["roleRef"]
+    namespace = binding.namespace
+    role = binding.peek()["roleRef"]
     shown = f'ClusterRoleBinding "{binding.name}"'
     if namespace:
         shown = f'RoleBinding "{binding.name}/{namespace}"'

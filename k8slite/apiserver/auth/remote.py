@@ -80,13 +80,15 @@ def from_kubeconfig(backends: Backends, path: str) -> Remote:
     token = user.get("token", "")
     if user.get("tokenFile"):
         token = read_config(file.parent / user["tokenFile"]).strip()
-    certificate, key = user.get("client-certificate"), user.get("client-key")
+    certificate = user.get("client-certificate")
+    key = user.get("client-key")
     if user.get("client-certificate-data"):
         raise ValueError(f"{path}: give client-certificate as a file")
     if certificate and key:
         pair = (str(file.parent / certificate), str(file.parent / key))
         backends = backends.identified_by(pair)
-    url, identified = cluster.get("server", ""), bool(certificate and key)
+    url = cluster.get("server", "")
+    identified = bool(certificate and key)
     try:
         return Remote(backends, url, ca, token, identified=identified, webhook=True)
     except ValueError as error:

@@ -159,7 +159,8 @@ class WebhookAuthorizer:
 
     async def decide(self, user: User, asked: Attributes) -> Decision:
         """Ask the webhook, which can allow the request, deny it or have no opinion."""
-        settings, spec = self._settings, review_of(user, asked)
+        settings = self._settings
+        spec = review_of(user, asked)
         try:
             if not all(each.evaluate({"request": spec}) is True for each in settings.conditions):
                 return Decision(False)

@@ -32,7 +32,8 @@ def deletions(watch_cache: WatchCache) -> Iterator[Write]:
 
 
 def _is_as_created(role: Obj) -> bool:
-    ours, metadata = metrics_reader(), role["metadata"]
+    ours = metrics_reader()
+    metadata = role["metadata"]
     managers = {each.get("manager") for each in metadata.get("managedFields") or ()}
     return (
         managers <= {SERVER_MANAGER}

@@ -107,7 +107,8 @@ async def keep_objects(context: Context) -> None:
 async def _ensure(context: Context, wanted: Iterable[tuple[Kind, Obj]], manager: str) -> None:
     writes: list[Write] = []
     for kind, obj in wanted:
-        namespace, name = obj["metadata"].get("namespace", ""), obj["metadata"]["name"]
+        namespace = obj["metadata"].get("namespace", "")
+        name = obj["metadata"]["name"]
         entry = context.watch_cache.cache(kind).get(namespace, name)
         made: Obj | None
         if entry is None:

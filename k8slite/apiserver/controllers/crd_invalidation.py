@@ -46,7 +46,8 @@ async def end_former_watches(context: Context) -> None:
 def _served_by(definition: Entry) -> tuple[Any, ...]:
     """Return the parts of a definition that affect watches; not its conditions and labels."""
     obj = definition.parsed()
-    spec, accepted = obj["spec"], (obj.get("status") or {}).get("acceptedNames")
+    spec = obj["spec"]
+    accepted = (obj.get("status") or {}).get("acceptedNames")
     return spec["group"], spec["names"]["plural"], obj["metadata"]["uid"], spec, accepted
 
 

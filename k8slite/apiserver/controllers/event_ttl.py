@@ -27,7 +27,8 @@ COMMIT_WRITES = 50
 
 def last_seen(event: Obj) -> float:
     """Return when an Event last occurred, in seconds since 1970, or 0 if it has no time."""
-    metadata, series = event["metadata"], event.get("series") or {}
+    metadata = event["metadata"]
+    series = event.get("series") or {}
     times = (
         metadata.get("creationTimestamp"),
         event.get("lastTimestamp"),
@@ -42,7 +43,8 @@ async def expire_events(context: Context) -> None:
     life = context.config.event_seconds
     while True:
         await trio.sleep(life / CHECKS_PER_LIFE)
-        cache, before = context.watch_cache.cache(EVENTS), context.now() - life
+        cache = context.watch_cache.cache(EVENTS)
+        before = context.now() - life
         old = [
             Write(storage_key(EVENTS, entry.namespace, entry.name), None, entry.revision)
             for entry in cache.entries.values()

@@ -55,7 +55,8 @@ async def _round(context: Context) -> bool:
 def filled(context: Context, secret: Obj, account: Obj) -> Obj:
     """Return the Secret with all its data and annotations."""
     assert context.signer is not None
-    new, metadata = copy(secret), account["metadata"]
+    new = copy(secret)
+    metadata = account["metadata"]
     namespace = metadata["namespace"]
     new["metadata"].setdefault("annotations", {})[UID] = metadata["uid"]
     data = new["data"] = dict(new.get("data") or {})

@@ -322,7 +322,8 @@ class _Connection:
                 if self._ended:
                     return False
                 continue
-            request, self._used = parser.ready.popleft(), True
+            request = parser.ready.popleft()
+            self._used = True
             answer = await self._handler(request)
             request.body = b""  # this connection may now be idle, or stream, for a long time
             self._release()
@@ -393,7 +394,8 @@ class _Connection:
         scope = trio.move_on_after(SEND_SECONDS + len(answer.body) / SEND_BYTES_PER_SECOND)
         with scope, self._connections.downloads.holding(len(answer.body), give_up):
             answer = await compressed(request, answer)
-            body, length = memoryview(answer.body), len(answer.body) + len(answer.tail)
+            body = memoryview(answer.body)
+            length = len(answer.body) + len(answer.tail)
             first = head(answer.status, answer.content_type, answer.headers, length, close=close)
             pieces: list[bytes | memoryview] = [first]
             if request.method != "HEAD":

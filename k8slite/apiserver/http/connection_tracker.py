@@ -29,7 +29,8 @@ class ConnectionTracker:
     def __init__(self, connections_max: int) -> None:
         self.poller = Poller()
         self.flusher = Flusher()
-        self.uploads, self.downloads = Buffers(), Buffers()
+        self.uploads = Buffers()
+        self.downloads = Buffers()
         self.open = 0
         self.closing = False
         """Whether the server is waiting for its last connections to end."""

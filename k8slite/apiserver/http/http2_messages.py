@@ -74,7 +74,8 @@ class RequestHead(dict[bytes, bytes]):
         target = _TARGET.fullmatch(self.pop(b":path"))
         if target is None:
             raise _malformed("invalid :path")
-        path, self.query = target[1].decode("latin-1"), (target[2] or b"").decode("latin-1")
+        path = target[1].decode("latin-1")
+        self.query = (target[2] or b"").decode("latin-1")
         self.path = unquote(path) if "%" in path else path
         del self[b":scheme"]
         if authority := self.pop(b":authority", b""):

@@ -133,7 +133,8 @@ class BodyWriter:
         with scope, self._output.downloads.holding(len(data) + TASK_BYTES, give_up):
             while at < len(data):
                 if at >= piece_end:
-                    stalled_at, piece_end = trio.current_time() + STALLED_SECONDS, at + PIECE_BYTES
+                    stalled_at = trio.current_time() + STALLED_SECONDS
+                    piece_end = at + PIECE_BYTES
                 await self._output.room.park()  # The flush of its own turn also wakes the task.
                 at = self._send_turn(data, at)
             return

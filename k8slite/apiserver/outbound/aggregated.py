@@ -98,7 +98,8 @@ class Remotes:
     def place(self, service: Service, *, insecure: bool = False) -> Place:
         """Return the current address of a server. Raises BackendError."""
         spec, reference = service.obj["spec"], service.reference
-        name, namespace = reference.get("name", ""), reference.get("namespace", "")
+        name = reference.get("name", "")
+        namespace = reference.get("namespace", "")
         try:
             ca = base64.b64decode(spec.get("caBundle") or "").decode()
         except (binascii.Error, UnicodeDecodeError) as error:
@@ -140,7 +141,8 @@ class Remotes:
         for service in self.all():
             if not service.group:
                 continue
-            spec, heard = service.obj["spec"], self._heard.get(service.name)
+            spec = service.obj["spec"]
+            heard = self._heard.get(service.name)
             found.append(
                 Remote(
                     service.group,

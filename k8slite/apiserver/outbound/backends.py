@@ -113,7 +113,8 @@ def place_at(url: str, ca: str) -> Place:
     if parts.scheme != "https" or not parts.hostname:
         raise ValueError(f"must be an https URL: {url!r}")
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    address, host = Address(parts.hostname, parts.port or 443), parts.netloc.rpartition("@")[2]
+    address = Address(parts.hostname, parts.port or 443)
+    host = parts.netloc.rpartition("@")[2]
     return Place(address, parts.hostname, host, path, f"https://{host}{path}", ca)
 
 
@@ -130,7 +131,8 @@ def place_of_webhook(url: str, ca: str) -> Place:
 def place_of_service(service: Obj, ca: str, endpoint: Endpoint) -> Place:
     """Return the location of a Service-backed webhook at one of the Service's endpoints."""
     name = f"{service.get('name', '')}.{service.get('namespace', '')}.svc"
-    host, path = f"{name}:{service.get('port') or 443}", webhook_path(service.get("path") or "")
+    host = f"{name}:{service.get('port') or 443}"
+    path = webhook_path(service.get("path") or "")
     return Place(endpoint.address, name, host, path, f"https://{host}{path}", ca, endpoint.pod)
 
 
@@ -142,7 +144,8 @@ def place_of(watch_cache: WatchCache, config: Obj, ca: str, rng: Random) -> Plac
         except ValueError as error:
             raise BackendError(str(error)) from None
     service = config.get("service") or {}
-    name, namespace = service.get("name", ""), service.get("namespace", "")
+    name = service.get("name", "")
+    namespace = service.get("namespace", "")
     endpoint = service_endpoint(watch_cache, namespace, name, service.get("port") or 443, rng)
     return place_of_service(service, ca, endpoint)
 
@@ -352,7 +355,8 @@ class Backends:
     async def _tunnel(self, proxy: Proxy, address: Address) -> trio.abc.Stream:
         stream = await self._host.net.open_stream(proxy.address)
         if proxy.tls:
-            context, name = _context("", False, None), proxy.address.host
+            context = _context("", False, None)
+            name = proxy.address.host
             stream = trio.SSLStream(stream, context, server_hostname=name, https_compatible=True)
         await tunnel(stream, address, proxy)
         return stream

@@ -160,7 +160,8 @@ async def _seen_in(context: Context, kind: Kind, obj: Obj, api_version: str) -> 
             return None
         (obj,) = await _convert(context, kind, [copy(obj)], api_version)
         return Seen(shape_of(kind, schema), obj)
-    now, then = _built_in(kind, obj["apiVersion"]), _built_in(kind, api_version)
+    now = _built_in(kind, obj["apiVersion"])
+    then = _built_in(kind, api_version)
     if now is None or then is None:
         return None
     return Seen(shape_of(then), from_stored(then, copy(to_stored(now, copy(obj)))))
@@ -253,7 +254,8 @@ async def _exchange(
         raise _ConversionError("failed: no supported conversion review versions")
     frame = {"kind": _REVIEW, "apiVersion": f"{_GROUP}/{version}"}
     request = {"uid": uid, "desiredAPIVersion": wanted, "objects": objects}
-    review, config = {**frame, "request": request}, webhook.get("clientConfig") or {}
+    review = {**frame, "request": request}
+    config = webhook.get("clientConfig") or {}
     try:
         answer = await ask_for_review(context, config, review, TIMEOUT_SECONDS)
     except BackendError as error:
@@ -307,7 +309,8 @@ def _checked(index: int, old: Obj, new: Any, wanted: str) -> Obj:
     if not isinstance(metadata, dict):
         raise _ConversionError("returned invalid metadata: invalid metadata of converted object")
     for word, key in (("name", "name"), ("namespace", "namespace"), ("UID", "uid")):
-        before, after = old["metadata"].get(key, ""), metadata.get(key, "")
+        before = old["metadata"].get(key, "")
+        after = metadata.get(key, "")
         if before != after:
             raise _ConversionError(
                 f"returned invalid object: must have the same {word}: {before} != {after}"

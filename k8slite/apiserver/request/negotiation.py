@@ -252,7 +252,8 @@ def negotiate(call: Call) -> NegotiatedFormat:
         return JSON
     custom = call.kind.resource not in KIND
     for media, params in clauses(accept.decode("latin-1")):
-        style, binary = params.get("as"), media == PROTOBUF_TYPE
+        style = params.get("as")
+        binary = media == PROTOBUF_TYPE
         if style is None:
             if (binary and custom) or "g" in params or "v" in params:
                 continue

@@ -222,7 +222,8 @@ def _keys(provider: str, settings: Any, at: str) -> list[tuple[bytes, Transforme
     if not given:
         raise ValueError(f"{at}.keys: Required value: at least one key is needed")
     for i, each in enumerate(given):
-        name, where = each.get("name") or "", f"{at}.keys[{i}]"
+        name = each.get("name") or ""
+        where = f"{at}.keys[{i}]"
         if not name or ":" in name:
             raise ValueError(f'{where}.name: Invalid value: "{name}": needed, without a colon')
         try:

@@ -40,7 +40,8 @@ def settle_families(spec: Obj, old: Obj, configured: Sequence[str]) -> list[Fiel
     if not spec.get("ipFamilyPolicy"):
         default = REQUIRED if is_free and not spec.get("ipFamilies") else SINGLE
         spec["ipFamilyPolicy"] = old.get("ipFamilyPolicy") or default
-    policy, families = spec["ipFamilyPolicy"], [*(spec.get("ipFamilies") or ())]
+    policy = spec["ipFamilyPolicy"]
+    families = [*(spec.get("ipFamilies") or ())]
     errors = []
     for what, count in (("clusterIPs", len(ips)), ("ipFamilies", len(families))):
         if policy == SINGLE and count == 2:

@@ -274,7 +274,9 @@ def _take_port(
 def _pick_port(call: Call, also_taken: set[int]) -> int:
     if is_dry_run(call):  # like kube-apiserver, shows a port that is not allocated
         return max(also_taken, default=_NOBODYS_PORT) + 1
-    config, rng, taken = call.context.config, call.context.host.rng, _port_cache(call)
+    config = call.context.config
+    rng = call.context.host.rng
+    taken = _port_cache(call)
     for _ in range(_TRIES):
         port = rng.randint(config.node_port_first, config.node_port_last)
         if str(port) not in taken and port not in also_taken:

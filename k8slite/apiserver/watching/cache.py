@@ -86,7 +86,8 @@ class KindCache:
 
     def count(self, prefix: str, start: str) -> int:
         """Return the number of entries that `select` returns."""
-        entries, end = self.entries, _end(prefix)
+        entries = self.entries
+        end = _end(prefix)
         after = len(entries) if end is None else entries.bisect_left(end)
         return max(0, after - entries.bisect_left(max(prefix, start)))
 

@@ -73,10 +73,13 @@ class Dispatcher:
 
     async def _round(self, line: list[Dispatchable]) -> None:
         now = trio.current_time
-        count, turn, begun = 0, TURN_SECONDS_MIN, now()
+        count = 0
+        turn = TURN_SECONDS_MIN
+        begun = now()
         for told in line:
             del self._line[told]
-            before, since = count, now()
+            before = count
+            since = now()
             for _ in told.tell():
                 count += 1
                 if count % TOLD_PER_LOOK:

@@ -79,14 +79,16 @@ class WatcherGroup:
     def tell(self) -> Iterator[None]:
         """Deliver pending events to each watcher in the group. See `Dispatchable`."""
         members, known_to_all = self.members, self._count
-        parcel, numbers = _Parcel([]), (0, 0)
+        parcel = _Parcel([])
+        numbers = (0, 0)
         for member in list(members):
             end = self._count
             first = members.get(member, end)  # it may have left during this round
             if first < end:
                 members[member] = end
                 if numbers != (first, end):
-                    parcel, numbers = _Parcel(self._news[first - end :]), (first, end)
+                    parcel = _Parcel(self._news[first - end :])
+                    numbers = (first, end)
                 parcel.deliver(member)
             if member in self._bookmarks:
                 member.offer_bookmark(self._bookmarks.pop(member))

@@ -62,7 +62,8 @@ class Kubectl:
         stdout: IO[bytes] | int = subprocess.PIPE,
     ) -> Iterator[subprocess.Popen[bytes]]:
         """Start kubectl. It is killed at the end of the block, or after TIMEOUT_SECONDS."""
-        command, env = ["kubectl", "--namespace=default", *arguments], self._environment()
+        command = ["kubectl", "--namespace=default", *arguments]
+        env = self._environment()
         with subprocess.Popen(
             command, bufsize=0, stdin=stdin, stdout=stdout, stderr=subprocess.PIPE, env=env
         ) as process:

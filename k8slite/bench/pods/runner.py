@@ -121,7 +121,8 @@ async def _measure_kubernetes(work: Path, cgroup: str, options: Options) -> None
 
 def _measure(kubectl: Kubectl, work: Path, options: Options) -> None:
     meter = Meter(os.getppid())
-    pods, transfers = Lifecycle(kubectl, meter, options), Transfers(kubectl, meter, options, work)
+    pods = Lifecycle(kubectl, meter, options)
+    transfers = Transfers(kubectl, meter, options, work)
     parts = {
         "idle": pods.idle,
         "start": pods.start,

@@ -57,12 +57,14 @@ class Transfers:
             name = f"exec a command ({protocol})"
             yield from time_and_cpu(name, cost, "ms", 1000 / self.options.repeats)
             yield Figure(f"echo a keystroke ({protocol}): time", "ms", 1000 * _echo(kubectl))
-            upload, download = partial(_exec_upload, kubectl), partial(_exec_download, kubectl)
+            upload = partial(_exec_upload, kubectl)
+            download = partial(_exec_download, kubectl)
             yield from self.round_trip("exec", protocol, upload, download)
 
     def cp(self) -> Iterator[Figure]:
         for protocol, kubectl in self._clients():
-            upload, download = partial(_cp_upload, kubectl), partial(_cp_download, kubectl)
+            upload = partial(_cp_upload, kubectl)
+            download = partial(_cp_download, kubectl)
             yield from self.round_trip("cp", protocol, upload, download)
 
     def port_forward(self) -> Iterator[Figure]:

@@ -67,7 +67,9 @@ class Meter:
     @contextlib.contextmanager
     def measure(self) -> Iterator[Cost]:
         """Measure the block. The result is filled in when the block ends."""
-        cost, used, began = Cost(), self.cpu_seconds(), time.monotonic()
+        cost = Cost()
+        used = self.cpu_seconds()
+        began = time.monotonic()
         yield cost
         cost.seconds = time.monotonic() - began
         cost.cpu_seconds = self.cpu_seconds() - used

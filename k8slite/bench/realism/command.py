@@ -115,7 +115,8 @@ async def _run_plane(
     if plane == "upstream" and arguments.upstream_dir:
         flags = ["--upstream-dir", arguments.upstream_dir]
     with temporary_home(name) as home:
-        cluster, directory = _Cluster(name, home), (arguments.report or home.parent) / plane
+        cluster = _Cluster(name, home)
+        directory = (arguments.report or home.parent) / plane
         directory.mkdir(parents=True)
         try:
             sys.stderr.write(f"{plane}: starting a cluster\n")

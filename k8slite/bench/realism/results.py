@@ -52,7 +52,8 @@ def summarize(output: str) -> dict[str, Any]:
 
 def disagreements(planes: Mapping[str, Mapping[str, Any]]) -> list[str]:
     """List the experiments whose realistic and upstream verdicts differ."""
-    ours, theirs = planes.get("realistic", {}), planes.get("upstream", {})
+    ours = planes.get("realistic", {})
+    theirs = planes.get("upstream", {})
     return [n for n in ours if n in theirs and ours[n]["verdict"] != theirs[n]["verdict"]]
 
 

@@ -69,7 +69,8 @@ def operator() -> None:
     name = socket.gethostname()
 
     def write() -> None:
-        began, body = time.time(), {"metadata": {"generateName": name}}
+        began = time.time()
+        body = {"metadata": {"generateName": name}}
         record("request", began, request(PROXY, "POST", CONFIG_MAPS, WRITE_SECONDS, body))
 
     def renew(seconds: float) -> str:

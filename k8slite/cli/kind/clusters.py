@@ -200,7 +200,8 @@ def export_kubeconfig(arguments: argparse.Namespace) -> None:
 
 def _kubeconfig(name: str, *, internal: bool) -> dict[str, Any]:
     """Build a cluster's kubeconfig with kind's context name and any `apiServerAddress`."""
-    layout, context = find(own_name(name)), f"kind-{name}"
+    layout = find(own_name(name))
+    context = f"kind-{name}"
     if not layout.kubeconfig.is_file():
         raise CommandFailed(f'could not locate any control plane nodes for cluster named "{name}"')
     note_if_stopped(own_name(name))

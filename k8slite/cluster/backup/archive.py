@@ -168,7 +168,8 @@ def entries(file: IO[bytes]) -> Iterator[tuple[tarfile.TarInfo, Content]]:
     if file.read(2) != b"\x1f\x8b":
         raise BadBackup("it is not a backup of k8slite")
     file.seek(0)
-    digest, checker = hashlib.sha256(), _Checker()
+    digest = hashlib.sha256()
+    checker = _Checker()
     with _Uncompressed(fileobj=file, mode="rb") as stream:
         with _damage_reported():
             tar = tarfile.TarFile(fileobj=stream, encoding="utf-8")

@@ -51,7 +51,8 @@ class Manifest:
                 )
             # This checks the types of the fields that are no lists.
             _build(ClusterSpec, {**stored["spec"], "node_settings": (), "vacant": ()})
-            spec, place = ClusterSpec.from_json(stored["spec"]), _build(Place, stored["place"])
+            spec = ClusterSpec.from_json(stored["spec"])
+            place = _build(Place, stored["place"])
             manifest = _build(cls, {**stored, "spec": spec, "place": place})
             manifest._check()
         except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:

@@ -174,7 +174,8 @@ class _Move:
         return endpoint.get("nodeName") in self._nodes and ("targetRef" in endpoint or is_dns)
 
     def node(self, name: str, node: Obj) -> None:
-        spec, prefix = node.setdefault("spec", {}), provider_prefix(self._old.spec)
+        spec = node.setdefault("spec", {})
+        prefix = provider_prefix(self._old.spec)
         if name not in self._nodes and not spec.get("providerID", "").startswith(prefix):
             return
         spec["providerID"] = provider_prefix(self._new.spec) + name
@@ -237,7 +238,8 @@ def _assign(services: Iterable[list[str]], old: Site, new: Site) -> dict[str, st
     for addresses in services:
         for text in addresses:
             address = ipaddress.ip_address(text)
-            source, target = sources.get(address.version), targets.get(address.version)
+            source = sources.get(address.version)
+            target = targets.get(address.version)
             if source is None or target is None:
                 if len(addresses) == 1:
                     homeless.append((text, 4))

@@ -32,9 +32,12 @@ def choose(
     Components that were started at different times may run with different versions. Of those that
     `fits` accepts for the option, the one that was read last is taken.
     """
-    chosen, notes, recorded = {}, [], in_use(layout, spec)
+    chosen = {}
+    notes = []
+    recorded = in_use(layout, spec)
     for option in (each for each in OPTIONS if getattr(spec, each)):
-        path, versions = getattr(spec, option), recorded.get(option)
+        path = getattr(spec, option)
+        versions = recorded.get(option)
         if not versions:
             chosen[option] = read_option(spec, option)
             try:

@@ -58,7 +58,8 @@ def pack(writer: Writer, directory: Path, wanted: Callable[[str], bool]) -> None
 
 def _pack(writer: Writer, parent: int, name: str, links: dict[tuple[int, int], str]) -> None:
     """Add a child of the open directory. `links` has the first name of each hard-linked file."""
-    base, fd = name.rpartition("/")[2], -1
+    base = name.rpartition("/")[2]
+    fd = -1
     if name.count("/") > DEPTH_MAX:
         raise OSError(errno.ENAMETOOLONG, "directories are nested too deeply", name[:200])
     with contextlib.ExitStack() as stack:

@@ -132,7 +132,8 @@ class LiveCluster:
             raise NotChanged("the supervisor does not answer: `k8slite logs supervisor`") from error
 
     async def _in_store(self, request: Callable[[KvClient], Awaitable[None]]) -> None:
-        host, tls = self._context.host, self._context.tls("store-ca", "store-client")
+        host = self._context.host
+        tls = self._context.tls("store-ca", "store-client")
         endpoints = self._context.place.raft_clients()
         try:
             with trio.fail_after(STORE_SECONDS):
@@ -165,7 +166,8 @@ class LiveCluster:
             if (node := nodes.get(name := new.node_name(number))) is None:
                 continue
             capacity = (node.get("status") or {}).get("capacity") or {}
-            before, now = capacity_of(old, number), capacity_of(new, number)
+            before = capacity_of(old, number)
+            now = capacity_of(new, number)
             # A kubelet keeps the resources that it does not know, as others may have added them.
             if gone := {k: None for k in before if "/" in k and k in capacity and k not in now}:
                 patch = {"status": {"capacity": gone, "allocatable": gone}}
@@ -205,7 +207,8 @@ class LiveCluster:
         """Delete Nodes, their Leases, and their pods, which would otherwise stay a minute."""
 
         async def delete_pod(pod: Obj) -> None:
-            name, namespace = meta.name(pod), meta.namespace(pod)
+            name = meta.name(pod)
+            namespace = meta.namespace(pod)
             await self._api.delete(PODS, name, namespace, grace_period_seconds=0, uid=meta.uid(pod))
 
         await _for_each(partial(self._api.delete, NODES), names)

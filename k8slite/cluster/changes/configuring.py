@@ -64,7 +64,8 @@ def with_changeable(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
 
 def with_ports_of(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
     """Return the old spec with only its ports updated from `wanted`."""
-    nodes, kept = [], set(staying(old, wanted))
+    nodes = []
+    kept = set(staying(old, wanted))
     for number, node in enumerate(old.node_settings, 1):
         other = wanted.settings_of(number) if number in kept else None
         nodes.append(attrs.evolve(node, publish=other.publish if other else ""))

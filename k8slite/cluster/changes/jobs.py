@@ -47,7 +47,8 @@ def _add_nodes(context: Context, job: AddNodes) -> dict[str, str]:
     for number in (n for n in spec.node_numbers if n not in new):
         netns = namespaces.path_of(namespace_name(switch.cluster, spec.node_name(number)))
         four, _, six = place.pod_cidr(number).partition(",")
-        first, second = place.node_address(number), place.second_node_address(number)
+        first = place.node_address(number)
+        second = place.second_node_address(number)
         nodes.append(topology.NodeNetwork(switch.cluster, number, netns, first, four, second, six))
     for number in new:
         name = spec.node_name(number)
@@ -67,7 +68,8 @@ def _add_nodes(context: Context, job: AddNodes) -> dict[str, str]:
 
 def surplus(layout: Layout, spec: ClusterSpec) -> list[Path]:
     """The directories of members and nodes that the cluster no longer has."""
-    members, nodes = range(1, spec.raft_members + 1), spec.node_numbers
+    members = range(1, spec.raft_members + 1)
+    nodes = spec.node_numbers
     return [
         parent / name
         for parent, wanted in ((layout.data(""), {0, *members}), (layout.nodes, {0, *nodes}))

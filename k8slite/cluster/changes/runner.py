@@ -120,7 +120,8 @@ class Runner:
         deadline = trio.current_time() + self._timeout
         while True:
             step: Step | None = None
-            began, obstacle = trio.current_time(), ""
+            began = trio.current_time()
+            obstacle = ""
             try:
                 step = plan(await self._cluster.observe(nodes=nodes))
                 if step is None:

@@ -154,7 +154,8 @@ def view_of(answer: Observation, damage: Mapping[int, str]) -> View:
     """Build a view from the supervisor's answer. `damage` lists disk damage by member ID."""
     processes = []
     for name, row in answer.components.items():
-        number, state = int(name.rpartition("-")[2]), row["state"]
+        number = int(name.rpartition("-")[2])
+        state = row["state"]
         id_ = answer.member_ids[number - 1] if row["role"] == "raftkv" else 0
         exited = id_ and state not in ("running", "paused") and needs_repair(row["last_words"])
         reported = row["last_words"] if exited else row["status"].get("data_lost")

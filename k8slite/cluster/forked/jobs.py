@@ -46,7 +46,8 @@ def _network(context: Context, job: MakeNetwork) -> Network:
     from k8slite.network.netns_thread import HERE, NetnsThread
 
     spec, place = context.spec, context.place
-    cluster, machine = context.layout.network(spec.name), ""
+    cluster = context.layout.network(spec.name)
+    machine = ""
     outside: NetnsThread | None = None
     if spec.user_namespace:
         outside = None if egress_unavailable_reason() else NetnsThread(HERE)
@@ -60,7 +61,8 @@ def _network(context: Context, job: MakeNetwork) -> Network:
         namespaces.set_sysctls(None, {"ipv4/ip_forward": "1"})
     switch = topology.create_switch(cluster, place.subnet)
     distribution_of(spec).connect(switch, place)
-    pods, services = place.cluster_cidr, place.service_cidr.split(",")
+    pods = place.cluster_cidr
+    services = place.service_cidr.split(",")
     inner = [cidr for cidr in (*pods.split(","), *services) if ":" not in cidr]
     try:
         if outside is not None:
@@ -103,7 +105,8 @@ async def _wait_ready(context: Context, expected: int) -> None:
 
     # With a selection of controllers, the one that removes these taints may not run.
     taints = () if context.spec.controllers else TAINTS
-    told, tell_from = "", trio.current_time() + QUIET_SECONDS
+    told = ""
+    tell_from = trio.current_time() + QUIET_SECONDS
     async with open_client(context.client("admin"), context.host) as client:
         while True:
             try:

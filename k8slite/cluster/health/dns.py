@@ -34,7 +34,8 @@ def add_on_state(service: Obj, slices: Iterable[Obj], pods: Iterable[Obj]) -> di
             continue
         numbers = [p.get("port") for p in each.get("ports") or () if (p.get("name") or "") in names]
         for endpoint in filter(_is_serving, each.get("endpoints") or ()):
-            node, address = endpoint.get("nodeName", ""), endpoint["addresses"][0]
+            node = endpoint.get("nodeName", "")
+            address = endpoint["addresses"][0]
             pod = (endpoint.get("targetRef") or {}).get("name", address)
             if pod == f"{SERVICE}-{node}" or each["metadata"]["name"] == f"{SERVICE}-{node}":
                 return {}

@@ -37,7 +37,8 @@ def sentences(problems: Iterable[tuple[str, str]]) -> list[str]:
 
 def shortened(error: str) -> str:
     """Fit an error on one line. It keeps both ends, since the cause often follows a long path."""
-    line, half = " ".join(error.split()), WORDS_MAX // 2
+    line = " ".join(error.split())
+    half = WORDS_MAX // 2
     return line if len(line) <= WORDS_MAX else f"{line[:half]} ... {line[-half:]}"
 
 

@@ -48,7 +48,8 @@ class Health:
 def judge(status: Mapping[str, Any]) -> Health:
     """The verdict on a running cluster."""
     rows: Mapping[str, Row] = status["components"]
-    members, servers = of_role(rows, "raftkv"), of_role(rows, "apiserver")
+    members = of_role(rows, "raftkv")
+    servers = of_role(rows, "apiserver")
     store = StoreHealth("", [], 0, [])
     if members:
         store = judge_store(status["name"], members, status["faults"])

@@ -108,7 +108,8 @@ def directory_problem(directory: Path, *, programs: bool) -> Problem | None:
 
 def container_problem(directory: Path) -> Problem | None:
     """Find a problem, if any, that rules out containers or node network namespaces."""
-    runtime, iptables = runtime_problem(), iptables_problem()
+    runtime = runtime_problem()
+    iptables = iptables_problem()
     if runtime and iptables:
         return Problem(f"{runtime.what}, nor iptables", install_command("runc iptables"))
     return runtime or iptables or kernel_problem(directory)

@@ -70,7 +70,8 @@ def logout_warning() -> str:
     found = re.match(r"user\.slice/user-(\d+)\.slice/(user@|session-)", own_group())
     if found is None:
         return ""
-    uid, is_session = int(found[1]), found[2] == "session-"
+    uid = int(found[1])
+    is_session = found[2] == "session-"
     steps = [] if _lingers(uid) else [f"run `{_enable_linger(uid)}`"]
     if is_session and not _is_killed_at_logout(_name_of(uid)):
         return ""

@@ -126,7 +126,8 @@ def _mappings(uid: int, gid: int) -> list[list[str]] | None:
         ("newuidmap", "/etc/subuid", uid),
         ("newgidmap", "/etc/subgid", gid),
     ):
-        program, ids = shutil.which(command), subordinate_ids(file, uid)
+        program = shutil.which(command)
+        ids = subordinate_ids(file, uid)
         if program is None or ids is None:
             return None
         found.append([program, "0", str(own), "1", "1", *map(str, ids)])
@@ -264,7 +265,8 @@ def _in_child(work: Callable[[], None], flags: int = 0) -> ProbeFailed | None:
     reader, writer = os.pipe2(os.O_CLOEXEC)
     # A test runner may have threads and treat warnings as errors. The child needs no thread.
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-        parent, pid = os.getpid(), os.fork()
+        parent = os.getpid()
+        pid = os.fork()
     if pid == 0:
         try:
             try:

@@ -37,7 +37,8 @@ def allowed_groups() -> tuple[int, ...]:
     sent = ssl.MemoryBIO()
     with contextlib.suppress(ssl.SSLWantReadError):
         unverified_context().wrap_bio(ssl.MemoryBIO(), sent).do_handshake()
-    hello, at = sent.read(), SESSION_ID_AT
+    hello = sent.read()
+    at = SESSION_ID_AT
     for width in (1, 2, 1):  # the lengths of the session id, the ciphers and the compressions
         at += width + int.from_bytes(hello[at : at + width])
     at += 2  # the length of all extensions

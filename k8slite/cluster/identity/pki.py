@@ -104,7 +104,8 @@ def identities(
         name = f"raftkv-{number}"
         found.append(Identity(STORE_CA, name, name, (), ("localhost", "127.0.0.1")))
     for number, address in enumerate(nodes, 1):
-        file, node = f"node-{number}", spec.node_name(number)
+        file = f"node-{number}"
+        node = spec.node_name(number)
         found.append(Identity(CLUSTER_CA, file, f"system:node:{node}", (NODES,), (node, address)))
     return found
 

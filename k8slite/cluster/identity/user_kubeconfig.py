@@ -96,7 +96,8 @@ def _with_lines(text: str, name: str, before: Mapping[str, Any], wanted: Mapping
 
 
 def _change_entries(lines: list[str], listed: Any, name: str, old: list[Any], new: Any) -> None:
-    indent, end = " " * listed.start_mark.column, _last_line(listed) + 1
+    indent = " " * listed.start_mark.column
+    end = _last_line(listed) + 1
     added = [entry for entry in new if entry.get("name") == name]
     lines[end:end] = [indent + line for line in _dump(added)]
     for node, entry in reversed(list(zip(listed.value, old, strict=True))):
@@ -172,7 +173,8 @@ def _read(path: Path) -> str:
 
 @contextlib.contextmanager
 def _locked(path: Path) -> Iterator[None]:
-    lock, deadline = Path(f"{path}.lock"), time.monotonic() + LOCK_SECONDS
+    lock = Path(f"{path}.lock")
+    deadline = time.monotonic() + LOCK_SECONDS
     while True:
         try:
             lock.touch(mode=0o600, exist_ok=False)

@@ -35,7 +35,8 @@ async def open_kubelet(context: Context) -> AsyncIterator[Running]:
     from k8slite.kubelet.runtime.choose import open_runtime
     from k8slite.kubelet.runtime.interface import RuntimeFailure
 
-    spec, root = context.spec, context.layout.node(context.component.node)
+    spec = context.spec
+    root = context.layout.node(context.component.node)
     pod_cidr = context.place.pod_cidr(context.component.number)
     if spec.cni_conf:
         pod_cidr = first_range(pod_cidr)  # CNI plugins only get the IPv4 range
@@ -201,7 +202,8 @@ async def open_fake_nodes(context: Context) -> AsyncIterator[Running]:
         ),
         before_start=context.hooks.before_container,
     )
-    numbers, labels = context.spec.node_numbers, partial(labels_of, context.spec)
+    numbers = context.spec.node_numbers
+    labels = partial(labels_of, context.spec)
     adapt = partial(configured, context.spec)
     async with open_fleet(template, context.host, numbers, labels, adapt) as fleet:
         yield Running(fleet.statistics)

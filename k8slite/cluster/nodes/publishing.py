@@ -58,7 +58,8 @@ def destinations(port: Port, objects: Objects) -> list[Endpoint]:
         names = set()
         service, entry = _service(port, objects.services)
         if service is not None:
-            names, number = _serving(service, objects), entry["nodePort"]
+            names = _serving(service, objects)
+            number = entry["nodePort"]
         elif not port.service:
             names = {meta.name(node) for node in objects.nodes}
     nodes = [node for node in objects.nodes if meta.name(node) in names]
@@ -222,7 +223,8 @@ class _Relays:
             while True:
                 await self._changed.wait()
                 self._changed = trio.Event()
-                began, objects = trio.current_time(), Objects(*(each.list() for each in informers))
+                began = trio.current_time()
+                objects = Objects(*(each.list() for each in informers))
                 for port in self._followed:
                     self._aim(port, self._destinations(port, objects))
                 await trio.sleep(max(PAUSE_SECONDS, 4 * (trio.current_time() - began)))

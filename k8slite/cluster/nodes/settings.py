@@ -30,7 +30,8 @@ def configured(spec: ClusterSpec, number: int, config: KubeletConfig) -> Kubelet
     from k8slite.cloud.nodes import UNINITIALIZED
     from k8slite.kubelet.eviction_thresholds import Threshold
 
-    name, capacity = spec.node_name(number), dict(settings.capacity)
+    name = spec.node_name(number)
+    capacity = dict(settings.capacity)
     waiting = {"key": UNINITIALIZED, "value": "true", "effect": "NoSchedule"}
     mounts = sorted(settings.mounts, key=lambda mount: -len(mount.node_path))
     hard = {each.signal: each for each in config.eviction}

@@ -60,7 +60,8 @@ def announce_pod(
     layout: Layout, spec: ClusterSpec, component: Component, place: Place | None = None
 ) -> None:
     """Register this process as the component's system pod, if it has one. Raises OSError."""
-    shown, log = _all_pods(spec).get(component.name), layout.log(component.name)
+    shown = _all_pods(spec).get(component.name)
+    log = layout.log(component.name)
     if _is_scraped(spec, component):
         # The record is outside the node, so that the pod can move when the node is removed.
         address = place.control_plane_address(component.number) if place else ""

@@ -114,7 +114,8 @@ def _config(data: Any, name: str, directory: str, document: Document | None) -> 
     if of_kind := is_of_kind(data):
         options, notes = translate(data, name)
     else:
-        (options, mistakes), notes = read_past_mistakes(description.options_from, data), []
+        options, mistakes = read_past_mistakes(description.options_from, data)
+        notes = []
         if mistakes:
             raise Mistakes(mistakes)
     options = with_paths_from("." if of_kind else directory, options)

@@ -42,7 +42,8 @@ def parse_options(name: str | None, options: Mapping[str, Any]) -> argparse.Name
     and `nodes`. Raises InvalidSpec.
     """
     known = vars(parse_flags([]))
-    given, words = with_config(options), []
+    given = with_config(options)
+    words = []
     settings = given.pop("node_settings", None)
     for option, value in given.items():
         if option not in known:

@@ -145,7 +145,8 @@ def _with_chosen_ports(spec: ClusterSpec, former: list[Port]) -> ClusterSpec:
 
 
 def _check_nodes(spec: ClusterSpec) -> None:
-    seen, numbers = set(), set(spec.node_numbers)
+    seen = set()
+    numbers = set(spec.node_numbers)
     for number, node in enumerate(spec.node_settings, 1):
         name = spec.node_name(number)
         if name in seen or (name != f"node-{number}" and re.fullmatch(_RESERVED, name)):

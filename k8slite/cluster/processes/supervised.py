@@ -257,7 +257,9 @@ def too_few(kept: Sequence[SupervisedProcess]) -> SupervisedProcess | None:
 
 def request_of(kept: SupervisedProcess, spec: ClusterSpec, place: Place, layout: Layout) -> Spawn:
     """The request to the zygote for a process of a component."""
-    role, number, root = kept.component.role, kept.component.number, str(layout.root)
+    role = kept.component.role
+    number = kept.component.number
+    root = str(layout.root)
     return Spawn(
         role, kept.name, root, spec, place, number, kept.netns, kept.abroad, settings=kept.settings
     )

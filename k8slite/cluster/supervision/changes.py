@@ -93,10 +93,8 @@ class Requests:
             case SetNodes(numbers):
                 await self._resize(self._supervisor.spec.with_nodes(numbers))
             case Restart(name) | ReplaceMember(name):
-                child, replace = (
-                    self._supervisor.children.get(name),
-                    isinstance(request, ReplaceMember),
-                )
+                child = self._supervisor.children.get(name)
+                replace = isinstance(request, ReplaceMember)
                 if child is None or (replace and child.component.role != "raftkv"):
                     raise ValueError(f"{request.op}: there is no {name!r}")
                 await (self._replace(child) if replace else self._restart(child))
@@ -158,7 +156,8 @@ class Requests:
 
     async def _force_quorum(self) -> Json:
         """Force a new quorum, and restart components whose caches may hold lost writes."""
-        supervisor, store = self._supervisor, self._of("raftkv")
+        supervisor = self._supervisor
+        store = self._of("raftkv")
         others = [k for k in self._of(*CONTROL_ROLES, "kubelet", "fleet") if k not in store]
         running = [child for child in others if child.alive and not child.paused]
         stale = [child for child in others if child.paused and child.component.role == "apiserver"]

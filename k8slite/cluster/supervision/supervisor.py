@@ -230,7 +230,8 @@ class Supervisor:
 
         If the caller is cancelled, the job is killed. `spec` replaces that of the cluster.
         """
-        role, root = request.op, str(self.layout.root)
+        role = request.op
+        root = str(self.layout.root)
         netns = "" if isinstance(request, OUTSIDE_JOBS) else self.machine
         spawn = Spawn(role, role, root, spec or self.spec, self.place, netns=netns, job=request)
         while True:

@@ -52,7 +52,8 @@ def become(command: Sequence[str], netns: str, hostname: str) -> Iterator[Progra
         theirs.recv(1)  # the monitor is reading, so even an immediate error reaches the log
         _execute(command, netns, hostname, theirs.fileno())
     theirs.close()
-    program, log = Program(netns), logging.getLogger(os.path.basename(command[0]))
+    program = Program(netns)
+    log = logging.getLogger(os.path.basename(command[0]))
     threading.Thread(target=_copy_output, args=(ours, log, program.hear), daemon=True).start()
     try:
         yield program

@@ -83,7 +83,8 @@ def describe(directory: str = "") -> str:
     """Check all programs, and name their versions. Raises UnusableProgram."""
     paths = {name: find(name, directory) for name in PROGRAMS.values()}
     versions = {name: _version(name, path) for name, path in paths.items()}
-    etcd, server = versions.pop(ETCD), versions["kube-apiserver"]
+    etcd = versions.pop(ETCD)
+    server = versions["kube-apiserver"]
     for name, version in versions.items():
         if server[1] - version[1] not in (0, 1):  # upstream's version skew policy
             problem = f"{paths[name]} is {_text(version)}, but kube-apiserver is {_text(server)}"

@@ -57,14 +57,16 @@ async def run_bootstrap_signer(context: Context) -> None:
     """Keep the signatures in the cluster-info ConfigMap up to date, until cancelled."""
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("bootstrap-signer")
-    secrets, config_maps = context.informer(SECRETS), context.informer(CONFIG_MAPS)
+    secrets = context.informer(SECRETS)
+    config_maps = context.informer(CONFIG_MAPS)
 
     def on_change(old: Obj | None, new: Obj | None) -> None:
         if any(o and (o.get("type") == TYPE or key(o) == CLUSTER_INFO) for o in (old, new)):
             queue.add(CLUSTER_INFO)
 
     async def reconcile(where: str) -> float | None:
-        cluster_info, now = config_maps.get(where), context.host.now()
+        cluster_info = config_maps.get(where)
+        now = context.host.now()
         if cluster_info is None:
             return None
         await carry_out(context.api, recorder, plan(cluster_info, secrets.list(), now))

@@ -252,7 +252,8 @@ def approvals(request: Obj) -> list[tuple[str, str]]:
 
 def expires_in(request: Obj, now: float) -> float:
     """Return the seconds until a request should be deleted, or 0 if it is due now (pure)."""
-    status, created = request.get("status") or {}, request["metadata"]["creationTimestamp"]
+    status = request.get("status") or {}
+    created = request["metadata"]["creationTimestamp"]
     certificate = status.get("certificate")
     stay = {"Approved": HOUR if certificate else DAY, "Denied": HOUR, "Failed": HOUR}
     ends = [

@@ -82,7 +82,8 @@ async def run_legacy_token_cleaner(context: Context) -> None:
     queue: WorkQueue[str] = WorkQueue()
     recorder = context.recorder("legacy-service-account-token-cleaner")
     secrets = context.informers.of(SECRETS, trim=without_data)
-    accounts, pods = context.informer(SERVICE_ACCOUNTS), context.informer(PODS)
+    accounts = context.informer(SERVICE_ACCOUNTS)
+    pods = context.informer(PODS)
     period = context.timings.legacy_token_period
 
     def on_secret(old: Obj | None, new: Obj | None) -> None:

@@ -56,7 +56,8 @@ async def run_autoscale_controller(context: Context) -> None:
             memories.pop(where, None)
             selectors.pop(where, None)
             return None
-        now, again = context.host.now(), context.timings.autoscaler_period
+        now = context.host.now()
+        again = context.timings.autoscaler_period
         try:
             kind, scale = await _scale_of(context, kinds, autoscaler)
         except ApiError as error:
@@ -119,7 +120,8 @@ async def _scale_of(context: Context, kinds: CustomKinds, autoscaler: Obj) -> tu
 
 def _kind_of(kinds: CustomKinds, reference: Obj) -> Kind:
     """Resolve the kind of an object reference. Raises ApiError if it is unknown."""
-    version, own = reference.get("apiVersion", "v1"), reference["kind"]
+    version = reference.get("apiVersion", "v1")
+    own = reference["kind"]
     kind = kinds.find(version, own)
     if kind is None:
         group = version.rpartition("/")[0]
@@ -174,7 +176,8 @@ def _api_of(metric: Obj) -> str:
 async def _read(
     context: Context, kinds: CustomKinds, autoscaler: Obj, metric: Obj, scale: Obj, target: Target
 ) -> Measured:
-    space, selector = namespace(autoscaler), (scale.get("status") or {}).get("selector") or ""
+    space = namespace(autoscaler)
+    selector = (scale.get("status") or {}).get("selector") or ""
     nothing = Measured(error=f"no metrics returned from {_api_of(metric)} metrics API")
     match metric["type"]:
         case "Resource" | "ContainerResource":

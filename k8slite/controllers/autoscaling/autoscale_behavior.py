@@ -64,7 +64,8 @@ def limit(
     """Record a recommendation and limit it."""
     low, high = spec.get("minReplicas", 1), spec["maxReplicas"]
     behavior = spec.get("behavior")
-    up, down = (behavior or {}).get("scaleUp") or {}, (behavior or {}).get("scaleDown") or {}
+    up = (behavior or {}).get("scaleUp") or {}
+    down = (behavior or {}).get("scaleDown") or {}
     up_window = float(up.get("stabilizationWindowSeconds") or 0)
     given = down.get("stabilizationWindowSeconds")
     down_window = float(downscale_window if given is None else given)
@@ -86,7 +87,8 @@ def limit(
 def _bounded(
     wanted: int, stabilized: str, low: int, high: int, fastest: int, slowest: int
 ) -> Limited:
-    top, bottom = min(high, fastest), max(low, slowest)
+    top = min(high, fastest)
+    bottom = max(low, slowest)
     if wanted > top:
         if fastest < high:
             text = "the desired replica count is increasing faster than the maximum scale rate"
@@ -147,7 +149,8 @@ def _slowest(rules: Obj, memory: Memory, current: int, now: float) -> int:
 
 def _start(memory: Memory, current: int, now: float, period: float) -> int:
     """Return the number of replicas at the beginning of the period."""
-    added, removed = memory.within(now, period, 1), memory.within(now, period, -1)
+    added = memory.within(now, period, 1)
+    removed = memory.within(now, period, -1)
     return current - added + removed
 
 

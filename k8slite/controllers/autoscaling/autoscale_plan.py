@@ -105,7 +105,9 @@ def plan(
 
     text = "the HPA controller was able to get the target's current scale"
     say("AbleToScale", True, "SucceededGetScale", text)
-    current, low, high = target.spec_replicas, spec.get("minReplicas", 1), spec["maxReplicas"]
+    current = target.spec_replicas
+    low = spec.get("minReplicas", 1)
+    high = spec["maxReplicas"]
     memory.begin(now, current)
     if current == 0 and low != 0:
         status["desiredReplicas"] = 0
@@ -187,7 +189,8 @@ def _recommend(
 
     Raises MetricsMissing.
     """
-    spec, tolerance = autoscaler["spec"], tolerance_of(autoscaler["spec"])
+    spec = autoscaler["spec"]
+    tolerance = tolerance_of(autoscaler["spec"])
     metrics = spec.get("metrics") or ()
     best: tuple[int, str] | None = None
     failures: list[Failure] = []
@@ -226,7 +229,8 @@ def _one(
     source = source_of(metric)
     goal = source["target"]
     if kind in ("Resource", "ContainerResource"):
-        own, container = source["name"], source.get("container", "")
+        own = source["name"]
+        container = source.get("container", "")
         entry: Obj = {"name": own, **({"container": container} if container else {})}
         if goal.get("averageUtilization") is not None:
             replicas, percent, average = utilization_replicas(

@@ -94,7 +94,8 @@ def _ignores_cpu(pod: Obj, reading: Reading, now: float) -> bool:
     started = (pod.get("status") or {}).get("startTime")
     if condition is None or not started:
         return True
-    start, changed = parse_time(started), time_of(condition)
+    start = parse_time(started)
+    changed = time_of(condition)
     if start + CPU_INITIALIZATION > now:
         return not is_ready(pod) or reading.time < changed + reading.window
     return not is_ready(pod) and start + INITIAL_READINESS > changed

@@ -70,7 +70,8 @@ def source_of(metric: Obj) -> Obj:
 
 def failure_of(autoscaler: Obj, metric: Obj, error: str, *, unread: bool) -> Failure:
     """Return why a metric gives no recommendation. `unread` means that the metrics API failed."""
-    kind, source = metric["type"], source_of(metric)
+    kind = metric["type"]
+    source = source_of(metric)
     reason = f"FailedGet{kind}Metric"
     if kind in ("Resource", "ContainerResource"):
         own = source["name"]
@@ -80,7 +81,8 @@ def failure_of(autoscaler: Obj, metric: Obj, error: str, *, unread: bool) -> Fai
         message = f"failed to get {own} {what}: {error}"
         where = "resource" if kind == "Resource" else "container"
         return Failure(reason, message, f"failed to get {own} {where} metric value: {message}")
-    own, space = source["metric"]["name"], namespace(autoscaler)
+    own = source["metric"]["name"]
+    space = namespace(autoscaler)
     if kind == "Pods":
         message = f"unable to get metric {own}: {error}" if unread else error
         return Failure(reason, message, f"failed to get pods metric value: {message}")
@@ -98,7 +100,8 @@ def failure_of(autoscaler: Obj, metric: Obj, error: str, *, unread: bool) -> Fai
 
 def name_of(metric: Obj) -> str:
     """Return the metric's name in the reason for a new size."""
-    kind, source = metric["type"], source_of(metric)
+    kind = metric["type"]
+    source = source_of(metric)
     per_pod = source["target"].get("averageValue") is not None
     if kind in ("Resource", "ContainerResource"):
         if per_pod:

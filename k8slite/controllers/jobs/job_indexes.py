@@ -33,7 +33,8 @@ class Indexes:
 
     def _add(self, start: int, stop: int) -> None:
         if start < stop:
-            left, right = bisect_left(self._bounds, start), bisect_right(self._bounds, stop)
+            left = bisect_left(self._bounds, start)
+            right = bisect_right(self._bounds, stop)
             self._bounds[left:right] = [start, stop][
                 left % 2 : 2 - right % 2
             ]  # odd: within a range

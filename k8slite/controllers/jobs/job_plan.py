@@ -170,7 +170,8 @@ def _ending(
         return False, *DEADLINE
     completions = spec.get("completions")
     if per_index:
-        lost, most = len(tally.failed_indexes), spec.get("maxFailedIndexes")
+        lost = len(tally.failed_indexes)
+        most = spec.get("maxFailedIndexes")
         if most is not None and lost > most:
             return False, *TOO_MANY_INDEXES
         if lost and lost + len(tally.indexes) >= completions:

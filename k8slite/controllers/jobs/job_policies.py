@@ -126,7 +126,8 @@ def success_rule(job: Obj, completed: Indexes) -> str:
     rules = (job["spec"].get("successPolicy") or {}).get("rules") or ()
     for number, rule in enumerate(rules):
         done = len(completed)
-        named, least = rule.get("succeededIndexes"), rule.get("succeededCount")
+        named = rule.get("succeededIndexes")
+        least = rule.get("succeededCount")
         if named:
             wanted = Indexes(named, job["spec"].get("completions") or 0)
             done += len(wanted) - len(completed | wanted)  # those in both

@@ -63,7 +63,8 @@ async def run_device_taint_controller(context: Context) -> None:
     """Evict pods that use tainted devices, until cancelled. The queue holds claim keys."""
     queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
     recorder = context.recorder("device-taint-eviction")
-    claims, slices = context.informer(CLAIMS), context.informer(SLICES)
+    claims = context.informer(CLAIMS)
+    slices = context.informer(SLICES)
     pods = context.informer(PODS)
 
     def on_claim(old: Obj | None, new: Obj | None) -> None:

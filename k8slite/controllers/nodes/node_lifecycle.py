@@ -166,14 +166,16 @@ class _Controller:
         self._known = now
 
     def _is_silent(self, node: Obj) -> bool:
-        heard, timings = self._note(node), self._timings
+        heard = self._note(node)
+        timings = self._timings
         never = get_condition(node, "Ready") is None
         grace = timings.node_startup_grace if never else timings.node_monitor_grace
         return trio.current_time() - heard.at > stretched(grace)
 
     def _judge_zones(self, nodes: Sequence[Obj], silent: Container[str]) -> None:
         """Update the zones before anything is written, since they limit evictions."""
-        before, now = self._zones.all_dark, trio.current_time()
+        before = self._zones.all_dark
+        now = trio.current_time()
         for zone, state in self._zones.update(nodes, now, silent).items():
             log.warning("zone=%s state=%s", zone or "-", state.value)
         if self._zones.all_dark != before:
@@ -214,7 +216,8 @@ class _Controller:
         spec = node.get("spec") or {}
         rate = self._zones.rate_of(node)
         if self._zones.all_dark and not is_ready(node):
-            taints, evicts = without_eviction(node, now), False
+            taints = without_eviction(node, now)
+            evicts = False
         else:
             free = rate.available(trio.current_time())
             taints, evicts = plan_taints(node, now, may_evict=free)

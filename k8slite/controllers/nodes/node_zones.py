@@ -50,7 +50,8 @@ class EvictionRate:
 
 def zone_of(node: Obj) -> str:
     """Return the zone as "region:zone", or "" if the node has neither label."""
-    region, zone = labels(node).get(REGION, ""), labels(node).get(ZONE, "")
+    region = labels(node).get(REGION, "")
+    zone = labels(node).get(ZONE, "")
     return f"{region}:{zone}" if region or zone else ""
 
 

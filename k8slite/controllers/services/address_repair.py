@@ -48,7 +48,8 @@ def allocation(address: str, service: Obj) -> Obj:
 
 def _parent(address: Obj) -> tuple[str, str, str, str]:
     reference = address["spec"].get("parentRef") or {}
-    group, resource = reference.get("group", ""), reference.get("resource", "")
+    group = reference.get("group", "")
+    resource = reference.get("resource", "")
     return group, resource, reference.get("namespace", ""), reference.get("name", "")
 
 
@@ -64,7 +65,8 @@ def repair(service: Obj, address: Find, other: Find, ranges: Iterable[Obj]) -> l
             message = f"{text}; please recreate service"
             actions.append(Note(service, "Warning", "ClusterIPOutOfRange", message))
             continue
-        wanted, found = allocation(ip, service), address(ip)
+        wanted = allocation(ip, service)
+        found = address(ip)
         if found is None:
             message = f"Cluster IP {shown} is not allocated; repairing"
             actions.append(Note(service, "Warning", "ClusterIPNotAllocated", message))
@@ -114,7 +116,8 @@ async def run_address_repair_controller(context: Context) -> None:
     """Keep IPAddress objects consistent with the Services' cluster IPs, until cancelled."""
     queue: WorkQueue[tuple[str, str]] = WorkQueue()
     recorder = context.recorder("ipallocator-repair-controller")
-    services, ranges = context.informer(SERVICES), context.informer(SERVICE_CIDRS)
+    services = context.informer(SERVICES)
+    ranges = context.informer(SERVICE_CIDRS)
     addresses = context.informer(ADDRESSES)
 
     def on_service(old: Obj | None, new: Obj | None) -> None:

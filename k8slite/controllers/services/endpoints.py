@@ -74,7 +74,8 @@ def _first(
     most: int, groups: Mapping[tuple[Port, ...], list[Obj]]
 ) -> dict[tuple[Port, ...], list[Obj]]:
     """Limit the addresses to `most`, in each group in proportion to its size (rounded up)."""
-    total, left = sum(map(len, groups.values())), most
+    total = sum(map(len, groups.values()))
+    left = most
     kept: dict[tuple[Port, ...], list[Obj]] = {}
     for ports, addresses in sorted(groups.items()):
         share = len(addresses) if total <= most else -(-len(addresses) * most // total)

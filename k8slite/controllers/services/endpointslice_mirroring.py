@@ -94,7 +94,8 @@ def _cut(subset: Obj, most: int) -> tuple[Obj, int]:
     """Limit the subset to `most` addresses, ready ones first. Returns the number of omitted ones,
     too.
     """
-    ready, others = subset.get("addresses") or [], subset.get("notReadyAddresses") or []
+    ready = subset.get("addresses") or []
+    others = subset.get("notReadyAddresses") or []
     kept = {"addresses": ready[:most], "notReadyAddresses": others[: max(0, most - len(ready))]}
     return {**subset, **kept}, max(0, len(ready) + len(others) - most)
 

@@ -85,7 +85,8 @@ async def run_service_cidr_controller(context: Context) -> None:
     """Reconcile ServiceCIDRs until cancelled."""
     queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
     recorder = context.recorder("service-cidr-controller")
-    cidrs, addresses = context.informer(SERVICE_CIDRS), context.informer(ADDRESSES)
+    cidrs = context.informer(SERVICE_CIDRS)
+    addresses = context.informer(ADDRESSES)
 
     def on_cidr(old: Obj | None, new: Obj | None) -> None:
         """Enqueue all ServiceCIDRs, since a new range may free an overlapping one for deletion."""

@@ -165,10 +165,8 @@ class _Controller:
         self._context = context
         self._queue: WorkQueue[tuple[str, str]] = WorkQueue()
         self._recorder = context.recorder("resource_claim")
-        self._pods, self._claims = (
-            context.informer(PODS, claimed=_named_claims),
-            context.informer(CLAIMS),
-        )
+        self._pods = context.informer(PODS, claimed=_named_claims)
+        self._claims = context.informer(CLAIMS)
         self._templates = context.informer(TEMPLATES)
 
     async def run(self) -> None:

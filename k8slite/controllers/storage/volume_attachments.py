@@ -197,7 +197,8 @@ class _Controller:
         self._attachments = context.informer(
             ATTACHMENTS, attached_to=_node_of_attachment, volume=_volume_of_attachment
         )
-        self._exclusive, self._expectations = OneNodeVolumes(), Expectations()
+        self._exclusive = OneNodeVolumes()
+        self._expectations = Expectations()
 
     async def run(self) -> None:
         self._nodes.add_handler(enqueue_to(self._queue))
@@ -233,7 +234,8 @@ class _Controller:
         volume_name = changed["spec"]["source"].get("persistentVolumeName") or ""
         for node in self._exclusive.release(volume_name) if new is None and is_own(changed) else ():
             self._queue.add(node)
-        volume, event = self._volumes.get(volume_name), _news(old, new)
+        volume = self._volumes.get(volume_name)
+        event = _news(old, new)
         if volume is None or event is None:
             return
         for pod in self._users_of(volume):
@@ -281,7 +283,8 @@ class _Controller:
             if isinstance(action, Create) and answer is not None:
                 self._expectations.created(node_name, answer)
 
-        node, volume = self._nodes.get(node_name), self._volumes.get
+        node = self._nodes.get(node_name)
+        volume = self._volumes.get
         wanted = wanted_volumes(self._pods.by_index("node", node_name), self._claims.get, volume)
         cached = filter(is_own, self._attachments.by_index("attached_to", node_name))
         attachments = self._expectations.overlay(node_name, cached, self._attachments.seen)
@@ -317,7 +320,8 @@ def _news(old: Obj | None, new: Obj | None) -> tuple[str, str, str] | None:
     """
     if new is None:
         return None
-    before, status = (old or {}).get("status") or {}, new.get("status") or {}
+    before = (old or {}).get("status") or {}
+    status = new.get("status") or {}
     volume = f'for volume "{new["spec"]["source"].get("persistentVolumeName")}"'
     if status.get("attached") and not before.get("attached"):
         return "Normal", "SuccessfulAttachVolume", f"AttachVolume.Attach succeeded {volume} "

@@ -230,7 +230,8 @@ def _reclaim(volume: Obj) -> list[Action]:
         return []
     reason, message = "VolumeFailedRecycle", "No recycler plugin found for the volume!"
     if policy == "Delete":
-        reason, about = "VolumeFailedDelete", f'deleter volume plugin for volume "{name(volume)}"'
+        reason = "VolumeFailedDelete"
+        about = f'deleter volume plugin for volume "{name(volume)}"'
         message = f"error getting {about}: no deletable volume plugin matched"
     patch = {"metadata": {"uid": uid(volume)}, "status": {"phase": "Failed", "message": message}}
     failed = Patch(PERSISTENT_VOLUMES, "", name(volume), patch, "status")

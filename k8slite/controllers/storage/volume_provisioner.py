@@ -150,7 +150,8 @@ def plan_reclaim(volume: Obj, source: Obj) -> tuple[bool, list[Action]]:
 def plan_expand(claim: Obj, volume: Obj | None, storage_class: Obj | None) -> list[Action]:
     """Expand a claim's volume. This only changes its recorded capacity."""
     status = claim.get("status") or {}
-    held, wanted = (status.get("capacity") or {}).get("storage"), requested(claim)
+    held = (status.get("capacity") or {}).get("storage")
+    wanted = requested(claim)
     if status.get("phase") != "Bound" or volume is None or held in (None, wanted):
         return []
     if not is_ours(volume):
@@ -201,7 +202,8 @@ async def run_local_provisioner(context: Context) -> None:
         await carry_out(context.api, recorder, actions)
 
     async def provision(claim: Obj) -> None:
-        storage_class, own = classes.get(class_of(claim)), f"pvc-{uid(claim)}"
+        storage_class = classes.get(class_of(claim))
+        own = f"pvc-{uid(claim)}"
         bound = volumes.get(claim["spec"].get("volumeName") or "")
         await carry_out(context.api, recorder, plan_expand(claim, bound, storage_class))
         if volumes.get(own) is not None:
@@ -260,19 +262,22 @@ async def _original(api: Api, claim: Obj) -> str:
     data = claim["spec"].get("dataSourceRef")
     if not data:
         return ""
-    key, what = meta.make_key(namespace(claim), data["name"]), f'{data["kind"]} "{data["name"]}"'
+    key = meta.make_key(namespace(claim), data["name"])
+    what = f'{data["kind"]} "{data["name"]}"'
     if data["kind"] == SNAPSHOTS.kind:
         snapshot = await find(api, SNAPSHOTS, namespace(claim), data["name"])
         content = snapshot and await content_of(api, snapshot)
         status = (content or {}).get("status") or {}
         if not status.get("readyToUse") or not status.get("snapshotHandle"):
             raise BadSource(f"{what} is not a ready snapshot of {NAME}")
-        original, size = status["snapshotHandle"], str(status.get("restoreSize", 0))
+        original = status["snapshotHandle"]
+        size = str(status.get("restoreSize", 0))
     else:
         volume = await volume_of(api, key)
         if volume is None or not is_ours(volume):
             raise BadSource(f"{what} is not bound to a volume of {NAME}")
-        original, size = name(volume), volume["spec"]["capacity"]["storage"]
+        original = name(volume)
+        size = volume["spec"]["capacity"]["storage"]
     if quantity.parse(requested(claim)) < quantity.parse(size):
         raise BadSource(f"requested size {requested(claim)} is less than the size {size} of {what}")
     return str(original)

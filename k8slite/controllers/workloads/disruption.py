@@ -170,7 +170,8 @@ def _spared(budget: Obj, pods: Sequence[Obj], now: float) -> list[Action]:
 def _expectation(budget: Obj, pods: Sequence[Obj], scale_of: Scale) -> tuple[int, int]:
     """Return the number of expected pods and the number that must be healthy."""
     spec = budget["spec"]
-    most, least = spec.get("maxUnavailable"), spec.get("minAvailable")
+    most = spec.get("maxUnavailable")
+    least = spec.get("minAvailable")
     if not needs_sizes(budget):
         return (0, 0) if least is None else (len(pods), least)
     expected = sum(dict(scale_of(p) for p in pods if controller_of(p)).values())

@@ -287,7 +287,8 @@ def _new_pod(stateful_set: Obj, number: int, templates: Mapping[str, Obj]) -> Ob
 
 def status_of(stateful_set: Obj, pods: Sequence[Obj], now: float) -> Obj:
     """Return the status. After a complete rollout, the new revision becomes the current one."""
-    current, update = current_revision(stateful_set), update_revision(stateful_set)
+    current = current_revision(stateful_set)
+    update = update_revision(stateful_set)
     min_ready = stateful_set["spec"].get("minReadySeconds", 0)
     numbered = [p for p in pods if ordinal_of(stateful_set, p) is not None]
     there = [p for p in numbered if not deleting(p)]

@@ -213,7 +213,8 @@ class PodVolumes:
             tokens = await self._tokens.get(pod, requests)
         else:
             tokens = dict.fromkeys(requests, "")  # not read by anyone, and each costs a signature
-        contents, allowance = {}, Allowance("files of the pod's volumes")
+        contents = {}
+        allowance = Allowance("files of the pod's volumes")
         for volume in volumes:
             try:
                 contents[volume["name"]] = content_of(
@@ -327,7 +328,8 @@ class PodVolumes:
 
         Raises ConfigFailure if it must be and the runtime does not support that.
         """
-        wanted, can = entry.get("recursiveReadOnly"), self._context.runtime.features.read_only_below
+        wanted = entry.get("recursiveReadOnly")
+        can = self._context.runtime.features.read_only_below
         if wanted == "Enabled" and not can:
             raise ConfigFailure(
                 f'volume "{entry["name"]}" requested recursive read-only mode, but it is not '

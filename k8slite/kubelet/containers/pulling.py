@@ -81,7 +81,8 @@ def _with_substitute(image: Image, text: str) -> str:
 
 async def _credentials(context: Context, pod: Obj, reference: Reference) -> tuple[Credential, ...]:
     """Return the credentials from the pod's pull secrets, then from the node's configuration."""
-    keyring, missing = Keyring(), []
+    keyring = Keyring()
+    missing = []
     for entry in pod["spec"].get("imagePullSecrets") or ():
         secret = entry.get("name")
         if not secret:

@@ -19,7 +19,8 @@ OOM_BY_CLASS = {"Guaranteed": -997, "BestEffort": 1000}
 def resources_of(pod: Obj, container: Obj, *, pids_max: int, memory_total: int) -> Resources:
     """Converts requests and limits to kernel limits, like the kubelet."""
     given = container.get("resources") or {}
-    requests, limits = given.get("requests") or {}, given.get("limits") or {}
+    requests = given.get("requests") or {}
+    limits = given.get("limits") or {}
     request = requests.get("cpu", limits.get("cpu"))
     quota = 0
     if limits.get("cpu"):

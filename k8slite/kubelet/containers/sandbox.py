@@ -16,7 +16,8 @@ __all__ = ["sandbox_config"]
 async def sandbox_config(context: Context, pod: Obj, attempt: int) -> SandboxConfig:
     """Build a pod's sandbox configuration. Raises ConfigFailure, ApiError or ClientError."""
     meta, spec, config = pod["metadata"], pod["spec"], context.config
-    features, handler = context.runtime.features, await _handler(context, pod)
+    features = context.runtime.features
+    handler = await _handler(context, pod)
     own_users = spec.get("hostUsers") is False
     if own_users and features.mounts and not features.own_users:
         # Without a user namespace the pod's root would be the node's.

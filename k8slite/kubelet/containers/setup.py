@@ -105,7 +105,9 @@ class PodSetup:
         if config.before_start is not None:
             ips = addresses_of(sandbox.ip, config.pod_cidr) if sandbox.ip else []
             await config.before_start(pod, ips)
-        context, last, now = self._context, observed.latest(name), self._context.host.now()
+        context = self._context
+        last = observed.latest(name)
+        now = self._context.host.now()
         self._images[name] = container["image"]
         try:
             await self._update_volumes(pod, sandbox, restart=last is not None)
@@ -129,7 +131,8 @@ class PodSetup:
                 await self._volumes.renew(pod, sandbox.ip)
 
     def _failure(self, problem: StartProblem) -> Failure:
-        now, waiting = self._context.host.now(), Waiting(problem.reason, problem.message)
+        now = self._context.host.now()
+        waiting = Waiting(problem.reason, problem.message)
         if problem.exited:
             return Failure(waiting, now)
         if not problem.image or problem.reason != "ErrImagePull":

@@ -240,7 +240,9 @@ class ClaimManager:
         wanted = requests_of(pod, container)
         if not wanted:
             return Grant()
-        claims, namespace, names = claims_of(pod), pod["metadata"]["namespace"], list[str]()
+        claims = claims_of(pod)
+        namespace = pod["metadata"]["namespace"]
+        names = list[str]()
         for name, request in wanted:
             if name not in claims:
                 continue  # no device was needed
@@ -277,7 +279,8 @@ class ClaimManager:
 
     def used(self, pod: Obj, container: Obj) -> Iterator[tuple[Prepared, str, Share]]:
         """Yield the devices of a running container, each with its claim and driver."""
-        claims, namespace = claims_of(pod), pod["metadata"]["namespace"]
+        claims = claims_of(pod)
+        namespace = pod["metadata"]["namespace"]
         for name, request in requests_of(pod, container):
             known = self._known.get((namespace, claims[name][0])) if name in claims else None
             for driver, shares in known.drivers.items() if known is not None else ():

@@ -82,7 +82,8 @@ class Ledger:
 
     def free(self, resource: str) -> list[str]:
         """Return the devices that can be allocated, sorted."""
-        taken, known = self.taken(resource), self.devices.get(resource, {})
+        taken = self.taken(resource)
+        known = self.devices.get(resource, {})
         return sorted(each for each, healthy in known.items() if healthy and each not in taken)
 
     def take(

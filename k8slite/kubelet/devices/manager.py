@@ -127,7 +127,8 @@ class DeviceManager:
         plugin = self._plugins.get(resource)
         if plugin is None:
             raise ConfigFailure(f"Allocate failed: the plugin of {resource} is not registered")
-        uid, preferred = pod["metadata"]["uid"], list[str]()
+        uid = pod["metadata"]["uid"]
+        preferred = list[str]()
         if plugin.prefers and not self.ledger.held(uid, container["name"], resource):
             preferred = await self._preferred(plugin, self.ledger.free(resource), amount)
         ids = self._take(pod, container, resource, amount, preferred)

@@ -46,7 +46,8 @@ class Gpus:
         found = {}
         for path in sorted(self.root.glob(f"{DRIVER}/gpus/*/information")):
             facts = dict(re.findall(r"^(.+?):[ \t]+(.+)$", _text(path), re.MULTILINE))
-            uuid, file = facts.get("GPU UUID", "?"), f"nvidia{facts.get('Device Minor')}"
+            uuid = facts.get("GPU UUID", "?")
+            file = f"nvidia{facts.get('Device Minor')}"
             known = "?" not in uuid  # the driver shows question marks until it has set the GPU up
             if known and facts.get("GPU Excluded") != "Yes" and (self.root / "dev" / file).exists():
                 found[uuid] = file

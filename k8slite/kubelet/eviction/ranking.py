@@ -78,10 +78,8 @@ def rank(pods: Sequence[Obj], using: Mapping[str, Using], resource: str) -> list
 def verdict(pod: Obj, used: Using, threshold: Threshold, seen: Observation) -> Verdict:
     """Return the reason and message for the eviction of this pod."""
     resource = RESOURCE_OF[threshold.signal]
-    least, left = (
-        _text(resource, threshold.bytes_of(seen.capacity)),
-        _text(resource, seen.available),
-    )
+    least = _text(resource, threshold.bytes_of(seen.capacity))
+    left = _text(resource, seen.available)
     message = (
         f"The node was low on resource: {resource}. "
         f"Threshold quantity: {least}, available: {left}. "

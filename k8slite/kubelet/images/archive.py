@@ -305,7 +305,8 @@ class HashingReader(io.RawIOBase):
 
 def _name_and_tag(annotations: dict[str, str]) -> tuple[str, str]:
     """Return the image's name, or else its tag. The standard annotation may hold either."""
-    name, reference = str(annotations.get(IMAGE_NAME, "")), str(annotations.get(REF_NAME, ""))
+    name = str(annotations.get(IMAGE_NAME, ""))
+    reference = str(annotations.get(REF_NAME, ""))
     if name or not TAG.fullmatch(reference):
         return name or reference, ""
     return "", reference
@@ -356,9 +357,11 @@ def is_for_us(entry: dict[str, Any]) -> bool:
 
 def platform_rank(entry: dict[str, Any]) -> float:
     """Return how well a manifest in an index fits this host: 0 is best, and inf is not at all."""
-    where, own = entry.get("platform") or {}, architecture()
+    where = entry.get("platform") or {}
+    own = architecture()
     variants = VARIANTS.get(own, ("",))
-    named, variant = where.get("architecture"), where.get("variant") or ""
+    named = where.get("architecture")
+    variant = where.get("variant") or ""
     if (where.get("os") or "linux") != "linux":
         return math.inf
     if not named:
@@ -398,7 +401,8 @@ def open_archive(source: str | Path | IO[bytes], spool: Path | None = None) -> I
                 return
             file: IO[bytes] = stack.enter_context(path.open("rb"))
         else:
-            path, file = Path("-"), source
+            path = Path("-")
+            file = source
         try:
             if not _is_plain_file(file):
                 copy = stack.enter_context(tempfile.TemporaryFile(dir=spool))

@@ -157,7 +157,8 @@ class _Builder:
 
     def collect(self) -> _Collected:
         """Find the files of the programs, which takes hundreds of runs of the dynamic loader."""
-        recipe, files = self._recipe, HostFiles()
+        recipe = self._recipe
+        files = HostFiles()
         programs = Programs(files, self._provided, recipe.packages, uses=recipe.uses)
         for name, path in zip(recipe.programs, self._programs, strict=True):
             self._report(f"collecting the files of {name}")
@@ -244,7 +245,8 @@ class _Builder:
             if (blob := self._restore(key, below)) is None:
                 self._report(f"writing layer {number + 1}")
                 layer.write(layout / "layer")
-                blob, new[number] = _keep(layout, layout / "layer"), key
+                blob = _keep(layout, layout / "layer")
+                new[number] = key
             blobs.append(blob)
         _describe(layout, blobs, attrs.evolve(self._recipe, env=tuple(collected.env)))
         self._report("loading the image")

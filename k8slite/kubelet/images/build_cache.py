@@ -117,7 +117,8 @@ def _listing(top: Path) -> list[tuple[str, int, int, int, int, int]]:
     """Return the path, mode, owner and group of all below a directory, and each file's size and
     time.
     """
-    rows, unread = [], [str(top)]
+    rows = []
+    unread = [str(top)]
     for directory in unread:  # the list grows to all directories
         for name in sorted(os.listdir(directory)):
             status = os.lstat(path := f"{directory}/{name}")

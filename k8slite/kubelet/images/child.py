@@ -28,7 +28,8 @@ __all__ = ["main"]
 async def _pull(request: dict[str, Any]) -> dict[str, Any]:
     credentials = [Credential(**each) for each in request["credentials"]]
     reference = parse_reference(request["image"])
-    store, patience = ImageStore(request["store"]), QUICK if request.get("quick") else PATIENT
+    store = ImageStore(request["store"])
+    patience = QUICK if request.get("quick") else PATIENT
     net = NodeNet(node) if (node := current_node()) else TcpNet()
     try:
         image = await pull(

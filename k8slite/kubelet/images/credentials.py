@@ -107,7 +107,8 @@ def _covers(key: str, credential: Credential, repository: str) -> bool:
         return False
     pattern_host, _, pattern_port = pattern.partition(":")
     host, _, port = domain.partition(":")
-    globs, labels = pattern_host.split("."), host.split(".")
+    globs = pattern_host.split(".")
+    labels = host.split(".")
     return (
         pattern_port == port
         and len(globs) == len(labels)

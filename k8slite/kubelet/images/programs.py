@@ -158,7 +158,8 @@ class Programs:
 
     def _add_script(self, path: str, depth: int) -> None:
         with open(path, "rb") as file:
-            first, second = file.readline(4096), file.readline(4096)
+            first = file.readline(4096)
+            second = file.readline(4096)
         words = os.fsdecode(first[2:]).split()
         if not first.startswith(b"#!") or not words:
             raise CannotBuild(f"{path} is neither an ELF program nor a script that starts with #!")
@@ -191,7 +192,8 @@ class Programs:
         if python in self._pythons:
             return
         self._pythons.add(python)
-        facts, loader = _probe(python), interpreter_of(python)
+        facts = _probe(python)
+        loader = interpreter_of(python)
         stdlib = os.path.realpath(facts["stdlib"])
 
         def is_unneeded(path: str) -> bool:

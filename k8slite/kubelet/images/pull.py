@@ -212,7 +212,8 @@ def _hosts(
     reference: Reference, credentials: Sequence[Credential], net: Net, patience: Patience
 ) -> list[_Candidates]:
     """Create the registry clients for each host to try. Raises BadHosts."""
-    repository, domain = reference.repository, reference.repository.partition("/")[0]
+    repository = reference.repository
+    domain = reference.repository.partition("/")[0]
     client = partial(Registry, offline=is_offline(), contact_seconds=patience.contact_seconds)
 
     def clients(host: Host, known: Sequence[Credential]) -> list[Registry]:

@@ -82,7 +82,8 @@ class Puller:
         `quick` means that the caller has a substitute, so give up within seconds if no registry
         answers.
         """
-        request, now = _Request(image, tuple(credentials), quick), trio.current_time()
+        request = _Request(image, tuple(credentials), quick)
+        now = trio.current_time()
         self._pulls = {key: each for key, each in self._pulls.items() if each.expires > now}
         pull = self._pulls.get(request)
         if pull is None:

@@ -171,7 +171,8 @@ class _Chooser:
     def _follow_source(self, package: _Package) -> bool:
         """Include what a package's source uses. Returns whether it imports modules dynamically."""
         names: set[str] = set()
-        loads_by_name, sources = False, list(package.sources())
+        loads_by_name = False
+        sources = list(package.sources())
         for source in sources:
             names |= imports_in(source)
             if any(each in source for each in LOADERS):
@@ -237,7 +238,8 @@ def _attach_editable(others: list[str], packages: list[_Package]) -> list[_Packa
             inner = _packages_in(path)
             modules = {_module_of(f"{path}/{name}") for name in os.listdir(path)}
         else:
-            inner, modules = [], set()
+            inner = []
+            modules = set()
         real = Path(path).resolve()
         owners = [each for each, project in projects.items() if real.is_relative_to(project)]
         if not owners:  # `setup.py develop` leaves the metadata in the project

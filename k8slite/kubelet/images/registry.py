@@ -213,7 +213,8 @@ class Registry:
     ) -> AsyncIterator[Response]:
         challenged: set[str] = set()
         for _ in range(2 * REDIRECTS_MAX):  # each host may take a second request, with a token
-            origin, more = origin_of(url), dict(headers)
+            origin = origin_of(url)
+            more = dict(headers)
             if origin in self._authorizations:
                 more["authorization"] = self._authorizations[origin]
             async with self._transport.request(method, url, self._headers(url, more)) as response:
@@ -379,7 +380,8 @@ async def _error_body(response: Response) -> bytes:
 
 def _failure(response: Response, body: bytes, what: str, registry: str = "") -> RegistryError:
     """Describe an error response. `registry` is where to log in, if a token server sent it."""
-    status, server = response.status, urlsplit(response.url).netloc
+    status = response.status
+    server = urlsplit(response.url).netloc
     text = f"{what}: {server} answers {_describe(status, body)}"
     if status in (401, 403):
         denied = "pull access denied, repository does not exist or may require authorization"

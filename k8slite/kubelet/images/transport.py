@@ -122,7 +122,8 @@ class Transport:
         body: bytes | None = None,
     ) -> AsyncIterator[Response]:
         """Send one request, without following redirects. Raises RegistryError."""
-        address, parts = _address_of(url), urlsplit(url)
+        address = _address_of(url)
+        parts = urlsplit(url)
         target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         given = headers.items() if isinstance(headers, Mapping) else headers
         fields = [field for field in given if field[0].lower() not in ("host", "connection")]
@@ -248,7 +249,8 @@ async def _start_tls(
 
 
 def _handshake_failure(error: Exception, url: str, *, is_first: bool) -> RegistryError:
-    host, cause = urlsplit(url).netloc, error.__cause__
+    host = urlsplit(url).netloc
+    cause = error.__cause__
     if isinstance(cause, ssl.SSLCertVerificationError):
         return RegistryError(
             f"the certificate of {host} is not trusted: {cause.verify_message} "

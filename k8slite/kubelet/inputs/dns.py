@@ -37,7 +37,8 @@ def kernel_hostname(pod: Obj, node_name: str, cluster_domain: str) -> str:
 
     Raises ConfigFailure if it is too long.
     """
-    hostname, domain = hostname_of(pod, node_name), domain_of(pod, cluster_domain)
+    hostname = hostname_of(pod, node_name)
+    domain = domain_of(pod, cluster_domain)
     if not pod["spec"].get("setHostnameAsFQDN") or not domain or pod["spec"].get("hostNetwork"):
         return hostname
     full = f"{hostname}.{domain}"

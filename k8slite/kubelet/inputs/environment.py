@@ -72,7 +72,8 @@ def data_of(kind: str, obj: Obj) -> dict[str, bytes]:
         plain = {key: text.encode() for key, text in (obj.get("data") or {}).items()}
         coded = obj.get("binaryData") or {}
     else:
-        plain, coded = {}, obj.get("data") or {}
+        plain = {}
+        coded = obj.get("data") or {}
     for key, text in coded.items():
         try:
             plain[key] = base64.b64decode(text or "")

@@ -29,7 +29,8 @@ class NodeFacts:
 
 def field_value(pod: Obj, path: str, node: NodeFacts, pod_ip: str) -> str:
     """Resolve a downward API field path. Raises ConfigFailure if it is unsupported."""
-    meta, addresses = pod["metadata"], pod_addresses(pod, pod_ip, node.ips, node.pod_cidr)
+    meta = pod["metadata"]
+    addresses = pod_addresses(pod, pod_ip, node.ips, node.pod_cidr)
     simple: dict[str, Any] = {
         "metadata.name": meta["name"],
         "metadata.namespace": meta["namespace"],

@@ -165,12 +165,14 @@ def out_of_resource(
     pod: Obj, others: Iterable[Obj], allocatable: Mapping[str, str]
 ) -> Shortage | None:
     """Return the first resource of which the node has not enough left for the pod."""
-    wanted, known = pod_total(pod["spec"], "requests"), list(others)
+    wanted = pod_total(pod["spec"], "requests")
+    known = list(others)
     for resource, amount in wanted.items():
         if "/" in resource and resource not in allocatable:
             continue  # not checked: an extended resource unknown to this node
         measure = milli_value if resource == "cpu" else value
-        asked, capacity = measure(amount), measure(str(allocatable.get(resource, "0")))
+        asked = measure(amount)
+        capacity = measure(str(allocatable.get(resource, "0")))
         taken = sum(
             measure(pod_total(other["spec"], "requests").get(resource, "0")) for other in known
         )

@@ -43,7 +43,8 @@ UNKNOWN_EXIT: Final = 137
 
 def make_pod(name: str, config: KubeletConfig, started_at: float) -> Obj:
     """Return the pod for an agent, as from a manifest (pure)."""
-    node, program = config.node_name, program_of(name)
+    node = config.node_name
+    program = program_of(name)
     uid = hashlib.md5(f"{name} {node}".encode(), usedforsecurity=False).hexdigest()
     pod: Obj = {
         "apiVersion": "v1",

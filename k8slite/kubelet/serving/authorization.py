@@ -84,7 +84,8 @@ class Gate:
         who = await self._authenticate(request)
         if who is None and b"authorization" in request.headers:
             raise Refusal(401, "Unauthorized")
-        verb, path = request.method.lower(), request.path
+        verb = request.method.lower()
+        path = request.path
         permission = {"nonResourceAttributes": {"verb": verb, "path": path}}
         await self._authorize(who or _ANONYMOUS, [permission], f"verb={verb}, path={path}")
 

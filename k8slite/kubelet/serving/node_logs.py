@@ -63,7 +63,8 @@ class NodeLogs:
         # With O_PATH nothing is opened for reading yet, and the file cannot be swapped afterwards.
         handle = os.open(self._locate(name), os.O_PATH | os.O_CLOEXEC)
         try:
-            held, mode = Path(f"/proc/self/fd/{handle}"), os.fstat(handle).st_mode
+            held = Path(f"/proc/self/fd/{handle}")
+            mode = os.fstat(handle).st_mode
             roots = self.paths.node_logs.resolve(), self.paths.logs.resolve()
             if not any(held.readlink().is_relative_to(root) for root in roots):
                 return NOT_FOUND

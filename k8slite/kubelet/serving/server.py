@@ -124,7 +124,8 @@ class Server:
         except ValueError as error:
             return Answer(400, f"{error}\n".encode())
         observed = Observed(containers=await self._containers(pod["metadata"]["uid"]))
-        latest, previous = observed.latest(container), query.get("previous") == "true"
+        latest = observed.latest(container)
+        previous = query.get("previous") == "true"
         status = observed.before(latest) if previous and latest else latest
         if status is None and (run := _forgotten_run(pod, container, latest, previous)) >= 0:
             return self._log_of_run(pod, container, run, options)

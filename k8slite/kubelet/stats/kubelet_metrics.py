@@ -62,7 +62,8 @@ def kubelet_text(
     node_name: str, statuses: Iterable[ContainerStatus], volumes: Mapping[Claim, FileSystem]
 ) -> str:
     """Render the kubelet and process metrics in the Prometheus text format."""
-    metrics, known = Metrics(HELP), list(statuses)
+    metrics = Metrics(HELP)
+    known = list(statuses)
     pods = {each.pod_uid for each in known if each.state is ContainerState.RUNNING}
     states = Counter(_STATES[each.state] for each in known)
 

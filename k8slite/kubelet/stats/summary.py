@@ -108,7 +108,8 @@ def _network(traffic: Traffic, at: float) -> Obj:
 def _measured(sample: Sample | None, available: int | None = None) -> Obj:
     if sample is None:
         return {}
-    time, usage = format_time(sample.at), sample.usage
+    time = format_time(sample.at)
+    usage = sample.usage
     cpu: Obj = {"time": time}
     if sample.nano_cores is not None and sample.window_seconds is not None:
         cpu["usageNanoCores"] = sample.nano_cores

@@ -66,7 +66,8 @@ async def fetch_claims(api: Api, pod: Obj) -> dict[str, Claimed]:
         local = spec.get("hostPath") or spec.get("local")
         read_only = bool((volume.get("persistentVolumeClaim") or {}).get("readOnly"))
         if local:
-            path, own = local["path"], claim if spec.get("local") and not read_only else ""
+            path = local["path"]
+            own = claim if spec.get("local") and not read_only else ""
             is_block = spec.get("volumeMode") == "Block"
             paths[claim] = BlockDevice(path, read_only) if is_block else HostPath(path, claim=own)
         elif spec.get("csi"):

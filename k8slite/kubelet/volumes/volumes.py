@@ -298,7 +298,8 @@ def _projected(
     mode = _mode(source.get("defaultMode"), DEFAULT_MODE)
     entries: dict[str, tuple[bytes, int]] = {}
     owners: dict[str, int] = {}
-    user, group = sole_user(pod), (pod["spec"].get("securityContext") or {}).get("fsGroup")
+    user = sole_user(pod)
+    group = (pod["spec"].get("securityContext") or {}).get("fsGroup")
     for part in source.get("sources") or ():
         if part.get("serviceAccountToken"):
             wanted = part["serviceAccountToken"]

@@ -54,7 +54,8 @@ def error_text(error: BaseException, place: str = "", module: str = "") -> str:
     """
     text = str(error)
     for frame, line in traceback.walk_tb(error.__traceback__):
-        file, name = frame.f_code.co_filename, frame.f_globals.get("__name__")
+        file = frame.f_code.co_filename
+        name = frame.f_globals.get("__name__")
         if name in (module, *USER_MODULES) or not file.startswith(_LIBRARIES):
             place = f"{file}:{line}"
     if isinstance(error, SyntaxError) and error.filename and error.lineno:

@@ -44,7 +44,8 @@ def leniencies(journal: Journal) -> list[Leniency]:
     begin = journal.phase("steps")
     if begin is None or not journal.of(ClusterSettings):
         return []
-    settings, found = journal.of(ClusterSettings)[0], []
+    settings = journal.of(ClusterSettings)[0]
+    found = []
     felt = set(_felt_timeouts(journal, begin, {name: real for name, _, real in settings.timeouts}))
     if timeouts := tuple(each for each in settings.timeouts if each[0] in felt):
         found.append(shortened(timeouts))
@@ -82,7 +83,8 @@ def _felt_timeouts(journal: Journal, begin: float, real: dict[str, float]) -> It
             ):
                 yield "leader_lease"
     # kube-proxy delays only an update that closely follows another, as in a rolling update.
-    updates, ready = [], set[str]()
+    updates = []
+    ready = set[str]()
     for pod in pods:
         if (pod.state == "ready") != (pod.name in ready):
             ready ^= {pod.name}

@@ -60,7 +60,8 @@ def _origins(changes: Changes, took_effect: dict[str, int], complete: bool) -> I
         seen = changes.at[revision]
         if seen.value is None or seen.value in initial:
             continue
-        writer, t = changes.writers.get(seen.value), time_of(seen)
+        writer = changes.writers.get(seen.value)
+        t = time_of(seen)
         earlier = took_effect.setdefault(seen.value, revision)
         if writer is None or writer.key != seen.key:
             if complete:

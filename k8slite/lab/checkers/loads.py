@@ -73,7 +73,8 @@ class Scope(NamedTuple):
         stopped = [each.t for each in self.journal.of(LoadEnded) if each.load == self.load]
         last = stopped[0] if stopped else ops[-1].t
         for part in self.parts:
-            start, stop = max(part.start, ops[0].t), min(part.stop, last)
+            start = max(part.start, ops[0].t)
+            stop = min(part.stop, last)
             if start < stop:
                 inside = ends[bisect_right(ends, start) : bisect_left(ends, stop)]
                 yield from map(Interval._make, pairwise([start, *inside, stop]))

@@ -134,7 +134,8 @@ def _starvation(journal: Journal, start: float, stop: float) -> Starvation:
     samples = [s for s in journal.of(ProcessorTime) if s.starved and s.t < stop and s.end > start]
     # The samples of the cluster and the runner have the same times, which count once.
     covered = sum({s.t: min(s.end, stop) - max(s.t, start) for s in samples}.values())
-    ran, waited = sum(s.ran for s in samples), sum(s.waited for s in samples)
+    ran = sum(s.ran for s in samples)
+    waited = sum(s.waited for s in samples)
     return Starvation(covered, covered / max(stop - start, 1e-9), ran, waited)
 
 

@@ -160,7 +160,8 @@ def _judges_application(check: Check) -> bool:
 
 def _checkers(journal: Journal) -> tuple[list[Checker], list[Check]]:
     """The checkers of a run, and an inconclusive check for each that the table lacks."""
-    run, entry = journal.run, expect_entry()
+    run = journal.run
+    entry = expect_entry()
     always = [CHECKERS[kind]() for kind in always_applied()]
     checkers = always if run.always else [Completion(), Findings(), Oracles(), *history_checkers()]
     missing = [

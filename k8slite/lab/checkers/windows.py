@@ -109,7 +109,8 @@ def intervals(journal: Journal, window: Window, *, strict: bool = False) -> list
 def _noticed(journal: Journal) -> Iterator[Interval]:
     """Yield the rest of each fault after Kubernetes has taken its pods out of their Services."""
     for fault in journal.faults:
-        stop, aims = _lasting(journal, fault, True).stop, fault.fault.aims
+        stop = _lasting(journal, fault, True).stop
+        aims = fault.fault.aims
         hit = [e for e in journal.of(Readiness) if e.kind == "pod" and {e.name, e.place} & aims]
         before = {each.name: each.state for each in hit if each.t <= fault.start}
         lost = {

@@ -55,7 +55,8 @@ def keys_below(name: str) -> dict[str, str]:
 
 
 def connect() -> Etcd3Client:
-    host, port = ENV.get("CLIENT_HOST", ENV["K8SLITE_POD_IP"]), int(ENV.get("CLIENT_PORT", 2379))
+    host = ENV.get("CLIENT_HOST", ENV["K8SLITE_POD_IP"])
+    port = int(ENV.get("CLIENT_PORT", 2379))
     etcd = Etcd3Client(host, port, timeout=TIMEOUT, api_path=None)
     etcd.session.trust_env = False  # the machine's proxy does not lead to pods
     etcd.get_url("")  # asks for the version, so a member that is down is noticed before a write
@@ -83,7 +84,8 @@ def transact(etcd: Etcd3Client, steps: list[list[Any]]) -> list[list[Any]]:
         else:
             put = {"key": encode(f"{name}/{value}"), "value": encode(json.dumps([position, value]))}
             requests.append({"request_put": put})
-    done, replies = [], call(etcd, "/kv/txn", success=requests)["responses"]
+    done = []
+    replies = call(etcd, "/kv/txn", success=requests)["responses"]
     for (f, key, value), reply in zip(steps, replies, strict=True):
         if f == "r":  # the appends of one transaction share a revision, so their position decides
             pairs = reply["response_range"].get("kvs", [])
@@ -104,7 +106,8 @@ def dequeue(etcd: Etcd3Client, name: str) -> Any:
 
 
 def acquire(etcd: Etcd3Client, key: str) -> dict[str, Any]:
-    began, lease = time.monotonic(), prepare(etcd, "/lease/grant", TTL=LEASE)["ID"]
+    began = time.monotonic()
+    lease = prepare(etcd, "/lease/grant", TTL=LEASE)["ID"]
     token = put_if(etcd, {"target": "CREATE", "create_revision": 0}, key=key, lease=lease)
     if token is None:
         return {"type": "fail"}
@@ -113,8 +116,10 @@ def acquire(etcd: Etcd3Client, key: str) -> dict[str, Any]:
 
 
 def perform(etcd: Etcd3Client, operation: dict[str, Any]) -> dict[str, Any]:
-    name, text = f"{ENV['K8SLITE_LOAD']}/{operation.get('key')}", json.dumps(operation.get("value"))
-    key, serializable = encode(name), READS == "serializable"
+    name = f"{ENV['K8SLITE_LOAD']}/{operation.get('key')}"
+    text = json.dumps(operation.get("value"))
+    key = encode(name)
+    serializable = READS == "serializable"
     result: Any = None
     match operation["f"]:
         case "add" | "enqueue":
@@ -165,7 +170,8 @@ def main() -> None:
         sys.exit(f"CLIENT_READS is {READS!r}, but must be linearizable or serializable")
     connection = None
     for line in sys.stdin:
-        operation, sent = json.loads(line), False
+        operation = json.loads(line)
+        sent = False
         try:
             connection = connection or connect()
             sent = True

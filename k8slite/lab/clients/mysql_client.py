@@ -122,7 +122,8 @@ def query(cursor: Any, f: str, key: int = 0, value: Any = None, old: Any = None)
 
 def execute(cursor: Any, operation: dict[str, Any]) -> dict[str, Any]:
     """Run the statements of an operation. Its answer holds once they are committed."""
-    key, value = operation.get("key", 0), operation.get("value")
+    key = operation.get("key", 0)
+    value = operation.get("value")
     result: Any = None
     match f := operation["f"]:
         case "add" | "enqueue":
@@ -181,7 +182,8 @@ def main() -> None:
         sys.exit(f"CLIENT_ISOLATION is {ISOLATION!r}, but must be one of {', '.join(LEVELS)}")
     connection = None
     for line in sys.stdin:
-        operation, is_committing = json.loads(line), False
+        operation = json.loads(line)
+        is_committing = False
         try:
             connection = connection or connect()
             began = time.monotonic()

@@ -118,7 +118,8 @@ def transact(cursor: Any, steps: list[list[Any]]) -> dict[str, Any]:
 
 
 def execute(cursor: Any, operation: dict[str, Any]) -> dict[str, Any]:
-    f, began = operation["f"], time.monotonic()
+    f = operation["f"]
+    began = time.monotonic()
     if f == "txn":
         return transact(cursor, operation["value"])
     if f == "read" and ENV["K8SLITE_WORKLOAD"] == "set":
@@ -154,7 +155,8 @@ def main() -> None:
         sys.exit(f"CLIENT_ISOLATION is {ISOLATION!r}, but must be one of {', '.join(LEVELS)}")
     connection = None
     for line in sys.stdin:
-        operation, sent = json.loads(line), False
+        operation = json.loads(line)
+        sent = False
         try:
             connection = connection or connect()
             sent = True

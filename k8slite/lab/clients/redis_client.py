@@ -41,7 +41,8 @@ def open_to(host: str, port: str, /, **login: Any) -> Any:
 
 
 def ask_sentinel(host: str) -> Any:
-    name, password = ENV.get("CLIENT_MASTER", "mymaster"), ENV.get("CLIENT_SENTINEL_PASSWORD")
+    name = ENV.get("CLIENT_MASTER", "mymaster")
+    password = ENV.get("CLIENT_SENTINEL_PASSWORD")
     sentinel = open_to(host, ENV.get("CLIENT_PORT", "26379"), password=password)
     if address := call(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name):
         return address
@@ -93,7 +94,9 @@ def transact(connection: Any, steps: list[list[Any]]) -> dict[str, Any]:
 
 def execute(connection: Any, operation: dict[str, Any]) -> dict[str, Any]:
     key = f"{ENV['K8SLITE_LOAD']}:{operation.get('key')}"
-    f, value, result = operation["f"], operation.get("value"), None
+    f = operation["f"]
+    value = operation.get("value")
+    result = None
     match f:
         case "add":
             call(connection, "SADD", key, json.dumps(value))
@@ -125,7 +128,8 @@ def execute(connection: Any, operation: dict[str, Any]) -> dict[str, Any]:
 
 
 def perform(connection: Any, operation: dict[str, Any]) -> dict[str, Any]:
-    began, answer = time.monotonic(), execute(connection, operation)
+    began = time.monotonic()
+    answer = execute(connection, operation)
     if answer["type"] != "ok":
         return answer
     if REPLICAS and operation["f"] != "read":
@@ -149,7 +153,8 @@ def is_refusal(error: Exception) -> bool:
 def main() -> None:
     connection = None
     for line in sys.stdin:
-        operation, sent = json.loads(line), False
+        operation = json.loads(line)
+        sent = False
         try:
             connection = connection or connect()
             sent = True

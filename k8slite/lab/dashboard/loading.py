@@ -38,7 +38,8 @@ class Loading:
         self._world, self._journal, self._observers, self._feed = world, journal, observers, feed
         self._records: list[r.Record] = []
         self._checks: list[Check] = []
-        self._asked, self._checked = trio.Event(), trio.Event()
+        self._asked = trio.Event()
+        self._checked = trio.Event()
         self._problem = "the clients have not started yet"
 
     async def run(self, loads: Sequence[Workload], scenario: Scenario) -> None:
@@ -70,7 +71,8 @@ class Loading:
                 self._asked.set()
 
     async def _round(self, loads: Sequence[Workload], scenario: Scenario) -> None:
-        journal, checks = self._journal, list[Check]()
+        journal = self._journal
+        checks = list[Check]()
         self._records = [*{e.app: e for e in self._records if isinstance(e, r.AppState)}.values()]
         try:
             async with open_loads(

@@ -63,7 +63,8 @@ async def open_dashboard(
     taken, and WorldError if a Service of `loads` is missing or the cluster stops.
     """
     with open_process_world(layout) as world:
-        journal, feed = JournalWriter(None, trio.current_time), Feed()
+        journal = JournalWriter(None, trio.current_time)
+        feed = Feed()
         journal.listeners.append(feed.add)
         template = _template(world.spec, loads, scenario)
         journal.passwords = passwords_of(template)

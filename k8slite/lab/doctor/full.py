@@ -79,7 +79,8 @@ def _own_home(directory: Path) -> Iterator[None]:
 def _on_cluster(trials: Sequence[FeatureTrial], tell: Callable[[str], None]) -> list[Finding]:
     """Run trials on a new cluster. The first must be a Service trial, which the others need."""
     service, *others = trials
-    name, findings = f"doctor-{os.urandom(3).hex()}", []
+    name = f"doctor-{os.urandom(3).hex()}"
+    findings = []
     layout = find(name)
     tell(service.check)
     try:

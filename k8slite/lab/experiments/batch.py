@@ -200,7 +200,8 @@ class Batch:
             values = dict.fromkeys(each.settings[name] for each in job.variants)
             words += ["--vary", f"{name}={','.join(values)}"]
         if self.seeds:
-            first, count = self.seeds.start, len(self.seeds)
+            first = self.seeds.start
+            count = len(self.seeds)
         return Comparison(
             variants=job.variants,
             seeds=[(first + number) % 2**63 for number in range(count)],

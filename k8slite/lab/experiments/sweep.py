@@ -94,7 +94,8 @@ class Sweep:
 
     def _run_seeds(self, count: int) -> list[Verdict]:
         verdicts: list[Verdict] = []
-        began, results = time.monotonic(), in_parallel(self._judge_seed, self.seeds)
+        began = time.monotonic()
+        results = in_parallel(self._judge_seed, self.seeds)
         with contextlib.closing(results):
             for verdict in results:
                 verdicts.append(verdict)
@@ -115,7 +116,8 @@ class Sweep:
         """Shrink a failing seed's scenario, and write it. Ctrl-C keeps the best one so far."""
         assert failure.seed is not None
         assert failure.decisive is not None
-        experiment, check = self.experiment.with_seed(failure.seed), failure.decisive.name
+        experiment = self.experiment.with_seed(failure.seed)
+        check = failure.decisive.name
         scenario = experiment.scenario
         steps = expand(scenario.steps, failure.seed)
         best, runs = (attrs.evolve(scenario, seed=failure.seed, steps=steps), failure), 0

@@ -32,7 +32,8 @@ class Activity:
                 self.last = now
                 self._moments.append((now, {(change.ref, "")}))
                 continue
-            old, new = plain_fields(change.old), plain_fields(change.new)
+            old = plain_fields(change.old)
+            new = plain_fields(change.new)
             paths = {path for path in old.keys() | new.keys() if old.get(path) != new.get(path)}
             for path in paths:
                 values = self._values[change.ref, path]

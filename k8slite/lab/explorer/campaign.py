@@ -235,7 +235,8 @@ class _Controls:
         self._add_noise(comparer, step)
 
     async def _wait(self, comparer: Comparer, step: int) -> None:
-        trial, began = comparer.trial, comparer.trial.now()
+        trial = comparer.trial
+        began = comparer.trial.now()
         while trial.now() - began < trial.spec.patience:
             self._add_noise(comparer, step)
             self._waited[step] = trial.now() - began

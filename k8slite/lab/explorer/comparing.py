@@ -54,7 +54,8 @@ class Comparer:
         while not await self._stays_right(step, hold, began):
             if self._is_finally_wrong(step, trial.now() - began):
                 break
-        names, objects = self.reference.names, self._compared(step)[0]
+        names = self.reference.names
+        objects = self._compared(step)[0]
         point = trial.checkpoint(step)._replace(
             at_rest=trial.quiet_for >= self.reference.quiet,
             expected={"names": names, "objects": objects, "missed": self.missed},
@@ -81,7 +82,8 @@ class Comparer:
 
     def _is_finally_wrong(self, step: int, waited: float) -> bool:
         """Whether the operator has had its time, and a control run has shown nothing similar."""
-        quiet_for, patience = self.trial.quiet_for, self._patience()
+        quiet_for = self.trial.quiet_for
+        patience = self._patience()
         state, effects, _ = self.compare(step)
         if quiet_for > IDLE_SECONDS * slowness() and not self._lists_within(IDLE_SECONDS):
             self.on_idle()

@@ -128,7 +128,8 @@ def explore(subject: OperatorSpec, options: Options) -> Exploration:
     """
     spec = attrs.evolve(subject, directory=os.path.abspath(subject.directory))
     campaign = Campaign(spec, _read_files(spec), options.jobs, options.say)
-    content, folder = io.BytesIO(), options.report
+    content = io.BytesIO()
+    folder = options.report
     if folder is not None:
         _clear(folder, options.file)
     journal = j.JournalWriter(content, time.monotonic)
@@ -147,7 +148,8 @@ def explore(subject: OperatorSpec, options: Options) -> Exploration:
         journal.write(finding)
     journal.write(j.End(journal.now()))
     whole = j.read_journal(io.BytesIO(content.getvalue()))
-    verdict, report = judge(whole), None
+    verdict = judge(whole)
+    report = None
     if folder is not None:
         for number, outcome in enumerate(outcomes, 1):
             _write_journal(folder, f"plan-{number}", outcome.journal)
@@ -221,16 +223,20 @@ async def _find_bugs(
     journal.write(j.Step(0.0, journal.now(), "learn from undisturbed runs"))
     plans, notes = select_plans(reference, options.only or KINDS_OF_PLANS)
     if options.plans is not None:
-        plans, notes = list(options.plans), []
+        plans = list(options.plans)
+        notes = []
     options.say(f"running {len(plans)} {'plan' if len(plans) == 1 else 'plans'}")
     outcomes: list[PlanResult] = []
 
     def take(outcome: PlanResult) -> None:
         outcomes.append(outcome)
-        now, seconds, text = journal.now(), outcome.seconds, outcome.plan.text
+        now = journal.now()
+        seconds = outcome.seconds
+        text = outcome.plan.text
         journal.write(j.Step(now - seconds, now, f"{outcome.result}: {text}"))
         word = "FAIL" if outcome.result == "fail" else outcome.result
-        count, reason = f"[{len(outcomes)}/{len(plans)}]", outcome.reason and f": {outcome.reason}"
+        count = f"[{len(outcomes)}/{len(plans)}]"
+        reason = outcome.reason and f": {outcome.reason}"
         options.say(f"{count:>9} {word:<7} {seconds:5.1f}s  {text}{reason}")
 
     await campaign.run(reference, plans, take)
@@ -251,7 +257,8 @@ def _with_files(spec: OperatorSpec, bugs: Sequence[Bug], options: Options) -> li
         return [attrs.evolve(bug, file=options.file) for bug in bugs]
     if not (bugs and (options.report or bugs[0].outcomes)):
         return list(bugs)
-    folder, filed = options.report or Path(tempfile.mkdtemp(prefix="k8slite-operator-")), []
+    folder = options.report or Path(tempfile.mkdtemp(prefix="k8slite-operator-"))
+    filed = []
     for number, bug in enumerate(bugs, 1):
         file = folder / f"bug-{number}.yaml"
         _write_journal(folder, file.stem, bug.journal)
@@ -268,7 +275,8 @@ def _command(spec: OperatorSpec, options: Options) -> str:
         return shlex.join(["k8slite", "chaos", "run", str(options.file)])
     words = ["k8slite", "chaos", "operator"]
     for field in attrs.fields(OperatorSpec):
-        value, flag = getattr(spec, field.name), f"--{field.name.replace('_', '-')}"
+        value = getattr(spec, field.name)
+        flag = f"--{field.name.replace('_', '-')}"
         if value == field.default or (field.name == "directory" and value == os.getcwd()):
             continue
         if isinstance(value, bool):

@@ -39,7 +39,8 @@ def derive_plans(reference: Reference) -> list[OperatorPlan]:
 
 def select_plans(reference: Reference, only: Sequence[str]) -> tuple[list[OperatorPlan], list[str]]:
     """The plans of these perturbations, and notes on what they leave out."""
-    plans, notes = derive_plans(reference), []
+    plans = derive_plans(reference)
+    notes = []
     counts = Counter(plan.perturbation for plan in plans)
     if unplanned := [name for name in only if not counts[name]]:
         notes.append(f"not tried, as no plan fits this operator: {', '.join(unplanned)}")
@@ -208,7 +209,8 @@ class _Planner:
         if not self._watched:
             return
         step = min(2, self._spec.deletion - 1)
-        closed, reset = self._fault("broken-watch"), self._fault("broken-watch", reset=True)
+        closed = self._fault("broken-watch")
+        reset = self._fault("broken-watch", reset=True)
         yield self._plan(step, "its watches were closed before {during}", closed)
         yield self._plan(step, "its watches were reset before {during}", reset)
         silent = self._fault("silent-watch", lasts=LAG_SECONDS)

@@ -167,14 +167,16 @@ class PlanSteps:
         """Wait for the retry of a failed write. Touch the object if kopf stalls on it."""
         trial, history = self._trial, self._history
         failed = [each for each in history.requests if each.faults][-1]
-        ref, since = ref_of(failed), failed.time + 1e-6
+        ref = ref_of(failed)
+        since = failed.time + 1e-6
         await trial.wait_until(lambda: history.work(since), RETRY_SECONDS)
         finalizers = history.objects.get(ref, {}).get("metadata", {}).get("finalizers", ())
         fields = (f for r in self._reference.requests(self._plan.step)[0] for f in r.changes)
         is_kopf = "kopf" in "".join(finalizers) or any(map(KOPF_RECORD.fullmatch, fields))
         is_refused = any(ref_of(r) == ref and r.status == 422 for r in history.since(since))
         if is_kopf and is_refused and "metadata.finalizers" in failed.changes:
-            now, quiet = trial.now(), self._reference.quiet * slowness()
+            now = trial.now()
+            quiet = self._reference.quiet * slowness()
             if not await trial.wait_until(lambda: history.writes(now), quiet):
                 self._note(KOPF_STALLS)
                 await trial.world.patch(ref, {"annotations": {"kopf.zalando.org/touch-dummy": "1"}})

@@ -191,7 +191,8 @@ class Trial:
     async def remove_foreign_finalizers(self, *, only_deleted: bool) -> None:
         """Remove the finalizer that a conflict has added, as its owner would."""
         for ref, obj in list(self.history.objects.items()):
-            metadata, finalizers = obj["metadata"], obj["metadata"].get("finalizers", ())
+            metadata = obj["metadata"]
+            finalizers = obj["metadata"].get("finalizers", ())
             if FOREIGN in finalizers and (not only_deleted or "deletionTimestamp" in metadata):
                 others = [each for each in finalizers if each != FOREIGN]
                 patch = {"finalizers": others, "resourceVersion": metadata["resourceVersion"]}

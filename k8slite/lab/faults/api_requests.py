@@ -93,7 +93,9 @@ def changed_fields(old: Mapping[str, Any], new: Mapping[str, Any]) -> tuple[str,
 
 def _differing(old: Mapping[str, Any], new: Mapping[str, Any], prefix: str) -> Iterator[str]:
     for key in old.keys() | new.keys():
-        path, before, after = prefix + key, old.get(key), new.get(key)
+        path = prefix + key
+        before = old.get(key)
+        after = new.get(key)
         if before == after or path in _MAINTAINED:
             continue
         if isinstance(before, dict | None) and isinstance(after, dict | None) and (before or after):

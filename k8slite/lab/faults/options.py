@@ -60,9 +60,13 @@ class Option:
 
 def options_of(cls: type) -> Sequence[Option]:
     """The options of a class, with `target` first and `for` last."""
-    flags, positional, found = getattr(cls, "flags", {}), getattr(cls, "positional", ()), []
+    flags = getattr(cls, "flags", {})
+    positional = getattr(cls, "positional", ())
+    found = []
     for field in attrs.fields(cls):
-        key, kind, words = key_of(field), field.metadata["type"], field.metadata["help"]
+        key = key_of(field)
+        kind = field.metadata["type"]
+        words = field.metadata["help"]
         flag = "--" + re.sub("[A-Z]", lambda match: f"-{match[0].lower()}", flags.get(key, key))
         found.append(Option(key, field.name, kind, words, field.default, flag, key in positional))
     return sorted(found, key=lambda each: (each.key != "target", each.key == "for"))

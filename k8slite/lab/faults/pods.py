@@ -159,7 +159,8 @@ def why_not(fault: Fault, runtime: str, control_planes: int = 1) -> str:
 
     `runtime` is oci, cri, process or fake.
     """
-    effect, needs = fault.effect, _needs_of(fault)
+    effect = fault.effect
+    needs = _needs_of(fault)
     if runtime == "fake" and Need.VOLUMES in needs:
         return f"{fault.kind} needs volumes, which pods on fake nodes lack: {USE_CONTAINERS}"
     if runtime in ("fake", "process") and Need.CGROUPS in needs:

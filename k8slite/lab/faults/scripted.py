@@ -78,7 +78,8 @@ class StandIn(Fault):
 
     @classmethod
     def of(cls, fault: ScriptedFault) -> StandIn:
-        text, targets = attrs.evolve(fault, seconds=None).label(), fault.targets()
+        text = attrs.evolve(fault, seconds=None).label()
+        targets = fault.targets()
         target = parse_target(targets) if targets else None
         return cls(text=text, target=target, seconds=fault.duration(0.0))
 

@@ -237,6 +237,7 @@ def resolve(fault: Fault, snapshot: Snapshot, rng: random.Random) -> Resolved:
     resolver = Resolver(snapshot, rng)
     resolved = fault.resolve(resolver)
     if resolved.hit.pods and not fault.on_pods:
-        pod, target = resolved.hit.pods[0], ",".join(map(str, fault.targets()))
+        pod = resolved.hit.pods[0]
+        target = ",".join(map(str, fault.targets()))
         raise NoTarget(f"{target} is the pod {pod}, which {fault.kind} cannot hit")
     return attrs.evolve(resolved, choices=tuple(resolver.choices.items()), known_pods=snapshot.pods)

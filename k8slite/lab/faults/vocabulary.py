@@ -147,7 +147,8 @@ def _word(written: Any) -> str:
 def _arguments(fault: Fault) -> list[str]:
     words = [fault.kind]
     for each, value in fault.given():
-        written, flag = each.type.write(value), each.flag
+        written = each.type.write(value)
+        flag = each.flag
         if each.is_positional:
             words.append(_word(written))
         elif isinstance(written, bool):

@@ -33,7 +33,8 @@ class _RunningLoad:
     def __init__(self, load: Workload, client: LoadClient, journal: JournalWriter) -> None:
         self.problem = TIMEOUT
         self._client, self._journal = client, journal
-        self._sender, self._numbers = Sender(load, client, journal), itertools.count()
+        self._sender = Sender(load, client, journal)
+        self._numbers = itertools.count()
 
     async def prepare(self) -> None:
         """Wait until requests can succeed. The caller limits the time."""
@@ -145,7 +146,8 @@ def _requests_of(
 
 
 def _context(world: World, journal: JournalWriter, directory: str = ".") -> LoadContext:
-    rng, stack = random.Random(0), AsyncExitStack()
+    rng = random.Random(0)
+    stack = AsyncExitStack()
     return LoadContext(world=world, journal=journal, rng=rng, directory=directory, stack=stack)
 
 

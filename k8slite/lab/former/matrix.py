@@ -121,7 +121,8 @@ class Checks:
 async def open_checks(cluster: SimCluster, hit: Collection[str]) -> AsyncIterator[Checks]:
     """Watch the cluster during the block. At its end, the watches have seen every change."""
     checks = Checks(cluster, hit)
-    client, host = cluster.client(), cluster.world.host("user")
+    client = cluster.client()
+    host = cluster.world.host("user")
     async with (
         open_informer(client, NODES, host) as nodes,
         open_informer(client, PODS, host, "default") as pods,

@@ -76,7 +76,8 @@ def _links(fault: NetworkFault, flows: Sequence[Flow]) -> list[Flow]:
 def _network_entries(
     effect: Effect, links: Sequence[Flow], hosts: Sequence[str]
 ) -> list[FaultEntry]:
-    state, entries = effect if isinstance(effect, LinkState) else LinkState(), []
+    state = effect if isinstance(effect, LinkState) else LinkState()
+    entries = []
     for link in links:
         others = link.destinations
         if others == OTHERS:  # the parts of a target still reach each other

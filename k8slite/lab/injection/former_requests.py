@@ -32,7 +32,8 @@ def former_form(fault: Fault) -> Json:
     if isinstance(fault, Fill):
         return {**keys, "op": "break", "targets": [str(fault.target)], "disk_full": True}
     if isinstance(fault, Partition | Drop | Delay):
-        ends, link = [str(fault.target), *map(str, parts_of(fault.peers))], fault.effect
+        ends = [str(fault.target), *map(str, parts_of(fault.peers))]
+        link = fault.effect
         if fault.direction == "both" and not (fault.is_divided or link.jitter):
             return {**keys, "op": "break", "targets": ends, "loss": link.loss, "delay": link.delay}
     return {}

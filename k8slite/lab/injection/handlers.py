@@ -60,7 +60,8 @@ class Handlers:
         return control.OpenAnswer(r.Owner(owner), lambda: self._injector.remove_owner(owner))
 
     async def _inject(self, request: r.InjectFault) -> r.Injected:
-        injector, fault = self._injector, parse_step(request.fault)
+        injector = self._injector
+        fault = parse_step(request.fault)
         active = await injector.begin(
             fault, seed=request.seed, owner=request.owner, replace=request.replace
         )
@@ -141,7 +142,8 @@ class Handlers:
         What a role or a Lease stands for may have changed since a fault began. So a role means all
         its components, and a Lease or a selector means the faults that were given it.
         """
-        hits, parts = [], list(parts_of(target))
+        hits = []
+        parts = list(parts_of(target))
         named = [a for a in self._injector.active() if any(p in a.fault.targets() for p in parts)]
         for part in parts:
             if isinstance(part, LeaseHolder):

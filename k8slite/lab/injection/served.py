@@ -147,7 +147,8 @@ class ServedInjector(Injector[C]):
 
     def entries(self, some: Iterable[Active[C]]) -> list[dict[str, Any]]:
         """Faults as `status` shows them."""
-        hosts, now = self._hosts(), trio.current_time()
+        hosts = self._hosts()
+        now = trio.current_time()
         return [e for a in some for e in entries_of(a.injection, a.hit, hosts, a.until - now)]
 
     def listed(self) -> list[dict[str, Any]]:

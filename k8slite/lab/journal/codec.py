@@ -56,7 +56,8 @@ def _number(value: Any) -> float:
 
 
 def _reader(hint: Any) -> Reader:
-    origin, arguments = get_origin(hint), get_args(hint)
+    origin = get_origin(hint)
+    arguments = get_args(hint)
     if hint is Any:
         return lambda value: value
     if origin is Literal:

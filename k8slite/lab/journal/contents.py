@@ -157,7 +157,8 @@ class Journal:
             evidence.setdefault(each.id, []).append(each)
         spans = []
         for fault in self.of(FaultStarted):
-            id_, end = fault.id, ends.get(fault.id) or FaultEnded(self.duration, fault.id)
+            id_ = fault.id
+            end = ends.get(fault.id) or FaultEnded(self.duration, fault.id)
             spans.append(FaultSpan(fault, end.t, id_ in ends, evidence.get(id_, ()), end.in_force))
         return spans
 

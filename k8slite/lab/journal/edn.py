@@ -135,7 +135,8 @@ def _skip(text: str, at: int, depth: int = 0) -> int:
 
 
 def _collection(text: str, start: int, opener: str, depth: int) -> tuple[Any, int]:
-    items, at = [], start + len(opener)
+    items = []
+    at = start + len(opener)
     while not text.startswith(CLOSERS[opener], at := _skip(text, at, depth)):
         if at == len(text):
             raise EdnError(f"this {opener} is never closed; is the file cut short?", start)

@@ -142,7 +142,8 @@ def _cause(journal: Journal, loss: _Loss) -> FaultSpan | None:
 
 def _stops(fault: FaultSpan, loss: _Loss) -> bool:
     """Whether a leader cannot lead under this fault: it does not run, or is in a minority."""
-    kind, options = fault.fault.kind, fault.fault.step.get(fault.fault.kind, {})
+    kind = fault.fault.kind
+    options = fault.fault.step.get(fault.fault.kind, {})
     isolates = kind == "partition" and {"peers", "groups", "shape", "direction"}.isdisjoint(options)
     is_minority = 2 * len(fault.fault.targets) < max(loss.members, 3)
     return kind in (*STOPS, "restart") or (isolates and is_minority)
@@ -162,7 +163,8 @@ def _of_leases(journal: Journal) -> Iterator[Failover]:
         if not new.holder:
             released[new.lease] = new.t
             continue
-        old, holders[new.lease] = holders.get(new.lease), new
+        old = holders.get(new.lease)
+        holders[new.lease] = new
         vacant = released.pop(new.lease, None)
         if old is None or (old.component or old.holder) == (new.component or new.holder):
             continue  # nobody took over

@@ -94,7 +94,8 @@ class Passwords:
         self._names = ""
         self._long: list[str] = []
         """The long passwords in order, to find those that begin with a text."""
-        self._parts, self._words = _Index(PART_LENGTH_MIN), _Index(WORD_LENGTH_MIN)
+        self._parts = _Index(PART_LENGTH_MIN)
+        self._words = _Index(WORD_LENGTH_MIN)
         self.learn(*documents)
 
     def learn(self, *documents: Any) -> None:

@@ -87,7 +87,8 @@ def _json_values(text: str) -> Iterator[tuple[int, Any]]:
     def skip(start: int) -> int:
         return found.end() if (found := SEPARATOR.match(text, start)) else start
 
-    at, end = skip(0), len(text)
+    at = skip(0)
+    end = len(text)
     if text.startswith("[", at):
         at, end = skip(at + 1), len(text.rstrip()) - 1
         if text[end] != "]":

@@ -48,7 +48,8 @@ class History(NamedTuple):
 
         Raises HistoryError.
         """
-        text, pairing = text_of(data), _Pairing(load)
+        text = text_of(data)
+        pairing = _Pairing(load)
         del data
         for line, entry in entries(text):
             try:
@@ -88,7 +89,8 @@ def history_lines(calls: Iterable[Call]) -> Iterator[str]:
     for call, operation in _operations(calls):
         if call.key:
             key = json.loads(call.key)
-            value, time = operation.pop("value"), operation.pop("time")
+            value = operation.pop("value")
+            time = operation.pop("time")
             operation |= {"key": key, "value": [key, value], "time": time}
         yield json.dumps(operation) + "\n"
 
@@ -185,7 +187,8 @@ class _Pairing:
         process = self._word(entry, "process")
         if process == "nemesis":
             return
-        kind, value = self._word(entry, "type"), entry.get("value")
+        kind = self._word(entry, "type")
+        value = entry.get("value")
         # Elle does not look at `f`, so histories of transactions may lack it.
         f = "txn" if "f" not in entry and _is_transaction(value) else self._word(entry, "f")
         t = self.clock.seconds(line, entry.get("time"))

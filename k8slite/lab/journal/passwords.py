@@ -84,7 +84,9 @@ def replace_in_text(text: str, replace: Replace) -> str:
 
 def _replace_in_words(words: Sequence[str], replace: Replace) -> list[str]:
     """Like `replace_in_text` for the words of a command, where a flag is apart from its value."""
-    line, result, start = shlex.join(words), [], 0
+    line = shlex.join(words)
+    result = []
+    start = 0
     spans = _spans(line)
     for word in words:
         end = start + len(shlex.quote(word))

@@ -41,7 +41,8 @@ def sample_records(
     rounds: int = 1, rate: float = 50.0, seed: int = 0, *, http: bool = True
 ) -> Iterator[r.Record]:
     """The records of `rounds` times 20 seconds, with `rate` operations a second in each load."""
-    rng, end = random.Random(seed), rounds * ROUND_SECONDS
+    rng = random.Random(seed)
+    end = rounds * ROUND_SECONDS
     command = f"k8slite chaos run leader-kill --simulate --seed {seed}"
     expect = EXPECT if http else (EXPECT[0], {"latency": {"p99": "1s"}}, *EXPECT[2:])
     yield r.Run(name="sample", world="simulation", seed=seed, command=command, expect=expect)
@@ -119,7 +120,8 @@ def _api(rng: random.Random, rate: float, end: float) -> Iterator[r.Record]:
     state: dict[str, tuple[str, int]] = {}
     revision, effect = 1, 0.0
     for number in range(int(end * rate)):
-        t, key = number / rate, f"key-{rng.randrange(KEYS)}"
+        t = number / rate
+        key = f"key-{rng.randrange(KEYS)}"
         stall = KILL + OUTAGE - t % ROUND_SECONDS if 0 <= t % ROUND_SECONDS - KILL < OUTAGE else 0.0
         effect = max(effect + 1e-5, t + stall + 0.001)
         done = effect + rng.lognormvariate(-6, 0.6)

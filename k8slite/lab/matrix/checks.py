@@ -78,7 +78,8 @@ def longest_wait(journal: Journal) -> float:
 
     Each client prefers a different API server, so the clients are measured separately.
     """
-    longest, succeeded = 0.0, dict[int, float]()
+    longest = 0.0
+    succeeded = dict[int, float]()
     for op in reversed(journal.ops.get("api", ())):
         if op.outcome == "ok":
             succeeded[op.process] = min(op.end, succeeded.get(op.process, math.inf))
@@ -101,12 +102,14 @@ def _unready(journal: Journal) -> Iterator[Violation]:
 def _deposed(journal: Journal, hit: Collection[str]) -> Iterator[Violation]:
     holders: dict[str, str] = {}
     for held in journal.of(LeaseHeld):
-        former, holders[held.lease] = holders.get(held.lease), held.holder
+        former = holders.get(held.lease)
+        holders[held.lease] = held.holder
         if former and former not in hit:
             yield Violation(held.t, f"{former} lost its Lease")
     roles: dict[str, str] = {}
     for change in journal.of(RoleChanged):
-        former, roles[change.member] = roles.get(change.member), change.role
+        former = roles.get(change.member)
+        roles[change.member] = change.role
         if former == "leader" != change.role and change.member not in hit:
             yield Violation(change.t, f"{change.member} lost its leadership")
 

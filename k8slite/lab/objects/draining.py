@@ -48,8 +48,10 @@ async def drain(pods: Sequence[PodInfo], client: Client, gone: Callable[[PodInfo
 async def _evict_all(
     pods: Sequence[PodInfo], client: Client, gone: Callable[[PodInfo], None]
 ) -> None:
-    owners, doomed = {_controller(pod)["uid"] for pod in pods}, {pod.uid for pod in pods}
-    progressed, calm_rounds = trio.current_time(), 0
+    owners = {_controller(pod)["uid"] for pod in pods}
+    doomed = {pod.uid for pod in pods}
+    progressed = trio.current_time()
+    calm_rounds = 0
     while calm_rounds < 2:  # a StatefulSet creates a replacement only when the old pod is gone
         listed = PodInfo.of((await client.list(PODS)).items)
         related = [pod for pod in listed if _controller(pod).get("uid") in owners]

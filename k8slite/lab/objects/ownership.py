@@ -83,7 +83,8 @@ class Footprint:
 
     def inherited_claims(self, now: Inventory) -> list[Obj]:
         """The claims that were there before, and to which workloads of the scenario write."""
-        ours, owners = set(map(ref_of, self.objects_in(now))), _owners(now, writers_only=True)
+        ours = set(map(ref_of, self.objects_in(now)))
+        owners = _owners(now, writers_only=True)
         return [
             obj
             for ref, obj in now.items()

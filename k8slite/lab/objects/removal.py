@@ -71,7 +71,8 @@ class Remover:
             if not (ours or pods):
                 if is_whole:
                     return now
-                now, is_whole = await self.inventory(), True
+                now = await self.inventory()
+                is_whole = True
                 continue
             self.problem = f"{label_of([*pods.values(), *ours][0])} is still there"
             try:
@@ -80,11 +81,13 @@ class Remover:
                 await trio.sleep(POLL_SECONDS)
                 kinds = {(ref.group, ref.kind) for ref in map(ref_of, ours)}
                 others = {r: obj for r, obj in now.items() if (r.group, r.kind) not in kinds}
-                now, is_whole = others | await self._list(self._kinds[k] for k in kinds), False
+                now = others | await self._list(self._kinds[k] for k in kinds)
+                is_whole = False
             except REQUEST_ERRORS as error:
                 self.problem += f" ({error})"
                 await trio.sleep(RETRY_SECONDS)
-                now, is_whole = await self.inventory(), True
+                now = await self.inventory()
+                is_whole = True
 
     async def remove_events(self, namespaces: Iterable[str]) -> None:
         for namespace in namespaces:

@@ -63,7 +63,8 @@ class Resource:
         # An object that was read from a cluster can be applied again.
         stale = ("managedFields", "resourceVersion")
         metadata = {key: each for key, each in obj["metadata"].items() if key not in stale}
-        body, name = {**obj, "metadata": metadata}, str(metadata.get("name") or "")
+        body = {**obj, "metadata": metadata}
+        name = str(metadata.get("name") or "")
         path = f"{self.path(namespace, name)}?fieldManager={manager}&fieldValidation=Strict"
         if not name:
             return Request("POST", path, body)

@@ -22,13 +22,17 @@ _MISSING: Final = object()
 
 def why_not_ready(obj: Obj) -> str:
     """Explain why an object is not ready, or return "" if it is."""
-    kind, spec, status = obj["kind"], obj.get("spec") or {}, obj.get("status") or {}
+    kind = obj["kind"]
+    spec = obj.get("spec") or {}
+    status = obj.get("status") or {}
     if obj["apiVersion"] == "apps/v1" and kind != "ControllerRevision":
         if status.get("observedGeneration", 0) < obj["metadata"].get("generation", 0):
             return "its controller has not seen it yet"
-        wanted, ready = spec.get("replicas", 1), status.get("readyReplicas", 0)
+        wanted = spec.get("replicas", 1)
+        ready = status.get("readyReplicas", 0)
         if kind == "DaemonSet":
-            wanted, ready = status.get("desiredNumberScheduled", 0), status.get("numberReady", 0)
+            wanted = status.get("desiredNumberScheduled", 0)
+            ready = status.get("numberReady", 0)
         elif kind == "Deployment":
             old = status.get("replicas", 0) - status.get("updatedReplicas", 0)
             ready = max(ready - old, 0)

@@ -139,7 +139,10 @@ def _arrow(number: int, edge: Dependency, boxes: Sequence[Box], bottom: int) -> 
     """Draw an arrow to the next box, or from the last box back to the first beneath the rest."""
     source, target = boxes[edge.source], boxes[edge.target]
     earlier, later = edge.operations or (None, None)
-    x1, y1, x2, y2 = source.right, source.middle_of(earlier), target.left, target.middle_of(later)
+    x1 = source.right
+    y1 = source.middle_of(earlier)
+    x2 = target.left
+    y2 = target.middle_of(later)
     x, y = (x1 + x2) / 2, (y1 + y2) / 2
     if edge.source < edge.target:
         left, right = x - PLATE / 2, x + PLATE / 2
@@ -164,7 +167,8 @@ def _arrow(number: int, edge: Dependency, boxes: Sequence[Box], bottom: int) -> 
 
 def _moment(journal: Journal, transactions: Sequence[Participant]) -> Child:
     """A bar for each transaction, and for each fault of that time."""
-    first, last = min(each.t for each in transactions), max(each.end for each in transactions)
+    first = min(each.t for each in transactions)
+    last = max(each.end for each in transactions)
     if first == last:
         return None  # The history has no times.
     start, end = first - (last - first) / 8, last + (last - first) / 8
@@ -181,7 +185,8 @@ def _moment(journal: Journal, transactions: Sequence[Participant]) -> Child:
         return tag("text", text, x=at, y=ROW * (row + 0.5), class_=style)
 
     faults = [span for span in journal.faults if span.start <= end and span.end >= start]
-    parts, bottom = [], len(transactions) + len(faults[:FAULTS_MAX])
+    parts = []
+    bottom = len(transactions) + len(faults[:FAULTS_MAX])
     for t in (first, last):
         line = tag("line", x1=x(t), x2=x(t), y1=0, y2=ROW * bottom + 3, class_="axis")
         parts += [line, label(bottom, f"{t:.3f}s", x(t), "quiet middle")]

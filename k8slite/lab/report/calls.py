@@ -76,7 +76,8 @@ class Lanes:
             names = {at: each.name for at, each in zip(chosen, transactions, strict=False)}
         for _, call in sorted(list(chosen.items())[:PROOFS_MAX]):
             app, pod = self._place(call)
-            label, text = labels.get(call.invoked, ""), names.get(call.invoked) or call_text(call)
+            label = labels.get(call.invoked, "")
+            text = names.get(call.invoked) or call_text(call)
             yield {
                 "app": app,
                 "pod": pod,

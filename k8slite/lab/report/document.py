@@ -48,7 +48,9 @@ def report_page(journal: Journal, verdict: Verdict) -> str:
     violations = [
         _violation(journal, check, v, is_first=not n) for n, (v, check) in enumerate(failed)
     ]
-    timeline, pods, checks = views.timeline("Reset"), pods_section(journal), _checks(verdict.checks)
+    timeline = views.timeline("Reset")
+    pods = pods_section(journal)
+    checks = _checks(verdict.checks)
     return page(
         f"{verdict.result.value}: {verdict.name}",
         _banner(journal, verdict),

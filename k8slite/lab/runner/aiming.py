@@ -79,7 +79,8 @@ def _in_groups(fault: Partition, app: str, names: Sequence[str]) -> Aimed:
     """The shape as two groups, with the leader in the first. A bridge is in neither."""
     if len(names) < 3:
         raise CannotInject(f"the shape {fault.shape} needs 3 pods, but {app} has {len(names)}")
-    half, is_bridge = (len(names) - 1) // 2, fault.shape == "bridge"
+    half = (len(names) - 1) // 2
+    is_bridge = fault.shape == "bridge"
     groups = (_target(names[:half]), _target(names[half + is_bridge :]))
     choices = {"bridge": (names[half],)} if is_bridge else {"minority": tuple(names[:half])}
     return Aimed(Partition(groups=groups, seconds=fault.seconds), choices)

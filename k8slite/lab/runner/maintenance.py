@@ -58,12 +58,15 @@ class Maintainer:
 
     async def perform(self, step: Maintenance) -> str:
         """Run a task. Returns its error if it has failed although nothing has disturbed it."""
-        app, journal = step.app_among(self._apps), self._journal
+        app = step.app_among(self._apps)
+        journal = self._journal
         task = app.task(step.task) if app else None
         seconds = step.timeout or (task.timeout if task else tasks.TASK_SECONDS)
         is_drain = step.task == tasks.DRAIN and task is None
         async with self._turn, self._world.open_api(2) as client:
-            id_, has_run, error = self._nemesis.spare_id(), True, ""
+            id_ = self._nemesis.spare_id()
+            has_run = True
+            error = ""
             self._begun += 1
             try:
                 if is_drain:
@@ -72,7 +75,8 @@ class Maintainer:
                     pods = await self._pods_for(step, app, client) if app else []
             except (CannotInject, *REQUEST_ERRORS) as refusal:
                 pods, has_run, error = [], False, str(refusal)
-            keys, written = [pod.key for pod in pods], {MAINTENANCE: MAINTENANCE_STEP.write(step)}
+            keys = [pod.key for pod in pods]
+            written = {MAINTENANCE: MAINTENANCE_STEP.write(step)}
             text = f"{MAINTENANCE} {step.task}" + (f" {pods[0].node}" if is_drain and pods else "")
             journal.write(
                 FaultStarted(journal.now(), id_, MAINTENANCE, text, keys, step.name, written)
@@ -125,7 +129,8 @@ class Maintainer:
 
     async def _pods_for(self, step: Maintenance, app: App, client: Client) -> list[PodInfo]:
         """The pods that a task works on. Raises CannotInject."""
-        pods, task = [p for p in await pods_of(app, client) if p.is_active], app.task(step.task)
+        pods = [p for p in await pods_of(app, client) if p.is_active]
+        task = app.task(step.task)
         for pod in () if task else pods:
             if reason := why_no_target(pod.obj):
                 raise CannotInject(reason)
@@ -218,10 +223,8 @@ async def _execute(task: tasks.Task, pod: PodInfo, client: Client) -> CommandRes
     container = task.container or pod.obj["spec"]["containers"][0]["name"]
     is_line = isinstance(task.exec, str)
     command = ["sh", "-c", f"exec </dev/null\n{task.exec}"] if is_line else task.exec
-    started, output = (
-        await Execution.start(client, pod.namespace, pod.name, container, command),
-        b"",
-    )
+    started = await Execution.start(client, pod.namespace, pod.name, container, command)
+    output = b""
     async with contextlib.aclosing(started):
         while part := await started.read():
             output = (output + part)[-OUTPUT_BYTES_MAX:]

@@ -54,7 +54,8 @@ def started_record(t: float, id_: int, injection: Injection, name: str = "") -> 
     fault = injection.fault
     flows = (itertools.product(flow.sources, flow.destinations) for flow in injection.flows)
     links = tuple(itertools.chain.from_iterable(flows))
-    step, command = write_step(fault), command_of(fault)
+    step = write_step(fault)
+    command = command_of(fault)
     return FaultStarted(
         t, id_, fault.kind, fault.title(), injection.targets, name, step, command, links
     )
@@ -191,7 +192,8 @@ class Nemesis:
 
         Raises CannotInject after recording that the fault had no effect.
         """
-        journal, asked = self._journal, self._journal.now()
+        journal = self._journal
+        asked = self._journal.now()
         try:
             return await self.begin(fault, name)
         except CannotInject as error:
@@ -275,7 +277,9 @@ class Nemesis:
 
     async def update(self, *, evidence: bool = False) -> None:
         """Record the faults that others have started or ended since the last time."""
-        asked, before, listed = self._world.host.now(), list(self.active.values()), None
+        asked = self._world.host.now()
+        before = list(self.active.values())
+        listed = None
         since = max(self._opened, self._updated - OVERLAP_SECONDS)
         with trio.move_on_after(ANSWER_SECONDS), contextlib.suppress(WorldError):
             listed = {_key(each): each for each in await self._world.faults(since, evidence)}
@@ -352,7 +356,9 @@ class Nemesis:
         self, running: RunningFault, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
     ) -> None:
         """Wait until a fault is over, and record its end."""
-        fault, script, parts = running.injection.fault, None, list[RunningFault]()
+        fault = running.injection.fault
+        script = None
+        parts = list[RunningFault]()
 
         async def start_part(part: Fault) -> Injection:
             parts.append(started := await self.start(part))

@@ -116,7 +116,9 @@ def _header(scenario: Scenario, world: FaultWorld, passwords: Passwords) -> Run:
 async def _experiment(
     scenario: Scenario, world: FaultWorld, journal: JournalWriter, seed: int, keep: bool
 ) -> None:
-    directory, apps, steps = scenario.directory, scenario.apps, expand(scenario.steps, seed)
+    directory = scenario.directory
+    apps = scenario.apps
+    steps = expand(scenario.steps, seed)
     journal.write(Phase(journal.now(), "setup"))
     async with (
         open_nemesis(world, journal, seed, directory) as nemesis,

@@ -139,7 +139,8 @@ class _Steps:
                 await self._record(step)
 
     async def _run_in_background(self, step: s.Run, ended: trio.Event) -> None:
-        began, text = self.journal.now(), describe_step(step)
+        began = self.journal.now()
+        text = describe_step(step)
         self.journal.write(StepStarted(began, text))
         result = await self.world.run_command(step.command, self.directory, self.over)
         error = _recorded(result, self.journal)
@@ -152,14 +153,16 @@ class _Steps:
     async def _maintain(self, step: s.Maintenance) -> None:
         began = self.journal.now()
         if error := await self.maintainer.perform(step):
-            end, text = self.journal.now(), describe_step(step)
+            end = self.journal.now()
+            text = describe_step(step)
             self.journal.write(Step(began, end, text, error, "", "maintenance"))
             self.nursery.cancel_scope.cancel()
             await trio.lowlevel.checkpoint()
         self.tasks.remove(step)
 
     async def _perform(self, step: s.Action) -> None:
-        began, following = self.journal.now(), None
+        began = self.journal.now()
+        following = None
         try:
             following = await step.perform()
         except s.StopSteps:
@@ -174,7 +177,8 @@ class _Steps:
         if isinstance(step, s.WaitUntil):
             error, cause = await self._wait_until(step)
         else:
-            error, cause = await self._error_of(step), ""
+            error = await self._error_of(step)
+            cause = ""
         kind = WAITS.get(type(step), type(step).__name__.lower())
         record = Step(began, self.journal.now(), describe_step(step), error, kind=kind)
         self.journal.write(record._replace(cause=cause) if error or cause else record)
@@ -203,7 +207,8 @@ class _Steps:
             while True:
                 if isinstance(step.until, str):
                     status = await self.world.status()
-                    holds, seen = not status["reasons"], "; ".join(status["reasons"])
+                    holds = not status["reasons"]
+                    seen = "; ".join(status["reasons"])
                     cause = Cause.BROKEN if is_broken(status) else Cause.TIMEOUT
                 elif isinstance(step.until, s.FailedOver):
                     holds, seen = self.apps[step.until.app].has_failed_over()
@@ -212,7 +217,8 @@ class _Steps:
                 elif isinstance(step.until, s.Serving):
                     holds, seen = self.apps[step.until.app].serves()
                 elif isinstance(step.until, s.Ended):
-                    holds, seen = self._has_ended(step.until.name), "it has not ended"
+                    holds = self._has_ended(step.until.name)
+                    seen = "it has not ended"
                 else:
                     holds, seen = await look(step.until, self.world, self.directory)
                 if holds:
@@ -273,7 +279,8 @@ async def run_steps(
     apps: Mapping[str, AppObserver] | None = None,
 ) -> None:
     """Run expanded steps, and let their faults run out. A step that fails ends all others."""
-    declared, over = [each.app for each in (apps or {}).values()], trio.Event()
+    declared = [each.app for each in (apps or {}).values()]
+    over = trio.Event()
     maintainer = Maintainer(world, journal, nemesis, declared, directory)
     async with open_background() as commands:
         async with open_background() as nursery:

@@ -60,7 +60,8 @@ def _nearest(name: str, known: list[str]) -> str:
 
 def find_file(name: str | Path) -> Path:
     """The file with this path, or else the shipped scenario with this name. Raises BadFile."""
-    path, names = Path(name), shipped()
+    path = Path(name)
+    names = shipped()
     # The directory of an earlier report often has the name of its scenario.
     if str(name) in names and not os.path.isfile(path):
         return names[str(name)]

@@ -166,7 +166,8 @@ def _wait() -> Type:
         {"anyOf": [{"const": s.HEALTHY}, condition.schema]},
         lambda value: value if value == s.HEALTHY else condition.write(value),
     )
-    time, long = DURATION_OR_RANGE, record(s.WaitUntil, until=until)
+    time = DURATION_OR_RANGE
+    long = record(s.WaitUntil, until=until)
 
     def read(value: Any) -> s.Step:
         if value == s.HEALTHY:

@@ -232,7 +232,8 @@ def allowing_references(schema: Any) -> Any:
         return [allowing_references(each) for each in schema]
     if not isinstance(schema, Mapping):
         return schema
-    wider, pattern = dict(schema), r"\$\(params\."
+    wider = dict(schema)
+    pattern = r"\$\(params\."
     for key in wider.keys() & {"items", "anyOf", "additionalProperties"}:
         wider[key] = allowing_references(wider[key])
     if "properties" in wider:

@@ -81,7 +81,8 @@ def with_ranges(plain: Type, cls: type) -> Type:
     kinds = {key: _or_range(field.metadata["type"]) for key, field in times.items()}
 
     def read(body: Any) -> Any:
-        ranges, is_fields = {}, isinstance(body, Mapping) and "apiVersion" not in body
+        ranges = {}
+        is_fields = isinstance(body, Mapping) and "apiVersion" not in body
         for key in [key for key in body if key in times] if is_fields else ():
             with at(key):
                 if _is_range(body[key]):

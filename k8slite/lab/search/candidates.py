@@ -182,7 +182,8 @@ def refinements(
     run: Trial, elects: Callable[[str], bool], may_kill: bool, sites: Mapping[Site, float]
 ) -> Iterator[Schedule]:
     """Yield variants that simplify one fault each, and finally a variant with shorter times."""
-    schedule, sizes = run.schedule, dict(run.pods)
+    schedule = run.schedule
+    sizes = dict(run.pods)
     for index, fault in enumerate(schedule.faults):
         if fault.point and not fault.then and fault.stage is Stage.LOAD:
             at_any_time = schedule.replacing(attrs.evolve(fault, moment=None))

@@ -36,7 +36,9 @@ class Coverage:
 
     @classmethod
     def of(cls, points: PointMap, scope: Scope, shard: tuple[int, int] = (1, 1)) -> Coverage:
-        tried, unreachable, open_ = list[CoverageItem](), list[CoverageItem](), list[CoverageItem]()
+        tried = list[CoverageItem]()
+        unreachable = list[CoverageItem]()
+        open_ = list[CoverageItem]()
         for item in (e for group in scope.groups for e in points.items(group) if e.is_of(shard)):
             if points.outcome(item.sites, item.mode):
                 tried.append(item)

@@ -69,7 +69,8 @@ def clear(directory: Path, finding: str = "") -> None:
 
 def keep_journal(directory: Path, name: str, journal: bytes) -> None:
     """Save a trial's journal, and delete the oldest journals beyond JOURNALS_BYTES_MAX."""
-    files, total = report_files(directory / TRIALS), 0
+    files = report_files(directory / TRIALS)
+    total = 0
     files.write(f"{name}.jsonl", journal)
     for path in sorted(files.directory.glob("*.jsonl"), key=os.path.getmtime, reverse=True):
         total += path.stat().st_size
@@ -168,7 +169,8 @@ def write_reports(result: SearchResult, directory: Path) -> Path:
     write_junit([result.verdict()], directory)
     files = []
     for finding in result.findings:
-        file, is_seed = Path(finding.file), finding.part.unit == "seed"
+        file = Path(finding.file)
+        is_seed = finding.part.unit == "seed"
         page = Path(finding.place, "" if is_seed else file.stem, "report.html")
         text = file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
         files.append((text, os.path.relpath(page, directory) if page.exists() else None))

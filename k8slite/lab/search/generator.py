@@ -266,7 +266,8 @@ def _timed(
     """
     known = stats.failover_seconds(group.name)
     failover = min(known or USUAL_FAILOVER_SECONDS, FIRST_PATIENCE_SECONDS)
-    profile, patience = profile_of(fault.kind), 0.0
+    profile = profile_of(fault.kind)
+    patience = 0.0
     deposes = fault.aim in ("leader", "minority") and profile.causes_failover
     can_await = group.has_leader and group.name not in CONTROL_GROUPS
     can_await &= known is not None or stats.awaited[group.name] < FAILOVER_WAITS_MAX

@@ -244,7 +244,8 @@ class Search:
             return _planned(0, random.Random(f"search {part.seed} 0"), NO_FAULTS)
         taken = {each.number for each in runs if each.use is Use.TRIAL}
         number = next(n for n in itertools.count(shard, shards) if n not in taken)
-        rng, others = random.Random(f"search {part.seed} {number}"), [e.schedule for e in pending]
+        rng = random.Random(f"search {part.seed} {number}")
+        others = [e.schedule for e in pending]
         planner = Planner(
             self.subject.space,
             self._stats,
@@ -352,7 +353,8 @@ class Search:
 
     def _make_shrinker(self, seconds: float) -> Shrinker:
         groups = {group.name: group for group in self.subject.space.groups}
-        points, stats = self.result.points(), self._stats
+        points = self.result.points()
+        stats = self._stats
         crashes = (single_crashes(group, points, stats.settle_seconds) for group in self._groups)
         return Shrinker(
             seconds,
@@ -416,7 +418,8 @@ class Search:
     def _keep(self, findings: Sequence[Failure]) -> None:
         """Save these findings, and write the scenario of the last one."""
         sentence = finding_words(self.subject.name, findings[-1], self.part.is_simulated)
-        scenario, base = self.experiment.scenario, self._base_from(self.directory)
+        scenario = self.experiment.scenario
+        base = self._base_from(self.directory)
         text = failure_file(scenario, base, findings[-1], sentence, self.has_cut_expect)
         report_files(self.directory).write(f"{finding_name(len(findings) - 1)}.yaml", text)
         further = tuple(findings[1:])
@@ -440,7 +443,8 @@ class Search:
         name = finding_name(len(self.part.findings) - 1)
         header, _, rest = self._journal.partition(b"\n")  # it has the command that repeats the run
         text = header.replace(FILE.encode(), f"{name}.yaml".encode(), 1) + b"\n" + rest
-        journal, place = read_journal(io.BytesIO(text)), self.directory / name
+        journal = read_journal(io.BytesIO(text))
+        place = self.directory / name
         report_files(place).write(JOURNAL, text)
         write_results(journal, judge(journal, self.experiment.scenario.extensions), place)
         try:

@@ -41,7 +41,9 @@ def search_page(
     `scenario` is the text of `failure.yaml`, and `link` is the path of that run's report. `further`
     holds the same pair for each later finding.
     """
-    unit, points, findings = result.parts[0].unit, result.points(), result.findings
+    unit = result.parts[0].unit
+    points = result.points()
+    findings = result.findings
     with_files = enumerate(zip(findings, [(scenario, link), *further], strict=False), 1)
     shrunk = [(n, e.failure) for n, e in enumerate(findings, 1) if e.failure and e.failure.attempts]
     return page(
@@ -119,7 +121,8 @@ def _crash(run: Trial) -> Html:
 
 def _points(points: PointMap, group: str) -> Html:
     """Render one table per occasion. Each crash point is listed under its first occasion."""
-    known, by_occasion = points.points(group), dict[str, list[list[Site]]]()
+    known = points.points(group)
+    by_occasion = dict[str, list[list[Site]]]()
     for sites in known.values():
         by_occasion.setdefault(str(sites[0].occasion), []).append(sites)
     tables = []
@@ -212,7 +215,8 @@ def _timeline(trial: Trial, span: float) -> Html | None:
 
     def bars() -> Iterator[Html]:
         for fault, seen in zip(trial.schedule.faults, trial.seen, strict=False):
-            label, left = fault.label, max(0.0, seen.start) / span
+            label = fault.label
+            left = max(0.0, seen.start) / span
             width = max(seen.end / span - left, 0.004)
             length = LETTER_SHARE * len(label)
             text_x = left if length <= width else left + width
@@ -229,7 +233,8 @@ def _timeline(trial: Trial, span: float) -> Html | None:
                 else "idle",
             )
 
-    shapes, x = list(bars()), f"{min(max(trial.at / span, 0.0), 0.995):.2%}"
+    shapes = list(bars())
+    x = f"{min(max(trial.at / span, 0.0), 0.995):.2%}"
     if trial.result is Result.FAIL:
         title = tag("title", f"the violation, at {trial.at:g}s")
         shapes.append(tag("line", title, x1=x, x2=x, y1=0, y2="100%"))

@@ -217,7 +217,8 @@ class PointMap:
     def effort(self, site: Site, mode: FailureMode) -> tuple[bool, bool, int, float]:
         """Return a sort key for a point's sites: most reliable first, then by stage and speed."""
         stage = site.occasion.stage
-        is_missed, order = self._was_missed(site, mode), list(Stage).index(stage)
+        is_missed = self._was_missed(site, mode)
+        order = list(Stage).index(stage)
         return stage is Stage.FIRST_START, is_missed, order, self.sites[site]
 
     def items(self, group: Group) -> Iterator[CoverageItem]:
@@ -257,7 +258,8 @@ class PointMap:
 
     def coverage(self, group: str) -> tuple[str, list[str]]:
         """Return a summary of how many points have had a crash, and a list of the others."""
-        points, others = self.points(group), []
+        points = self.points(group)
+        others = []
         for point, sites in points.items():
             if not self.was_crashed(sites):
                 remark = "; not reached again" if any(self.missed[each] for each in sites) else ""

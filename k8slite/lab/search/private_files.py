@@ -49,7 +49,8 @@ class Collector:
     """Collects the volumes and logs of one run. Errors in doing so never fail the run."""
 
     def __init__(self, layout: Layout, schedule: Schedule) -> None:
-        self._layout, self._directory = layout, copies_of(layout)
+        self._layout = layout
+        self._directory = copies_of(layout)
         self._crashes = sum(
             2 if each.prerequisite and each.stage is not Stage.TASK else 1
             for each in schedule.faults
@@ -118,7 +119,8 @@ def keep_private_files(source: Path, report: Path) -> None:
     remove_private_files(report)
     files = report_files(report)
     for path in sorted(source.rglob("*")):
-        name, status = path.relative_to(source).as_posix(), path.stat()
+        name = path.relative_to(source).as_posix()
+        status = path.stat()
         if path.is_dir():
             (report / name).mkdir(mode=0o700, exist_ok=True)
         elif 512 * status.st_blocks < status.st_size:  # a sparse file

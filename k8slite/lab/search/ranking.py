@@ -58,7 +58,8 @@ def ranked_faults(
         for fault in schedule.faults
         for site in points.sites_of(fault)
     )
-    tries, data_files = points.passed + running, set(_data_files(group, points))
+    tries = points.passed + running
+    data_files = set(_data_files(group, points))
     broken = {site.point for site, _ in points.failed if site.group == group.name}
     found = []
     for item in points.items(group):

@@ -235,7 +235,8 @@ class SearchResult:
         """One or two sentences on the result."""
         if self.failing:
             return self.findings[0].headline
-        passed, others = self.counts[Result.PASS], len(self.trials) - self.counts[Result.PASS]
+        passed = self.counts[Result.PASS]
+        others = len(self.trials) - self.counts[Result.PASS]
         text = f"no failure in {several(passed, self.parts[0].unit)}"
         if doubt := next(self._inconclusive_reasons(), ""):
             text = f"{text}, but {doubt}" if passed else doubt

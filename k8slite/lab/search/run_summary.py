@@ -40,7 +40,8 @@ class Phases:
     def of(cls, journal: Journal) -> Phases:
         end = journal.duration
         ended = next((each.t for each in journal.of(LoadEnded)), end)
-        steps, recovery = journal.phase("steps") or end, journal.phase("recovery") or end
+        steps = journal.phase("steps") or end
+        recovery = journal.phase("recovery") or end
         seconds = steps, recovery - steps, ended - recovery, end - ended
         return cls(*(round(each, 1) for each in seconds))
 
@@ -74,7 +75,8 @@ class RunSummary:
         """Yield the outcome of each fault that was started."""
         previous = 0.0
         for fault in self._faults:
-            span, calls = self._span_of(fault), self._calls.get(fault.name)
+            span = self._span_of(fault)
+            calls = self._calls.get(fault.name)
             if span is not None:
                 was_served = self._has_served(previous, span.start)
                 yield attrs.evolve(self._seen_of(fault, span, calls), was_served=was_served)
@@ -107,7 +109,8 @@ class RunSummary:
         for fault in self._faults:
             if fault.moment and not fault.point and (calls := self._calls.get(fault.name)):
                 points = tuple(SeenPoint(Point(*each[:4]), each[4]) for each in calls.points)
-                seconds, occasion = round(calls.end - calls.t, 1), fault.moment.occasion
+                seconds = round(calls.end - calls.t, 1)
+                occasion = fault.moment.occasion
                 yield TraceResult(fault.group, occasion, seconds, points, tuple(calls.unseen))
 
     def tasks(self) -> Iterator[tuple[str, str, float]]:

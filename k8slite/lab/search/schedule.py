@@ -180,7 +180,8 @@ def _relinked(faults: Sequence[PlannedFault], leaving: Collection[int]) -> list[
     The first fault that referred to a removed fault now chooses the pods, and the others refer to
     it.
     """
-    successors, changed = dict[int, int](), []
+    successors = dict[int, int]()
+    changed = []
     for each in faults:
         if each.same_as in leaving and each.id not in leaving:
             changed.append(

@@ -349,7 +349,8 @@ def _untried_guesses(
     def key(schedule: Schedule) -> object:
         return tuple((each.id, each.moment) for each in schedule.faults)
 
-    runs, running = defaultdict[object, list[Trial]](list), set(map(key, pending))
+    runs = defaultdict[object, list[Trial]](list)
+    running = set(map(key, pending))
     for run in failure.attempts:
         runs[key(run.schedule)].append(run)
     for each in candidates.guesses(failure.best, at_points):

@@ -72,7 +72,8 @@ def subject_of(
     experiment: Experiment, kinds: Sequence[str], spares_majority: bool, points: bool = True
 ) -> SystemUnderTest:
     """Build the search space from a scenario and those `kinds` that its cluster supports."""
-    scenario, abilities = experiment.scenario, _Abilities(experiment, kinds)
+    scenario = experiment.scenario
+    abilities = _Abilities(experiment, kinds)
     groups = [abilities.with_tasks(abilities.with_faults(each)) for each in _groups(experiment)]
     if points and scenario.apps:
         groups = [abilities.with_points(each) for each in groups]
@@ -188,7 +189,8 @@ def _is_plug_in(kind: str) -> bool:
 
 def _options_of(kind: str) -> tuple[tuple[str, Any], ...]:
     """Return a fault's required options, including `target` if it cannot be aimed at a group."""
-    cls, options = FAULTS[kind], dict(FAULTS[kind].example)
+    cls = FAULTS[kind]
+    options = dict(FAULTS[kind].example)
     if "target" not in attrs.fields_dict(cls):
         options["target"] = None
     elif _is_plug_in(kind) and cls.roles:

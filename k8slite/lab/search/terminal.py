@@ -56,7 +56,8 @@ def summary(result: SearchResult, page: Path | None = None) -> str:
     The verdict comes last, because CI logs often show only the last line.
     """
     report = [f"Report: {page}"] if page else []
-    word, name = colour(result.result.upper(), COLOURS[result.result]), printable(result.name)
+    word = colour(result.result.upper(), COLOURS[result.result])
+    name = printable(result.name)
     if not result.failing:
         covered = map(printable, _coverage(result)) if result.parts[0].unit == "trial" else ()
         return "\n".join([*covered, *report, f"{word} {name}: {printable(result.headline)}"])

@@ -39,7 +39,8 @@ def run_trial(
     if is_short:
         scenario = attrs.evolve(scenario, recovery_timeout=schedule.short_wait, is_hurried=True)
     experiment = attrs.evolve(experiment, scenario=scenario, seed=planned.seed)
-    journal, spec = io.BytesIO(), experiment.spec
+    journal = io.BytesIO()
+    spec = experiment.spec
     collector = Collector(find(spec.name), schedule) if spec and scenario.apps else None
 
     def keep(record: Record) -> None:

@@ -173,7 +173,8 @@ def trial_of(
     `known` holds the digests of the states that earlier trials reached.
     """
     summary = RunSummary(planned.schedule, journal)
-    begin, seen = summary.begin, list(summary.seen())
+    begin = summary.begin
+    seen = list(summary.seen())
     new = _new_states(journal, [begin + each.start for each in seen], known)
     seen = [attrs.evolve(e, new_states=[*new.values()].count(n)) for n, e in enumerate(seen)]
     failed = [c for c in verdict.checks if c.result is Result.FAIL and c.subject is not Subject.RUN]

@@ -120,9 +120,11 @@ class Workers:
         is_surplus = len(self._processes) > self.width + 1
         if trial.result is Result.ERROR or self.is_simulated or is_surplus:
             self._dismiss(connection)
-        now, before = time.monotonic(), self._last_ended
+        now = time.monotonic()
+        before = self._last_ended
         self._last_ended = now
-        seconds, elapsed = round(now - began, 1), round(now - before, 1)
+        seconds = round(now - began, 1)
+        elapsed = round(now - before, 1)
         return attrs.evolve(trial, seconds=seconds, elapsed=elapsed), journal
 
     def _adapt_width(self, trial: Trial, began: float) -> None:
@@ -139,7 +141,8 @@ class Workers:
 
     def _widen_if_idle(self) -> None:
         """Add a worker if CPUs are idle, without waiting minutes for a trial to finish."""
-        now, (then, before) = time.monotonic(), self._sample
+        now = time.monotonic()
+        then, before = self._sample
         if now - then < IDLE_SECONDS:
             return
         self._sample = now, _idle_seconds()

@@ -196,7 +196,8 @@ class Suite:
         return shlex.join([*map(self._passwords.hide, self.words), "--only", ",".join(kinds)])
 
     def _show(self, rows: Sequence[Row], is_interrupted: bool = False) -> int:
-        results, page = Results(self.service, self._command(self.kinds), rows, is_interrupted), None
+        results = Results(self.service, self._command(self.kinds), rows, is_interrupted)
+        page = None
         if self.report:
             write_junit([row.verdict for row in rows], self.report)
             page = report_files(self.report).write("report.html", results.as_page()).absolute()

@@ -59,7 +59,8 @@ class Survey:
             with trio.move_on_after(READY_SECONDS):
                 while rejections < ATTEMPTS:
                     with contextlib.suppress(*REQUEST_ERRORS):
-                        problem, error = _why_unready(*await self._backends(client)), ""
+                        problem = _why_unready(*await self._backends(client))
+                        error = ""
                         if not problem and not (error := await self._try_requests(world)):
                             return
                         problem = (
@@ -79,7 +80,8 @@ class Survey:
         return ""
 
     async def _backends(self, client: Client) -> list[Backends]:
-        services, found = {meta.key(each): each for each in (await client.list(SERVICES)).items}, []
+        services = {meta.key(each): each for each in (await client.list(SERVICES)).items}
+        found = []
         for key in (self._service, *self.dependencies):
             if key not in services:
                 raise Invalid(unknown("Service", key, services))

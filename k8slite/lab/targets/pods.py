@@ -189,8 +189,10 @@ class PodInfo:
         labels = {node["metadata"]["name"]: node["metadata"].get("labels") for node in nodes}
         found = []
         for pod in pods:
-            meta, node = pod["metadata"], pod.get("spec", {}).get("nodeName", "")
-            own, of_node = meta.get("labels") or {}, labels.get(node) or {}
+            meta = pod["metadata"]
+            node = pod.get("spec", {}).get("nodeName", "")
+            own = meta.get("labels") or {}
+            of_node = labels.get(node) or {}
             found.append(cls(meta["namespace"], meta["name"], node, own, of_node, pod))
         return found
 

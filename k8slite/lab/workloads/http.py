@@ -132,7 +132,8 @@ class _Client(w.LoadClient):
             await self.idle.pop().aclose()
 
     async def _send(self) -> None:
-        connection, load = await self._reuse() or await self._dial(), self.load
+        connection = await self._reuse() or await self._dial()
+        load = self.load
         try:
             head = await connection.request(self.request)
             while load.method != "HEAD" and await connection.receive():

@@ -126,7 +126,8 @@ class Loads:
             problem = await running.retry(running.client.finish, FINISH_SECONDS)
         if limit.cancelled_caught:
             text = f"the final state of {app} cannot be read: it has not recovered"
-            now, load = self._journal.now(), running.load.name
+            now = self._journal.now()
+            load = running.load.name
             self._journal.write(HistoryDoubted(now, load, text, cause=Cause.UNREAD.value))
         elif problem:
             text = f"the final state of the load {running.load.name} cannot be read: {problem}"

@@ -122,7 +122,9 @@ class _Client(LoadClient):
         self._start_watch(listing.revision)
 
     def generate(self, op: Op, number: int) -> Op:
-        key, draw, reads = self._rng.choice(self._keys), self._rng.random(), self._load.reads
+        key = self._rng.choice(self._keys)
+        draw = self._rng.random()
+        reads = self._load.reads
         if draw < reads:
             return op._replace(kind="get", key=key)
         if draw < (1 + reads) / 2:

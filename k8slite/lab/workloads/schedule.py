@@ -84,7 +84,8 @@ class Sender:
 
     async def run(self, until: trio.CancelScope) -> None:
         """Send until the scope is cancelled, and wait for the requests in flight."""
-        start, last = self._journal.now(), -1.0
+        start = self._journal.now()
+        last = -1.0
         async with trio.open_nursery() as nursery:
             with until:
                 for number, offset in enumerate(due_times(self._load.rate, self._client.together)):
@@ -95,8 +96,11 @@ class Sender:
                     nursery.start_soon(self._send, number, start + offset)
 
     async def _send(self, number: int, due: float) -> None:
-        load, journal, process = self._load, self._journal, number % len(self._queues)
-        queue, began = self._queues[process], journal.now()
+        load = self._load
+        journal = self._journal
+        process = number % len(self._queues)
+        queue = self._queues[process]
+        began = journal.now()
         success = queue.next_success
         blank = Op(due, due, due, load.name, "request", "ok", process=process)
         if await queue.take_turn(journal.origin + began + load.timeout):
@@ -107,7 +111,8 @@ class Sender:
             finally:
                 queue.slots.release()
         elif math.isinf(success.t):
-            now, op = journal.now(), self._generate(blank, number)
+            now = journal.now()
+            op = self._generate(blank, number)
             journal.write(op._replace(sent=now, end=now, outcome="fail", error=NOT_SENT))
         else:
             count = load.concurrency or len(self._queues)
@@ -134,7 +139,8 @@ class Sender:
 
     def _record(self, op: Op, sent: float, began: float, success: _Moment) -> None:
         """Record a request. Its latency is its response time, or a longer stall that it met."""
-        end, queue = self._journal.now(), self._queues[op.process]
+        end = self._journal.now()
+        queue = self._queues[op.process]
         if op.outcome == "ok":
             queue.next_success.t, queue.next_success = end, _Moment()
         held = end - op.t - max(end - sent, min(success.t, end) - began)

@@ -50,7 +50,8 @@ class _Keys:
 
     async def cas(self, key: str, value: str, expected: int) -> int:
         whole = self._prefix + key.encode()
-        condition, write = compare(whole, "mod", "=", expected), put_op(whole, value.encode())
+        condition = compare(whole, "mod", "=", expected)
+        write = put_op(whole, value.encode())
         result = await _answer(self._client.txn([condition], [write]))
         return result.revision if result.succeeded else 0
 

@@ -55,7 +55,8 @@ class LightWorld(ProcessWorld):
         workload: Sequence[Obj],
     ) -> None:
         super().__init__(cluster.layout, stack)
-        self.cluster, self.history = cluster, History()
+        self.cluster = cluster
+        self.history = History()
         self.replicas: list[Operator] = []
         """The processes of the operator. Faults hit the last one."""
         self.applied: dict[Ref, Obj] = {}
@@ -100,7 +101,8 @@ class LightWorld(ProcessWorld):
         async with self._polling:
             after, self._polled_at = self._polled_at, self._journal.now()
             requests, changes = await self.call(self._fetch)
-            now, wall = self._journal.now(), self.host.now()
+            now = self._journal.now()
+            wall = self.host.now()
             for each in requests:
                 self._journal.write(j.OperatorRequest(now, now - wall + each["time"], each))
             for each in changes:
@@ -146,7 +148,9 @@ class LightWorld(ProcessWorld):
         self._journal.write(j.OperatorProcess(now, "started", len(self.replicas)))
 
     def _run_operator(self, command: str, directory: str) -> Operator:
-        cluster, account, user = self.cluster, self._account, user_name(self._account)
+        cluster = self.cluster
+        account = self._account
+        user = user_name(self._account)
         namespace = account.partition("/")[0]
         groups = "system:serviceaccounts", f"system:serviceaccounts:{namespace}"
         # It gets both a token and a certificate, since some clients can use only one of them.
@@ -220,7 +224,8 @@ class LightWorld(ProcessWorld):
 
 def _hide_values(secret: Obj) -> None:
     """Replace a Secret's values with digests, including kubectl's and kopf's annotation copies."""
-    data, notes = secret.get("data", {}), secret["metadata"].get("annotations", {})
+    data = secret.get("data", {})
+    notes = secret["metadata"].get("annotations", {})
     for values, keys in ((data, data), (notes, [k for k in notes if k.endswith("-configuration")])):
         for key in keys:
             values[key] = f"sha256:{hashlib.sha256(values[key].encode()).hexdigest()[:12]}"

@@ -46,7 +46,8 @@ def parse(text: str, *, pod_cidr: str, data_directory: str) -> NetworkConf:
         raise InvalidConf(f"it is not JSON: {error}") from None
     if not isinstance(document, dict):
         raise InvalidConf("it is not a JSON object")
-    name, version = document.get("name"), document.get("cniVersion")
+    name = document.get("name")
+    version = document.get("cniVersion")
     if not isinstance(name, str) or not _NAME.fullmatch(name):
         raise InvalidConf(f"name {name!r}: letters, digits, dots, dashes and underscores")
     if version not in VERSIONS:

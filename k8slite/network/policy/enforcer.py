@@ -187,7 +187,8 @@ class Enforcer:
         self._starting = {key: each for key, each in self._starting.items() if now < each[1]}
         pods = [self._views[key] for key in sorted(self._views)]
         pods += [view for view, _ in self._starting.values()]
-        family, namespaces = self._writer.family, self._namespaces.list()
+        family = self._writer.family
+        namespaces = self._namespaces.list()
         plan = make_plan(self._policies.list(), pods, namespaces, self._node, family)
         if self._balancer is not None:
             plan = self._balancer.extend(plan)
@@ -209,7 +210,9 @@ class Enforcer:
 
 def trim_pod(pod: Obj) -> Obj:
     """Reduce a pod to what policies need, since all pods of the cluster are cached."""
-    metadata, spec, status = pod["metadata"], pod["spec"], pod.get("status") or {}
+    metadata = pod["metadata"]
+    spec = pod["spec"]
+    status = pod.get("status") or {}
     kept = ("name", "namespace", "uid", "resourceVersion", "labels", "deletionTimestamp")
 
     def ports(containers: list[Obj] | None) -> list[Obj]:

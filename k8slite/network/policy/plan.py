@@ -76,7 +76,9 @@ def view_of_pod(pod: Obj, family: str = "IPv4") -> PodView | None:
 
     None for a pod without its own address in this IP family.
     """
-    spec, status, metadata = pod["spec"], pod.get("status") or {}, pod["metadata"]
+    spec = pod["spec"]
+    status = pod.get("status") or {}
+    metadata = pod["metadata"]
     ips = [each["ip"] for each in status.get("podIPs") or [{"ip": status.get("podIP") or ""}]]
     ip = next((ip for ip in ips if ip and is_of(family, ip)), "")
     if spec.get("hostNetwork") or status.get("phase") in TERMINAL or not ip:
@@ -214,7 +216,8 @@ class _Planner:
 
     def _pods_of(self, namespace: str, peer: Obj) -> tuple[str, list[PodView]]:
         """Return an identifier for a peer's selection, and the pods that it selects."""
-        of_namespaces, of_pods = peer.get("namespaceSelector"), peer.get("podSelector")
+        of_namespaces = peer.get("namespaceSelector")
+        of_pods = peer.get("podSelector")
         pods = from_object(of_pods or {})
         where = str(from_object(of_namespaces)) if of_namespaces is not None else ""
         home = namespace if of_namespaces is None else ""
@@ -245,7 +248,8 @@ def _sorted(rules: dict[str, list[Allowed]]) -> dict[str, tuple[Allowed, ...]]:
 
 def _ports_of(port: Obj, targets: Sequence[PodView]) -> Ports | None:
     """Return one entry of `ports`, or None if no pod has a port with this name."""
-    protocol, number = port.get("protocol") or "TCP", port.get("port")
+    protocol = port.get("protocol") or "TCP"
+    number = port.get("port")
     if number is None:
         return Ports(protocol)
     if isinstance(number, int):

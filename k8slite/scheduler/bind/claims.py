@@ -56,7 +56,8 @@ def unready(claim: Obj) -> bool:
         held = [own for own, condition in found.items() if condition["status"] == "True"]
         for own in result.get("bindingFailureConditions") or ():
             if own in held:
-                reason, message = found[own].get("reason", ""), found[own].get("message", "")
+                reason = found[own].get("reason", "")
+                message = found[own].get("message", "")
                 text = f'binding failed: reason={reason}, message="{message}"'
                 raise BindFailed(f"claim {name(claim)} {text}")
         waits = waits or not all(own in held for own in result["bindingConditions"])

@@ -114,7 +114,8 @@ class VolumeBinder:
 
     async def _give(self, where: str, own: str) -> None:
         """Reserve a free volume for a claim."""
-        claim, volume = self._claim(where), self._snapshot.storage.volumes.get(own)
+        claim = self._claim(where)
+        volume = self._snapshot.storage.volumes.get(own)
         if volume is None:
             raise BindFailed(f"volume {own} for claim {where} is gone")
         if not volume["spec"].get("claimRef"):
@@ -128,7 +129,8 @@ class VolumeBinder:
         do the same at this time.
         """
         while True:
-            claim, changed = self._claim(where), self._changed
+            claim = self._claim(where)
+            changed = self._changed
             sent = meta.annotations(claim).get(SELECTED_NODE)
             if sent == node:
                 return
@@ -165,7 +167,8 @@ class VolumeBinder:
         `asked` holds claims for which our own write is already in the cache. Raises BindFailed if
         that is no longer possible.
         """
-        info, storage = self._snapshot.node(node), self._snapshot.storage
+        info = self._snapshot.node(node)
+        storage = self._snapshot.storage
         claim = self._claim(where)
         if info is None:
             raise BindFailed(f"node {node} is gone")

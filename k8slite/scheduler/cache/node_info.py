@@ -82,7 +82,8 @@ class NodeInfo:
 
     def set_node(self, node: Obj) -> None:
         """Update the labels, taints and resources from a new version of the Node."""
-        spec, status = node.get("spec") or {}, node.get("status") or {}
+        spec = node.get("spec") or {}
+        status = node.get("status") or {}
         old = self.node
         self.node = node
         if old is not None and _view(old) == _view(node):
@@ -160,7 +161,8 @@ class NodeInfo:
 
 def _view(node: Obj) -> tuple[object, ...]:
     """Return the parts of a node that affect scheduling; heartbeats do not."""
-    spec, status = node.get("spec") or {}, node.get("status") or {}
+    spec = node.get("spec") or {}
+    status = node.get("status") or {}
     labels = node["metadata"].get("labels")
     taken = spec.get("taints"), spec.get("unschedulable")
     return labels, *taken, status.get("allocatable"), status.get("images")

@@ -73,7 +73,8 @@ def pod_requests(pod: Obj, *, cpu_min: int = 0, memory_min: int = 0) -> dict[str
     plus the sidecars started before it. The RuntimeClass overhead is added. During a resize the
     larger of the old and new values counts, or the old one if the resize is infeasible.
     """
-    spec, before = pod["spec"], granted(pod)
+    spec = pod["spec"]
+    before = granted(pod)
     pending = get_condition(pod, "PodResizePending") if before else None
     infeasible = pending is not None and pending.get("reason") == "Infeasible"
 

@@ -38,7 +38,8 @@ class Ranking:
     def remove(self, node: int, total: int) -> None:
         """Remove a node that has this total."""
         equals = self._equals[total]
-        hole, last = self._where[node], equals.pop()
+        hole = self._where[node]
+        last = equals.pop()
         if last != node:
             equals[hole] = last
             self._where[last] = hole

@@ -200,7 +200,8 @@ class Snapshot:
         known = self._pods.get(pod_uid)
         if known is None or pod_uid not in self._assumed:
             return False
-        labels, spec = pod["metadata"].get("labels") or {}, pod["spec"]
+        labels = pod["metadata"].get("labels") or {}
+        spec = pod["spec"]
         if spec["nodeName"] != known.node or labels != known.labels or deleting(pod):
             return False
         if {**known.pod["spec"], "nodeName": known.node} != spec:

@@ -172,7 +172,8 @@ class Storage:
         """
         chosen: dict[str, str] = {}
         for unbound in claims:
-            claim, key = unbound.claim, meta.key(unbound.claim)
+            claim = unbound.claim
+            key = meta.key(unbound.claim)
             wanted = meta.annotations(claim).get(SELECTED_NODE) or self.sent.get(key)
             if wanted and wanted != node:
                 return None

@@ -105,7 +105,8 @@ def _requests(
     for resource in sorted(resources):
         lasting: dict[int, tuple[str, int]] = {}
         for i, container in enumerate(containers):
-            wanted, own = _wanted(container, resource), _request_name(i, container, resource)
+            wanted = _wanted(container, resource)
+            own = _request_name(i, container, resource)
             if wanted and not brief[i]:
                 lasting[i] = own, wanted
                 found[own] = resource, wanted

@@ -64,7 +64,8 @@ def _rounded(asked: str | None, whole: str, policy: Obj) -> str:
 
 
 def _forbidden(amount: str, policy: Obj) -> bool:
-    default, span = policy.get("default"), policy.get("validRange")
+    default = policy.get("default")
+    span = policy.get("validRange")
     if default is not None and parse(amount) == parse(default):
         return False
     if span is not None:

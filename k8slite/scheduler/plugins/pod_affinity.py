@@ -166,7 +166,8 @@ class PodAffinity:
         new = None if change.new is None else pod_info(change.new)
         wanted = all_of([t for t in pod.terms if t.side == AFFINITY and not t.weight])
         if wanted is not None:
-            before, now = self._finds([wanted], old), self._finds([wanted], new)
+            before = self._finds([wanted], old)
+            now = self._finds([wanted], new)
             if before != now and (now or self._finds([wanted], pod)):
                 return True
         if old is None:
@@ -190,7 +191,8 @@ def _on_node(pod: PodInfo, change: Change) -> bool:
     now = {} if change.new is None else labels_of(change.new)
     terms = [t for t in pod.terms if not t.weight]
     for term in terms:
-        was, place = before.get(term.topology_key), now.get(term.topology_key)
+        was = before.get(term.topology_key)
+        place = now.get(term.topology_key)
         if term.side == ANTI:
             helps = change.old is None or (was is not None and was != place)
         else:

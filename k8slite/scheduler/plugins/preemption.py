@@ -90,7 +90,8 @@ class DefaultPreemption:
     def _pick(
         self, pod: PodInfo, found: list[Candidate], useless: list[Rejection]
     ) -> PostFilterResult:
-        snapshot, best = self._handle.snapshot, cheapest(found)
+        snapshot = self._handle.snapshot
+        best = cheapest(found)
         if best is None:
             message = useless_message(snapshot, useless)
             return PostFilterResult("", f"preemption: {message}")

@@ -115,7 +115,8 @@ class ResourcesFit:
             return False
         if change.new is None:  # the number of pods is limited, too
             return True
-        before, after = pod_requests(change.old), pod_requests(change.new)
+        before = pod_requests(change.old)
+        after = pod_requests(change.new)
         return any(after.get(r, 0) < before.get(r, 0) for r in pod.requests)
 
     def _offers(self, pod: PodInfo, change: Change) -> bool:

@@ -131,7 +131,8 @@ class TopologySpread:
             size = len(taking_part)
             if key != HOSTNAME:
                 size = len({node.labels.get(key, "") for node in taking_part})
-            offset, weight = rule.get("maxSkew", 1) - 1, math.log(size + 2)
+            offset = rule.get("maxSkew", 1) - 1
+            weight = math.log(size + 2)
             found.append(Constraint(key, offset, count.places, weight, count.everywhere))
         return found, every
 
@@ -197,7 +198,8 @@ class TopologySpread:
     def _on_node(self, pod: PodInfo, change: Change) -> bool:
         """Return whether a node was added or deleted, or its domain or taints have changed."""
         keys = [rule["topologyKey"] for rule, _ in self._rules(pod, HARD, self._counters)]
-        before, now = _places(keys, change.old), _places(keys, change.new)
+        before = _places(keys, change.old)
+        now = _places(keys, change.new)
         return before != now or (now is not None and Action.TAINTS in change.action)
 
 

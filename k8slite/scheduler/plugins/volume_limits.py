@@ -209,7 +209,8 @@ def limits_of(csi_node: Obj | None) -> dict[str, int]:
 
 def _allows_more(pod: PodInfo, change: Change) -> bool:
     """Return whether the limit of a driver was increased or removed."""
-    before, now = limits_of(change.old), limits_of(change.new)
+    before = limits_of(change.old)
+    now = limits_of(change.new)
     return any(now.get(driver, limit + 1) > limit for driver, limit in before.items())
 
 

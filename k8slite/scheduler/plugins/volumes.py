@@ -49,7 +49,8 @@ def _publishes_no_capacity(pod: PodInfo, change: Change) -> bool:
 
 def _grew(pod: PodInfo, change: Change) -> bool:
     assert change.new is not None
-    before, now = largest_volume(change.old), largest_volume(change.new)
+    before = largest_volume(change.old)
+    now = largest_volume(change.new)
     return now is not None and (before is None or now > before)
 
 

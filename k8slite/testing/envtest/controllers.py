@@ -67,7 +67,8 @@ async def open_with_controllers(
     spec = ClusterSpec(
         name="envtest", control_planes=1, nodes=choice.nodes, runtime="fake", proxy="none"
     )
-    layout, place = Layout(directory / "k8slite"), place_of(spec, config.listen[0].port)
+    layout = Layout(directory / "k8slite")
+    place = place_of(spec, config.listen[0].port)
     host = FaultyHost()
     host.net = LightNet(inner_addresses(spec, place))
     manager = Component("controller-manager", 1)

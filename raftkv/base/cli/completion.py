@@ -86,7 +86,8 @@ def answer(program: argparse.ArgumentParser, values: Values) -> None:
     def complete(
         prefix: str, action: argparse.Action, parser: argparse.ArgumentParser, parsed_args: Any
     ) -> list[str]:
-        own, metavar = parser.prog.partition(" ")[2], str(action.metavar)
+        own = parser.prog.partition(" ")[2]
+        metavar = str(action.metavar)
         if (found := values(own, action, prefix, parsed_args)) is not None:
             return [*found]
         if metavar.startswith("{"):

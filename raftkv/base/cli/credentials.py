@@ -26,7 +26,8 @@ def add_credentials(parser: argparse._ActionsContainer) -> None:
 
 def credentials_of(arguments: argparse.Namespace) -> tuple[str | None, str]:
     """The user, None if none is given, and the password. Raises UsageError."""
-    user, password = arguments.user or os.environ.get(VARIABLE), arguments.password
+    user = arguments.user or os.environ.get(VARIABLE)
+    password = arguments.password
     if not user:
         if password is not None:
             raise UsageError("--password needs --user")

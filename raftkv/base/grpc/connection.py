@@ -195,7 +195,8 @@ class Connection:
 
     async def send(self, call: Call, data: bytes, *, end: bool) -> None:
         """Send request data, limited by the server's flow control. Raises GrpcError."""
-        h2, rest = self._h2, memoryview(data)
+        h2 = self._h2
+        rest = memoryview(data)
         while True:
             if call.ended:
                 return  # the reason is reported with the responses

@@ -59,7 +59,10 @@ class HeaderDecoder:
 
     def _read_fields(self, block: bytes) -> tuple[list[Field], int]:
         fields: list[Field] = []
-        table, at, end, total = self._table, 0, len(block), 0
+        table = self._table
+        at = 0
+        end = len(block)
+        total = 0
         while at < end:
             first = block[at]
             if 0x80 < first < 0xFF:  # an index in one byte, which most fields are

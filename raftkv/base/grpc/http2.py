@@ -128,13 +128,15 @@ class Http2Server:
 
     def _read_frames(self, buffer: bytes) -> bytes:
         """Handle all complete frames, and return the rest."""
-        at, size = 0, len(buffer)
+        at = 0
+        size = len(buffer)
         if not self._has_preface:
             if not PREFACE.startswith(buffer[: len(PREFACE)]):
                 raise Violation("the connection does not begin with the preface of HTTP/2")
             if size < len(PREFACE):
                 return buffer
-            at, self._has_preface = len(PREFACE), True
+            at = len(PREFACE)
+            self._has_preface = True
         while at + HEAD.size <= size:
             word, flags, stream = HEAD.unpack_from(buffer, at)
             kind, length = word & 255, word >> 8

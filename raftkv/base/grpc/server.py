@@ -303,7 +303,8 @@ class GrpcConnection:
 
     def _begin(self, call: Call, message: bytes) -> None:
         """Begin to answer a unary call. Raises GrpcError."""
-        request, method = call.decode(message), call.method
+        request = call.decode(message)
+        method = call.method
         self._http2.acknowledge(0, call.held_back)
         call.held_back = 0
         if method.expects is not None and (size := method.expects(request)):
@@ -388,18 +389,18 @@ class GrpcConnection:
 
     async def send(self, call: Call, framed: bytes) -> None:
         """Send a message with its prefix, within the client's flow control window."""
-        data, http2 = memoryview(framed), self._http2
+        data = memoryview(framed)
         while data:
             if call.id not in self._calls:
                 await trio.sleep_forever()  # The call's scope is cancelled.
-            room = http2.room(call.id)
+            room = self._http2.room(call.id)
             if room <= 0 or self._is_crowded():
                 await self._room.park()
                 continue
             if not call.answered:
                 call.answered = True
-                http2.send_headers(call.id, ANSWER)
-            http2.send_data(call.id, bytes(data[:room]))
+                self._http2.send_headers(call.id, ANSWER)
+            self._http2.send_data(call.id, bytes(data[:room]))
             self._mark()
             data = data[room:]
 

@@ -37,7 +37,8 @@ class Method(NamedTuple):
 @functools.lru_cache(1_024)
 def timeout_of(value: bytes) -> float:
     """Seconds of a `grpc-timeout` header. Raises GrpcError."""
-    digits, unit = value[:-1], TIMEOUT_UNITS.get(value[-1:])
+    digits = value[:-1]
+    unit = TIMEOUT_UNITS.get(value[-1:])
     if unit is None or not digits.isdigit() or len(digits) > 8:
         raise GrpcError(Status.INTERNAL, f"malformed grpc-timeout: {value!r:.40}")
     return int(digits) * unit

@@ -246,7 +246,8 @@ class Connection:
     # Called by the parser.
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        key, text = name.decode("latin-1").lower(), value.decode("latin-1")
+        key = name.decode("latin-1").lower()
+        text = value.decode("latin-1")
         before = self._headers.get(key, text)
         self._headers[key] = text if before == text or key in SINGLE_VALUED else f"{before}, {text}"
 

@@ -144,7 +144,8 @@ class _Parser(Parser[tuple[Request, bool]]):
     def _request(self, method: str, body: bytes) -> tuple[Request, bool]:
         parts = urlsplit(self._url.decode("latin-1"))
         values = tuple(parse_qsl(parts.query, keep_blank_values=True))
-        path, query = unquote(parts.path), dict(values)
+        path = unquote(parts.path)
+        query = dict(values)
         version = self._parser.get_http_version()
         request = Request(method, path, query, self._identity, self._headers, values, body, version)
         return request, self.keep_alive
@@ -316,7 +317,8 @@ async def serve(
                 secured = TlsStream(stream, current(tls))
                 with trio.fail_after(HANDSHAKE_SECONDS):
                     await secured.do_handshake()
-                identity, stream = identity_of(secured), secured
+                identity = identity_of(secured)
+                stream = secured
             with guard():
                 await _Connection(stream, handler, identity, limits).serve()
         except* (trio.TooSlowError, *STREAM_ERRORS) as group:

@@ -81,7 +81,8 @@ async def open_on_hosts(
             for name, member in zip(peers, members, strict=True):
                 nursery.start_soon(_start, member, name, peers, options, pems)
         tls = TlsFiles(*(stack.enter_context(_in_memory(pems[n])) for n in ("ca", "cert", "key")))
-        endpoints, sessions = [str(m.client) for m in members], [m.session for m in members]
+        endpoints = [str(m.client) for m in members]
+        sessions = [m.session for m in members]
         await _wait_joined(members, tls)
         running = RemoteMembers("raftkv", endpoints, [], [], Path(), tls=tls, sessions=sessions)
         await running.restore_leader()

@@ -86,7 +86,8 @@ class Session:
         self.round_trip = math.inf
         """The seconds that the fastest request has taken."""
         self._process, self._errors = process, errors
-        self._stream, self._lines = process.stdio, Lines(process.stdio)
+        self._stream = process.stdio
+        self._lines = Lines(process.stdio)
         self._turn = trio.Lock()
         self._problem = ""  # Requests that queued behind a failed one report the same cause.
 

@@ -183,7 +183,8 @@ class LoadConnection:
     def go_on(self) -> None:
         """Handle received data. Answered clients send their next request. Raises Refused."""
         assert self.socket is not None
-        answered, moment = self.socket.receive(), time.monotonic()
+        answered = self.socket.receive()
+        moment = time.monotonic()
         self.source.answered(answered, moment)
         load, sent_at = self._load, self._sent_at
         if load.counting_from <= moment < load.counting_to:
@@ -202,7 +203,8 @@ def generate(load: Load, started: Callable[[], None] = lambda: None) -> None:
     The time spent on connecting postpones `load.counting_from`, which is final when `started` is
     called. This is a simple loop over sockets, as an event loop would cost more than the requests.
     """
-    plan, warm_up = load.plan, load.counting_from - time.monotonic()
+    plan = load.plan
+    warm_up = load.counting_from - time.monotonic()
     with contextlib.ExitStack() as stack:
         try:
             connections, watchers = _connect_all(load, stack)
@@ -213,7 +215,8 @@ def generate(load: Load, started: Callable[[], None] = lambda: None) -> None:
             started()
             return
         warm_up = max(warm_up, WARM_UP_REQUESTS * load.unloaded_seconds)
-        began, busy_before = time.monotonic(), _busy_seconds()
+        began = time.monotonic()
+        busy_before = _busy_seconds()
         load.counting_from = began + warm_up
         started()
         try:

@@ -106,7 +106,8 @@ class Connection:
         buffer = self._buffer + data if self._buffer else data
         answers: list[tuple[int, bytes, int]] = []
         back: list[bytes] = []
-        position, end = 0, len(buffer)
+        position = 0
+        end = len(buffer)
         while position + FRAME_HEADER_BYTES <= end:
             high, low, kind, flags, stream = FRAME.unpack_from(buffer, position)
             start = position + FRAME_HEADER_BYTES

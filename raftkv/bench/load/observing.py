@@ -48,7 +48,8 @@ async def observe(
     running: Running, leader: Channel, operation: Callable[[], Awaitable[None]]
 ) -> Observed:
     """Carry out an operation under a steady load. A request that fails is timed until it works."""
-    seen, over = Observed(), trio.Event()
+    seen = Observed()
+    over = trio.Event()
 
     async def timed(request: Callable[[], Awaitable[Any]]) -> tuple[Any, float]:
         began = time.monotonic()

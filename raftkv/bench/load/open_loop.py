@@ -60,7 +60,8 @@ class Schedule:
                 selector.register(lane.socket, selectors.EVENT_READ, lane)
             for watcher in watchers:
                 selector.register(watcher, selectors.EVENT_READ, _Lane(watcher, lanes[0].source))
-            first, number = time.monotonic(), 0
+            first = time.monotonic()
+            number = 0
             while (now := time.monotonic()) < self._end + DRAIN_SECONDS:
                 while (due := first + number / self._rate) <= now and due < self._end:
                     lanes[number % len(lanes)].waiting.append(due)
@@ -78,7 +79,8 @@ class Schedule:
             raise Refused("no request was answered")
 
     def _receive(self, lane: _Lane) -> None:
-        answered, now = lane.socket.receive(), time.monotonic()
+        answered = lane.socket.receive()
+        now = time.monotonic()
         lane.free += answered
         dues = [lane.in_flight.pop(client) for client in answered]
         self.latencies += [now - due for due in dues if due >= self._begin]

@@ -43,7 +43,8 @@ STYLE: Final = """
 
 def render(results: dict[str, Any]) -> str:
     """Build the page: the advice, the decision table, bar charts, and the conditions."""
-    stores, machine = decision.by_store(results["results"]), results["machine"]
+    stores = decision.by_store(results["results"])
+    machine = results["machine"]
     rows = [row for each in stores.values() for row in each]
     first, *more = results["advice"] or ["Measure several --sizes to compare them."]
     more += ["The run ended early."] if results.get("incomplete") else []

@@ -221,7 +221,9 @@ def _lines(area: _Area, panel: Panel) -> Iterator[str]:
         yield f'<path class="line" d="M{path}"/>'
         for place, rounds in enumerate(series.rounds):
             if len(rounds) > 1 and min(rounds):
-                x, top, bottom = area.x(place), area.y(max(rounds)), area.y(min(rounds))
+                x = area.x(place)
+                top = area.y(max(rounds))
+                bottom = area.y(min(rounds))
                 bar = f"M{x - 4:.1f} {top:.1f}h8m-4 0V{bottom:.1f}m-4 0h8"
                 yield f'<path class="range" d="{bar}"/>'
         for x, y, value in points:

@@ -53,7 +53,8 @@ class Cost(NamedTuple):
         if min(len(ours), len(theirs)) < 2:
             return {**found, "ratio": round(ratio, 3)}
         change = fmean(trimmed(ours, self.trim)) - fmean(trimmed(theirs, self.trim))
-        error, shown = margin(ours, theirs, trim=self.trim), math.log(ratio)
+        error = margin(ours, theirs, trim=self.trim)
+        shown = math.log(ratio)
         low, high = min(change - error, shown), max(change + error, shown)
         is_clear = abs(change) > CAUTION * error and change * shown > 0
         return {
@@ -145,7 +146,8 @@ def conclusion(items: Sequence[Row]) -> str:
 
 
 def _heading(item: Row, series: str) -> str:
-    light, heavy = item["p50_ms"], item.get("per_second")
+    light = item["p50_ms"]
+    heavy = item.get("per_second")
     if light["rate"] or heavy is None:
         loads = f"Median latency at {light['rate']:,}/s, and throughput if saturated"
     else:

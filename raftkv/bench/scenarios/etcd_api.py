@@ -90,7 +90,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    is_sustained, seconds = getattr(arguments, "sustained", False), arguments.seconds
+    is_sustained = getattr(arguments, "sustained", False)
+    seconds = arguments.seconds
     if is_sustained and seconds is LOAD_SECONDS:  # A parsed 4 is another object than the default.
         seconds = sustained.SECONDS
     if not (0 < seconds < 3600 and arguments.rounds > 0):
@@ -173,7 +174,8 @@ async def _one_round(running: Running, seconds: float, progress: Progress) -> di
 
 
 def _row(what: str, theirs: list[float], ours: list[float]) -> dict[str, Any]:
-    ratio, target = median(ours) / median(theirs), TARGETS.get(what, Target())
+    ratio = median(ours) / median(theirs)
+    target = TARGETS.get(what, Target())
     bound = f">= {target.least}" if target.least else f"<= {target.most}"
     return {
         "what": what,
@@ -193,7 +195,8 @@ def show(results: dict[str, Any]) -> str:
         for row in results["results"]
     ]
     head = f"# {MEMBERS} members, etcd {results['machine']['etcd']}\n"
-    columns, loads = COLUMNS, results.get("loads", {})
+    columns = COLUMNS
+    loads = results.get("loads", {})
     notes = caveats.measured(results, loads)
     if "sustained_seconds" in results:
         columns = {k: field for k, field in COLUMNS.items() if field not in ("target", "met")}

@@ -191,7 +191,8 @@ class Measurement:
                         cells.append(await self._cell(setup))
 
     def _undecided(self) -> list[tuple[Setup, list[Cell]]]:
-        rows, measured = self.results()["results"], [each for each in self._cells if each[1]]
+        rows = self.results()["results"]
+        measured = [each for each in self._cells if each[1]]
         wanted = undecided(rows)
         return [each for each, row in zip(measured, rows, strict=True) if row in wanted]
 

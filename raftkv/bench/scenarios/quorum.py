@@ -360,7 +360,8 @@ def _grid(given: argparse.Namespace) -> Grid:
     vars(load).update(
         (name, value) for name in PLAIN if (value := getattr(given, name)) is not None
     )
-    reads, value_sizes = numbers(load.reads.replace("%", ""), 0), numbers(str(load.value_bytes))
+    reads = numbers(load.reads.replace("%", ""), 0)
+    value_sizes = numbers(str(load.value_bytes))
     if max(reads) > 100 or max(value_sizes) > VALUE_BYTES_MAX or not 0 <= load.watchers <= 500:
         raise ValueError("at most 100 for --reads, 1048576 for --value-bytes, 500 for --watchers")
     speaks_grpc = given.compare or (given.endpoints and given.protocol != "raftkv")

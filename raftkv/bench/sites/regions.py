@@ -122,7 +122,8 @@ def region_of(site: str) -> str:
 @functools.cache
 def round_trip(a: str, b: str) -> RoundTrip | None:
     """The round trip between two different sites; None unless both are regions or their zones."""
-    first, second = region_of(a), region_of(b)
+    first = region_of(a)
+    second = region_of(b)
     if not (first and second):
         return None
     if first == second:

@@ -92,7 +92,8 @@ class Failovers:
         return Audit(lost, len(twice))
 
     async def _fail_over(self, fault: Fault) -> float:
-        failed, recovered = trio.Event(), trio.Event()
+        failed = trio.Event()
+        recovered = trio.Event()
 
         async def keep_writing() -> None:
             while not failed.is_set():

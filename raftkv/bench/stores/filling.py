@@ -22,14 +22,16 @@ IN_FLIGHT = 256
 
 async def fill(running: Running, keys: int, value_bytes: int, in_flight: int = IN_FLIGHT) -> None:
     """Put the keys `key_of(0)` to `key_of(keys - 1)` with random values. Raises BenchFailed."""
-    content, prefix = values(value_bytes, seed=keys), running.prefix.encode()
+    content = values(value_bytes, seed=keys)
+    prefix = running.prefix.encode()
     puts = (("put", prefix + key_of(n), content[n % len(content)]) for n in range(keys))
     await exchange(running, puts, in_flight)
 
 
 async def exchange(running: Running, requests: Iterable[Request], in_flight: int = 1) -> None:
     """Send requests to the leader, and wait for all responses. Raises BenchFailed."""
-    address, tls = running.addresses[await leader_of(running)], running.contexts()
+    address = running.addresses[await leader_of(running)]
+    tls = running.contexts()
     try:
         plain = await OsHost().net.open_stream(address)
         async with secured(plain, tls and tls.client, address.host) as stream:
@@ -50,7 +52,10 @@ async def exchange(running: Running, requests: Iterable[Request], in_flight: int
 async def _exchange(
     stream: trio.abc.Stream, dialect: Dialect, requests: Iterable[Request], in_flight: int
 ) -> None:
-    rest, free, back, waiting = iter(requests), list(range(in_flight)), dialect.begin(), 0
+    rest = iter(requests)
+    free = list(range(in_flight))
+    back = dialect.begin()
+    waiting = 0
     while True:
         asking = list(zip(free, rest, strict=False))
         waiting += len(asking)

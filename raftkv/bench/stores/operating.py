@@ -69,7 +69,8 @@ class Operator:
             raise BenchFailed(f"the new member of {self._running.store} has become the leader")
 
     async def fill(self, keys: int, value_bytes: int) -> None:
-        content, starts = values(value_bytes, seed=keys), iter(range(0, keys, TXN_PUTS))
+        content = values(value_bytes, seed=keys)
+        starts = iter(range(0, keys, TXN_PUTS))
 
         async def fill_some() -> None:
             for start in starts:

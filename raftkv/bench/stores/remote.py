@@ -94,7 +94,8 @@ async def _log_in(running: Running, user: str, password: str) -> str:
     except (KvError, trio.TooSlowError) as error:
         if str(error) == AuthNotEnabled.text:
             return ""
-        where, why = ", ".join(running.endpoints), str(error) or "no leader answers"
+        where = ", ".join(running.endpoints)
+        why = str(error) or "no leader answers"
         raise BenchFailed(f"{user} cannot log in at {where}: {why}") from None
 
 
@@ -105,7 +106,8 @@ async def _log_in_to_etcd(running: Running, user: str, password: str) -> str:
     from raftkv.base.grpc.protocol import GrpcError, Method
 
     method = Method("/etcdserverpb.Auth/Authenticate", MESSAGES["AuthenticateResponse"])
-    request, tls = MESSAGES["AuthenticateRequest"](name=user, password=password), running.contexts()
+    request = MESSAGES["AuthenticateRequest"](name=user, password=password)
+    tls = running.contexts()
     async with open_channel(tcp(TcpNet(), running.addresses[0], tls and tls.client)) as channel:
         try:
             return str((await channel.unary(method, request)).token)

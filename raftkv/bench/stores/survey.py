@@ -49,7 +49,8 @@ async def survey(running: Running) -> dict[int, Answer]:
 
 async def settled_leader(running: Running, client: Client) -> int:
     """Wait until all members are connected and up to date, and one leads. Returns its number."""
-    members, revision = range(len(running.endpoints)), 0
+    members = range(len(running.endpoints))
+    revision = 0
     while True:
         statuses = [await retry(running, client.status, member) for member in members]
         revision = revision or max(each.revision for each in statuses)

@@ -91,7 +91,8 @@ def validate_schema_of_definition(
 def _identity(error: FieldError) -> str:
     """Identify an error by its place and expression, whatever the position of its rule."""
     place = re.sub(r"(?<=validations)\[\d+\]", "", error.field)
-    value, key = error.bad_value, "Rule" if place.endswith(".rule") else "MessageExpression"
+    value = error.bad_value
+    key = "Rule" if place.endswith(".rule") else "MessageExpression"
     return f"{place} {error.type} {value.get(key, value) if isinstance(value, dict) else value}"
 
 
@@ -161,7 +162,8 @@ def _contents(schema: Obj, path: str, place: _Place) -> Errors:
     if schema.get("uniqueItems"):
         detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic"
         errors.append(forbidden_field(f"{path}.uniqueItems", detail))
-    extra, properties = schema.get("additionalProperties"), schema.get("properties") or {}
+    extra = schema.get("additionalProperties")
+    properties = schema.get("properties") or {}
     if extra is not None and properties and extra is not True:
         detail = "additionalProperties and properties are mutual exclusive"
         errors.append(forbidden_field(f"{path}.additionalProperties", detail))
@@ -257,7 +259,8 @@ def _set_items(items: Obj, path: str, errors: Errors) -> None:
 
 
 def _map_keys(schema: Obj, keys: list[str], path: str, errors: Errors) -> None:
-    items, at = schema.get("items"), f"{path}.x-kubernetes-list-map-keys"
+    items = schema.get("items")
+    at = f"{path}.x-kubernetes-list-map-keys"
     if not keys:
         errors.append(required(at, "must not be empty if x-kubernetes-list-type is map"))
     if items is None:
@@ -287,7 +290,8 @@ def _items_there(items: Obj, keys: list[str], list_type: str, path: str, errors:
         errors.append(forbidden_field(f"{path}.nullable", detail))
     properties = items.get("properties") or {}
     for key in keys if list_type == "map" else ():
-        inner, at = properties.get(key), f"{path}.properties[{key}]"
+        inner = properties.get(key)
+        at = f"{path}.properties[{key}]"
         if inner is None:
             continue
         known = "this property is in x-kubernetes-list-map-keys, so it"
@@ -310,7 +314,8 @@ def _rules(schema: Obj, path: str, errors: Errors) -> None:
     """Validate the fields of the rules, except for CEL expressions."""
     for i, rule in enumerate(schema.get("x-kubernetes-validations") or ()):
         at = f"{path}.x-kubernetes-validations[{i}]"
-        text, message = rule.get("rule") or "", rule.get("message") or ""
+        text = rule.get("rule") or ""
+        message = rule.get("message") or ""
         if not text.strip():
             errors.append(required(f"{at}.rule", "rule is not specified"))
         elif message and not message.strip():

@@ -47,7 +47,8 @@ _PARTS = {
 
 def validate_new_definition(o: Obj) -> list[FieldError]:
     errors: Errors = []
-    spec, name = o.get("spec") or {}, o["metadata"].get("name", "")
+    spec = o.get("spec") or {}
+    name = o["metadata"].get("name", "")
     if name != f"{(spec.get('names') or {}).get('plural', '')}.{spec.get('group', '')}":
         detail = 'must be spec.names.plural+"."+spec.group'
         errors.append(invalid_value("metadata.name", name, detail))
@@ -64,7 +65,8 @@ def validate_definition_update(new: Obj, old: Obj) -> list[FieldError]:
     Unchanged schemas are not validated again, since rules may have become stricter.
     """
     errors: Errors = []
-    now, was = new.get("spec") or {}, old.get("spec") or {}
+    now = new.get("spec") or {}
+    was = old.get("spec") or {}
     established = condition_is(old, "Established")
     # existing definitions without served versions or with an invalid CA may stay so
     hook = (was.get("conversion") or {}).get("webhook") or {}
@@ -90,7 +92,9 @@ def validate_definition_update(new: Obj, old: Obj) -> list[FieldError]:
 
 
 def _spec(spec: Obj, old: Obj | None, errors: Errors, *, trust: bool = False) -> None:
-    group, scope, given = spec.get("group", ""), spec.get("scope", ""), spec.get("names") or {}
+    group = spec.get("group", "")
+    scope = spec.get("scope", "")
+    given = spec.get("names") or {}
     problems = names.check_dns_subdomain(group) if group else []
     if not group:
         errors.append(required("spec.group"))
@@ -136,7 +140,8 @@ def _versions(spec: Obj, old: Obj | None, errors: Errors) -> None:
         errors.append(invalid_value("spec.preserveUnknownFields", True, detail))
     common = _common(versions)
     for i, version in enumerate(versions):
-        at, name = f"spec.versions[{i}]", version.get("name", "")
+        at = f"spec.versions[{i}]"
+        name = version.get("name", "")
         problems = names.check_dns_1035_label(name)
         if problems:
             errors.append(invalid_value(f"{at}.name", name, ",".join(problems)))
@@ -176,7 +181,8 @@ def _deprecation(warning: str | None, *, deprecated: bool) -> list[str]:
 def _parts(version: Obj, paths: dict[str, str], sharers: list[Obj], old: Any) -> Errors:
     """Return the errors of the parts in `paths`, which all versions in `sharers` have in common."""
     errors: Errors = []
-    schema, sub = _schema(version), version.get("subresources") or {}
+    schema = _schema(version)
+    sub = version.get("subresources") or {}
     settled = [_schema(each) for each in (old or {}).get("versions") or ()]
     if "schema" in paths and schema is not None and schema not in settled:
         status = any("status" in (v.get("subresources") or {}) for v in sharers)
@@ -200,12 +206,14 @@ def _simple_path(where: str, at: str, errors: Errors) -> bool:
 
 def _scale(scale: Obj, path: str, errors: Errors) -> None:
     for field, part in (("specReplicasPath", "spec"), ("statusReplicasPath", "status")):
-        at, where = f"{path}.{field}", scale.get(field) or ""
+        at = f"{path}.{field}"
+        where = scale.get(field) or ""
         if not where:
             errors.append(required(at))
         elif _simple_path(where, at, errors) and not where.startswith(f".{part}."):
             errors.append(invalid_value(at, where, f"should be a json path under .{part}"))
-    at, where = f"{path}.labelSelectorPath", scale.get("labelSelectorPath") or ""
+    at = f"{path}.labelSelectorPath"
+    where = scale.get("labelSelectorPath") or ""
     if where and _simple_path(where, at, errors) and not where.startswith((".spec.", ".status.")):
         detail = "should be a json path under either .spec or .status"
         errors.append(invalid_value(at, where, detail))
@@ -214,7 +222,8 @@ def _scale(scale: Obj, path: str, errors: Errors) -> None:
 def _printer_column(column: Obj, path: str, errors: Errors) -> None:
     if not column.get("name"):
         errors.append(required(f"{path}.name"))
-    type_, form = column.get("type", ""), column.get("format") or ""
+    type_ = column.get("type", "")
+    form = column.get("format") or ""
     detail = f"must be one of {','.join(_COLUMN_TYPES)}"
     if not type_:
         errors.append(required(f"{path}.type", detail))
@@ -241,7 +250,8 @@ def _selectable(version: Obj, path: str, errors: Errors) -> None:
     """Check that selectable fields are scalars outside of metadata."""
     seen: set[str] = set()
     for i, each in enumerate(version.get("selectableFields") or ()):
-        at, where = f"{path}[{i}].jsonPath", each.get("jsonPath", "")
+        at = f"{path}[{i}].jsonPath"
+        where = each.get("jsonPath", "")
         if not where:
             errors.append(required(at))
             continue
@@ -278,7 +288,8 @@ def _go_versions(versions: list[Obj]) -> list[Obj]:
 
 def _definition_names(given: Obj, path: str, errors: Errors) -> None:
     for field in ("plural", "singular", "kind", "listKind"):
-        value, mixed = given.get(field) or "", field in ("kind", "listKind")
+        value = given.get(field) or ""
+        mixed = field in ("kind", "listKind")
         problems = names.check_dns_1035_label(value.lower() if mixed else value) if value else []
         if problems:
             text = "may have mixed case, but should otherwise match: " if mixed else ""
@@ -307,7 +318,8 @@ def _conversion(conversion: Obj, errors: Errors, *, trust: bool) -> None:
     at = "spec.conversion.strategy"
     required_one_of(strategy, ("None", "Webhook"), at, errors)
     webhook = conversion.get("webhook") or {}
-    config, reviews = webhook.get("clientConfig"), webhook.get("conversionReviewVersions") or []
+    config = webhook.get("clientConfig")
+    reviews = webhook.get("conversionReviewVersions") or []
     if strategy == "Webhook":
         if config is None:
             detail = "required when strategy is set to Webhook"

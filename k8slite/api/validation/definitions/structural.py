@@ -62,7 +62,8 @@ def validate_structure(schema: Obj, path: str) -> list[FieldError]:
 
 
 def _invariants(schema: Obj, level: str, path: str, errors: Errors) -> None:
-    type_, items = schema.get("type") or "", schema.get("items")
+    type_ = schema.get("type") or ""
+    items = schema.get("items")
     if type_ == "array" and items is None:
         errors.append(required(f"{path}.items", "must be specified"))
     if items is not None:
@@ -90,7 +91,8 @@ def _extensions(schema: Obj, path: str, errors: Errors) -> None:
 
 
 def _type(schema: Obj, level: str, path: str, errors: Errors) -> None:
-    type_, at = schema.get("type") or "", f"{path}.type"
+    type_ = schema.get("type") or ""
+    at = f"{path}.type"
     if schema.get(_EMBEDDED) and type_ != "object":
         detail = "must be object if x-kubernetes-embedded-resource is true"
         errors.append(invalid_value(at, type_, detail) if type_ else required(at, detail))
@@ -108,12 +110,14 @@ def _resource(schema: Obj, level: str, path: str, errors: Errors) -> None:
 
     At the root and in embedded resources, few restrictions on these fields are allowed.
     """
-    properties, whole = schema.get("properties") or {}, level == ROOT or schema.get(_EMBEDDED)
+    properties = schema.get("properties") or {}
+    whole = level == ROOT or schema.get(_EMBEDDED)
     for name in ("kind", "apiVersion"):
         type_ = (properties.get(name) or {}).get("type") or ""
         if whole and name in properties and type_ != "string":
             errors.append(invalid_value(f"{path}.properties[{name}].type", type_, "must be string"))
-    metadata, at = properties.get("metadata"), f"{path}.properties[metadata]"
+    metadata = properties.get("metadata")
+    at = f"{path}.properties[metadata]"
     if metadata is not None:
         if whole and metadata.get("type") != "object":
             errors.append(invalid_value(f"{at}.type", metadata.get("type") or "", "must be object"))

@@ -27,7 +27,8 @@ def validate_cron_job(o: Obj) -> list[FieldError]:
 
 def _cron_job_spec(spec: Obj, was: Obj | None, errors: Errors) -> None:
     """Validate a CronJob spec. Invalid values may stay if the old spec, `was`, had them."""
-    schedule, zone = spec.get("schedule", ""), spec.get("timeZone")
+    schedule = spec.get("schedule", "")
+    zone = spec.get("timeZone")
     if not schedule:
         errors.append(required("spec.schedule"))
     else:

@@ -49,14 +49,16 @@ def failure_policy(spec: Obj, path: str, errors: Errors) -> None:
         for each in pod.get(field) or ()
     }
     for i, rule in enumerate(rules):
-        at, action = f"{path}.rules[{i}]", rule.get("action", "")
+        at = f"{path}.rules[{i}]"
+        action = rule.get("action", "")
         if action == "FailIndex":
             if spec.get("backoffLimitPerIndex") is None:
                 detail = "requires the backoffLimitPerIndex to be set"
                 errors.append(invalid_value(f"{at}.action", action, detail))
         else:
             _chosen(action, _ACTIONS, f"{at}.action", errors)
-        codes, conditions = rule.get("onExitCodes"), rule.get("onPodConditions") or []
+        codes = rule.get("onExitCodes")
+        conditions = rule.get("onPodConditions") or []
         if codes is not None:
             _exit_codes(codes, f"{at}.onExitCodes", containers, errors)
         _pod_conditions(conditions, f"{at}.onPodConditions", errors)
@@ -71,9 +73,11 @@ def failure_policy(spec: Obj, path: str, errors: Errors) -> None:
 
 
 def _exit_codes(codes: Obj, path: str, containers: set[str], errors: Errors) -> None:
-    operator, values = codes.get("operator", ""), codes.get("values") or []
+    operator = codes.get("operator", "")
+    values = codes.get("values") or []
     _chosen(operator, _OPERATORS, f"{path}.operator", errors)
-    container, at = codes.get("containerName"), f"{path}.values"
+    container = codes.get("containerName")
+    at = f"{path}.values"
     if container is not None and container not in containers:
         detail = "must be one of the container or initContainer names in the pod template"
         errors.append(invalid_value(f"{path}.containerName", container, detail))
@@ -109,7 +113,8 @@ def success_policy(spec: Obj, path: str, errors: Errors) -> None:
         detail = "requires indexed completion mode"
         errors.append(invalid_value(path, internal("SuccessPolicy", policy), detail))
         return
-    rules, at = policy.get("rules") or [], f"{path}.rules"
+    rules = policy.get("rules") or []
+    at = f"{path}.rules"
     if not rules:
         detail = "at least one rules must be specified when the successPolicy is specified"
         errors.append(required(at, detail))
@@ -120,7 +125,9 @@ def success_policy(spec: Obj, path: str, errors: Errors) -> None:
 
 
 def _success_rule(rule: Obj, completions: int, path: str, errors: Errors) -> None:
-    indexes, count, total = rule.get("succeededIndexes"), rule.get("succeededCount"), 0
+    indexes = rule.get("succeededIndexes")
+    count = rule.get("succeededCount")
+    total = 0
     if indexes is None and count is None:
         detail = "at least one of succeededCount or succeededIndexes must be specified"
         errors.append(required(path, detail))

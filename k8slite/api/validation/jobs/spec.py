@@ -35,7 +35,8 @@ MANAGED_BY_BYTES_MAX = 63
 
 def validate_job(o: Obj) -> list[FieldError]:
     errors: Errors = []
-    spec, metadata = o.get("spec") or {}, o["metadata"]
+    spec = o.get("spec") or {}
+    metadata = o["metadata"]
     _generated_selector(metadata, spec, errors, prefixed=True)
     _whole_spec(spec, errors)
     _names_its_pods(o, errors)
@@ -44,7 +45,8 @@ def validate_job(o: Obj) -> list[FieldError]:
 
 def _names_its_pods(job: Obj, errors: Errors) -> None:
     """Check that the pod with an Indexed Job's highest index would have a valid hostname."""
-    spec, name = job.get("spec") or {}, job["metadata"].get("name", "")
+    spec = job.get("spec") or {}
+    name = job["metadata"].get("name", "")
     count = spec.get("completions")
     if spec.get("completionMode") == "Indexed" and count:
         last = f"{name}-{count - 1}"
@@ -58,7 +60,8 @@ def _generated_selector(metadata: Obj, spec: Obj, errors: Errors, *, prefixed: b
     selector = spec.get("selector")
     if spec.get("manualSelector") or selector is None:
         return
-    uid, name = metadata.get("uid", ""), metadata.get("name", "")
+    uid = metadata.get("uid", "")
+    name = metadata.get("name", "")
     if not uid:
         errors.append(required("metadata.uid"))
     expected = {"controller-uid": uid, "job-name": name}
@@ -132,7 +135,8 @@ def job_spec(spec: Obj, path: str, errors: Errors) -> None:
 
 
 def _indexed(spec: Obj, path: str, errors: Errors) -> None:
-    count, parallel = spec.get("completions"), spec.get("parallelism") or 0
+    count = spec.get("completions")
+    parallel = spec.get("parallelism") or 0
     failed = spec.get("maxFailedIndexes")
 
     def at_most(field: str, value: int, most: int, when: str) -> None:
@@ -181,11 +185,13 @@ def _job_restart_policy(spec: Obj, template: Obj, path: str, errors: Errors) -> 
 
 def validate_job_update(new: Obj, old: Obj) -> list[FieldError]:
     errors: Errors = []
-    spec, was = new.get("spec") or {}, old.get("spec") or {}
+    spec = new.get("spec") or {}
+    was = old.get("spec") or {}
     _whole_spec(spec, errors)
     _completions_update(spec, was, errors)
     immutable(new, old, "selector", errors)
-    template, before = spec.get("template") or {}, was.get("template") or {}
+    template = spec.get("template") or {}
+    before = was.get("template") or {}
     if _has_no_pods(old):
         pod = template.get("spec") or {}
         if pod != _placed_as(pod, before.get("spec") or {}):
@@ -207,7 +213,8 @@ def validate_job_update(new: Obj, old: Obj) -> list[FieldError]:
 
 def _completions_update(spec: Obj, was: Obj, errors: Errors) -> None:
     """Allow `completions` to change only in an Indexed Job, together with `parallelism`."""
-    count, at = spec.get("completions"), "spec.completions"
+    count = spec.get("completions")
+    at = "spec.completions"
     if count == was.get("completions"):
         return
     if spec.get("completionMode") != "Indexed":
@@ -241,7 +248,8 @@ def _placed_as(pod: Obj, before: Obj) -> Obj:
     if not affinity and "affinity" not in pod:
         del moved["affinity"]
     for field in ("containers", "initContainers"):
-        mine, theirs = moved.get(field) or [], pod.get(field) or []
+        mine = moved.get(field) or []
+        theirs = pod.get(field) or []
         if len(mine) != len(theirs):
             continue
         for each, other in zip(mine, theirs, strict=True):

@@ -27,7 +27,8 @@ def _finished(job: Obj) -> bool:
 
 def validate_job_status(new: Obj, old: Obj) -> list[FieldError]:
     errors: Errors = []
-    now, was = new.get("status") or {}, old.get("status") or {}
+    now = new.get("status") or {}
+    was = old.get("status") or {}
     for field in ("active", "succeeded", "failed", "ready", "terminating"):
         not_negative(now.get(field), f"status.{field}", errors)
     _uncounted(now.get("uncountedTerminatedPods") or {}, errors)
@@ -68,12 +69,14 @@ def _uncounted(pods: Obj, errors: Errors) -> None:
 def _ends(new: Obj, changed: set[str], turned: set[str], errors: Errors) -> None:
     """Check conditions that exclude or require each other, and the completion time."""
     status = new.get("status") or {}
-    complete, failed = condition_is(new, "Complete"), condition_is(new, "Failed")
+    complete = condition_is(new, "Complete")
+    failed = condition_is(new, "Failed")
     if turned & {"Complete", "Failed"} and complete and failed:
         _refuse("cannot set Complete=True and Failed=true conditions", errors)
     if turned & {"Complete", "FailureTarget"} and complete and condition_is(new, "FailureTarget"):
         _refuse("cannot set Complete=True and FailureTarget=true conditions", errors)
-    ended, at = status.get("completionTime"), "status.completionTime"
+    ended = status.get("completionTime")
+    at = "status.completionTime"
     if "Complete" in turned or "completionTime" in changed:
         if ended and not complete:
             detail = "cannot set completionTime when there is no Complete=True condition"
@@ -97,7 +100,8 @@ def _ends(new: Obj, changed: set[str], turned: set[str], errors: Errors) -> None
 
 def _finished_job(new: Obj, old: Obj, changed: set[str], errors: Errors) -> None:
     """Check that a finished Job has a start time and no active pods."""
-    status, spec = new.get("status") or {}, new.get("spec") or {}
+    status = new.get("status") or {}
+    spec = new.get("spec") or {}
     if not _finished(new):
         return
     ends = not _finished(old)
@@ -121,9 +125,11 @@ def _finished_job(new: Obj, old: Obj, changed: set[str], errors: Errors) -> None
 
 
 def _indexes(new: Obj, changed: set[str], errors: Errors) -> None:
-    status, spec = new.get("status") or {}, new.get("spec") or {}
+    status = new.get("status") or {}
+    spec = new.get("spec") or {}
     completions = spec.get("completions")
-    done, failed = status.get("completedIndexes", ""), status.get("failedIndexes")
+    done = status.get("completedIndexes", "")
+    failed = status.get("failedIndexes")
     limited = spec.get("backoffLimitPerIndex") is not None
     at_done, at_failed = "status.completedIndexes", "status.failedIndexes"
     for field, text, judged in (
@@ -178,7 +184,9 @@ def _success(new: Obj, errors: Errors) -> None:
 
 def _transition(new: Obj, old: Obj, changed: set[str], errors: Errors) -> None:
     """Check that no terminal condition is removed and no counter decreases."""
-    now, was, spec = new.get("status") or {}, old.get("status") or {}, new.get("spec") or {}
+    now = new.get("status") or {}
+    was = old.get("status") or {}
+    spec = new.get("spec") or {}
     for type_ in ("Failed", "Complete", "FailureTarget"):
         if condition_is(old, type_) and not condition_is(new, type_):
             _refuse(f"cannot disable the terminal {type_}=True condition", errors)

@@ -150,7 +150,8 @@ def _common(container: Obj, facts: PodFacts, path: str, errors: Errors) -> None:
 
 
 def _restart_policy(container: Obj, path: str, errors: Errors, init: bool = False) -> None:
-    policy, rules = container.get("restartPolicy"), container.get("restartPolicyRules")
+    policy = container.get("restartPolicy")
+    rules = container.get("restartPolicyRules")
     if policy is not None:
         one_of(policy, ("Always", "Never", "OnFailure"), f"{path}.restartPolicy", errors)
     if not rules:
@@ -211,7 +212,8 @@ def _mounts(container: Obj, facts: PodFacts, path: str, errors: Errors) -> None:
     devices = {d.get("name"): d.get("devicePath") for d in container.get("volumeDevices") or ()}
     for i, mount in enumerate(container["volumeMounts"]):
         at = f"{path}[{i}]"
-        name, where = mount.get("name", ""), mount.get("mountPath", "")
+        name = mount.get("name", "")
+        where = mount.get("mountPath", "")
         if not name:
             errors.append(required(f"{at}.name"))
         if name not in facts.volumes:
@@ -267,7 +269,8 @@ def _devices(container: Obj, facts: PodFacts, path: str, errors: Errors) -> None
     mounted = {m.get("name"): m.get("mountPath") for m in container.get("volumeMounts") or ()}
     for i, device in enumerate(container["volumeDevices"]):
         at = f"{path}[{i}]"
-        name, where = device.get("name", ""), device.get("devicePath", "")
+        name = device.get("name", "")
+        where = device.get("devicePath", "")
         if not name:
             errors.append(required(f"{at}.name"))
         if name in seen_names:
@@ -304,7 +307,8 @@ def _devices(container: Obj, facts: PodFacts, path: str, errors: Errors) -> None
 def _resize_policy(policies: list[Obj], path: str, errors: Errors) -> None:
     seen: set[str] = set()
     for i, policy in enumerate(policies):
-        name, restart = policy.get("resourceName", ""), policy.get("restartPolicy", "")
+        name = policy.get("resourceName", "")
+        restart = policy.get("restartPolicy", "")
         unique(name, seen, f"{path}[{i}]", errors)
         required_one_of(name, ("cpu", "memory"), path, errors)
         required_one_of(restart, ("NotRequired", "RestartContainer"), path, errors)

@@ -70,7 +70,8 @@ def node_selector_term(term: Obj, path: str, errors: Errors, strict: bool = Fals
 
 
 def _expression(requirement: Obj, path: str, errors: Errors) -> None:
-    operator, values = requirement.get("operator", ""), requirement.get("values") or []
+    operator = requirement.get("operator", "")
+    values = requirement.get("values") or []
     at = f"{path}.values"
     if operator in ("In", "NotIn"):
         if not values:
@@ -91,7 +92,8 @@ def _expression(requirement: Obj, path: str, errors: Errors) -> None:
 
 
 def _field_expression(requirement: Obj, path: str, errors: Errors) -> None:
-    operator, values = requirement.get("operator", ""), requirement.get("values") or []
+    operator = requirement.get("operator", "")
+    values = requirement.get("values") or []
     if operator in ("In", "NotIn"):
         if len(values) != 1:
             detail = (
@@ -160,8 +162,10 @@ def _label_keys(term: Obj, path: str, errors: Errors) -> None:
 def tolerations(items: list[Obj], path: str, errors: Errors) -> None:
     for i, toleration in enumerate(items):
         at = f"{path}[{i}]"
-        key, operator = toleration.get("key", ""), toleration.get("operator", "")
-        value, effect = toleration.get("value", ""), toleration.get("effect", "")
+        key = toleration.get("key", "")
+        operator = toleration.get("operator", "")
+        value = toleration.get("value", "")
+        effect = toleration.get("effect", "")
         if key:
             check_all(names.check_qualified_name(key), f"{at}.key", key, errors)
         elif operator != "Exists":
@@ -221,7 +225,8 @@ def spread_constraints(items: list[Obj], path: str, errors: Errors) -> None:
         skew = constraint.get("maxSkew", 0)
         if skew <= 0:
             errors.append(invalid_value(f"{at}.maxSkew", skew, "must be greater than zero"))
-        key, when = constraint.get("topologyKey", ""), constraint.get("whenUnsatisfiable", "")
+        key = constraint.get("topologyKey", "")
+        when = constraint.get("whenUnsatisfiable", "")
         if not key:
             errors.append(required(f"{at}.topologyKey", "can not be empty"))
         one_of(when, ("DoNotSchedule", "ScheduleAnyway"), f"{at}.whenUnsatisfiable", errors)
@@ -254,6 +259,7 @@ def _spread_domains(constraint: Obj, path: str, errors: Errors) -> None:
 def gates(items: list[Obj], path: str, errors: Errors) -> None:
     seen: set[str] = set()
     for i, gate in enumerate(items):
-        at, name = f"{path}[{i}]", gate.get("name", "")
+        at = f"{path}[{i}]"
+        name = gate.get("name", "")
         check_all(names.check_qualified_name(name), at, name, errors)
         unique(name, seen, at, errors)

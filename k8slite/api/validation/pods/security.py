@@ -93,7 +93,8 @@ def app_armor(profile: Obj | None, path: str, errors: Errors) -> None:
 def _profile(profile: Obj | None, path: str, name: str, errors: Errors, relative: bool) -> None:
     if profile is None:
         return
-    type_, local = profile.get("type", ""), profile.get("localhostProfile")
+    type_ = profile.get("type", "")
+    local = profile.get("localhostProfile")
     if not type_:
         errors.append(required(f"{path}.type", f"type is required when {name} is set"))
         return

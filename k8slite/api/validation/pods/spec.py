@@ -132,7 +132,8 @@ def validate_template_meta(template: Obj, path: str, errors: Errors) -> None:
         validate_labels(metadata["labels"], f"{path}.labels", errors)
     if metadata.get("annotations"):
         validate_annotations(metadata["annotations"], f"{path}.annotations", errors)
-    notes, spec = metadata.get("annotations") or {}, template.get("spec") or {}
+    notes = metadata.get("annotations") or {}
+    spec = template.get("spec") or {}
     pod_annotations(notes, spec, f"{path}.annotations", errors)
 
 
@@ -204,7 +205,8 @@ def _validate_pod_spec(spec: Obj, path: str, errors: Errors) -> None:
 def _shares(spec: Obj, path: str, errors: Errors) -> None:
     """Check that container resources are consistent with the pod-level resources."""
     whole = spec["resources"] or {}
-    requests, limits = whole.get("requests") or {}, whole.get("limits") or {}
+    requests = whole.get("requests") or {}
+    limits = whole.get("limits") or {}
     for name, amount in sorted(container_total(spec, "requests").items()):
         if quantity.parse(amount) > quantity.parse(requests.get(name, "0")):
             detail = f"must be greater than or equal to aggregate container requests of {amount}"
@@ -333,7 +335,8 @@ _CLAIM_SOURCES = "must specify one of: `resourceClaimName`, `resourceClaimTempla
 def _resource_claims(claims: list[Obj], path: str, errors: Errors) -> set[str]:
     seen: set[str] = set()
     for i, claim in enumerate(claims):
-        at, name = f"{path}[{i}]", claim.get("name", "")
+        at = f"{path}[{i}]"
+        name = claim.get("name", "")
         if not name:
             errors.append(required(f"{at}.name"))
         elif name in seen:
@@ -341,7 +344,8 @@ def _resource_claims(claims: list[Obj], path: str, errors: Errors) -> set[str]:
         else:
             check_all(names.check_dns_label(name), f"{at}.name", name, errors)
             seen.add(name)
-        own, template = claim.get("resourceClaimName"), claim.get("resourceClaimTemplateName")
+        own = claim.get("resourceClaimName")
+        template = claim.get("resourceClaimTemplateName")
         shown = {"Name": name, "ResourceClaimName": own, "ResourceClaimTemplateName": template}
         if own is not None and template is not None:
             detail = (
@@ -370,7 +374,8 @@ def _dns_config(spec: Obj, path: str, errors: Errors) -> None:
             return
     if config is None:
         return
-    servers, searches = config.get("nameservers") or [], config.get("searches") or []
+    servers = config.get("nameservers") or []
+    searches = config.get("searches") or []
     if len(servers) > 3:
         detail = "must not have more than 3 nameservers"
         errors.append(invalid_value(f"{path}.nameservers", servers, detail))

@@ -28,7 +28,9 @@ _ENDED = "may not be transitioned to non-terminated state"
 def validate_pod_status(new: Obj, old: Obj) -> list[FieldError]:
     errors: Errors = []
     pod_annotation_updates(new, old, errors)
-    now, was, spec = new.get("status") or {}, old.get("status") or {}, old.get("spec") or {}
+    now = new.get("status") or {}
+    was = old.get("status") or {}
+    spec = old.get("spec") or {}
     _conditions(now.get("conditions") or [], errors)
     _nomination(now, was, spec, errors)
     if now.get("observedGeneration", 0) < 0:
@@ -52,7 +54,8 @@ def validate_pod_status(new: Obj, old: Obj) -> list[FieldError]:
 
 def _conditions(conditions: list[Obj], errors: Errors) -> None:
     for i, condition in enumerate(conditions):
-        type_, seen = condition.get("type", ""), condition.get("observedGeneration", 0)
+        type_ = condition.get("type", "")
+        seen = condition.get("observedGeneration", 0)
         at = f"status.conditions[{i}]"
         if seen < 0:
             errors.append(invalid_value(f"{at}.observedGeneration", seen, _NOT_COUNTED))
@@ -61,7 +64,8 @@ def _conditions(conditions: list[Obj], errors: Errors) -> None:
 
 
 def _nomination(now: Obj, was: Obj, spec: Obj, errors: Errors) -> None:
-    node, at = now.get("nominatedNodeName"), "status.nominatedNodeName"
+    node = now.get("nominatedNodeName")
+    at = "status.nominatedNodeName"
     if not node or node == was.get("nominatedNodeName"):
         return
     check_all(names.check_dns_subdomain(node), at, node, errors)
@@ -96,7 +100,8 @@ def _transitions(
     """Check that terminated containers stay terminated, except `known` ones that may restart."""
     states = {s.get("name"): s.get("state") or {} for s in now}
     for i, status in enumerate(was):
-        ended, name = (status.get("state") or {}).get("terminated"), status.get("name", "")
+        ended = (status.get("state") or {}).get("terminated")
+        name = status.get("name", "")
         if ended is None or name not in states or "terminated" in states[name]:
             continue
         if name not in known or not should_restart(spec, known[name], ended.get("exitCode", 0)):
@@ -107,7 +112,8 @@ def _resource_claims(statuses: list[Obj], spec: Obj, errors: Errors) -> None:
     wanted = [claim.get("name") for claim in spec.get("resourceClaims") or ()]
     seen: set[str] = set()
     for i, status in enumerate(statuses):
-        at, name = f"status.resourceClaimStatuses[{i}]", status.get("name", "")
+        at = f"status.resourceClaimStatuses[{i}]"
+        name = status.get("name", "")
         if name not in wanted:
             detail = "must match the name of an entry in `spec.resourceClaims`"
             errors.append(invalid_value(f"{at}.name", name, detail))

@@ -66,7 +66,8 @@ def _containers(new: list[Obj], old: list[Obj], field: str, errors: Errors) -> b
 
 def _deadline(after: Obj, before: Obj, errors: Errors) -> bool:
     """Check that the deadline is only reduced. Returns False if other errors are redundant."""
-    new, old = after.get("activeDeadlineSeconds"), before.get("activeDeadlineSeconds")
+    new = after.get("activeDeadlineSeconds")
+    old = before.get("activeDeadlineSeconds")
     at = "spec.activeDeadlineSeconds"
     if new is None:
         if old is not None:
@@ -84,7 +85,8 @@ def _deadline(after: Obj, before: Obj, errors: Errors) -> bool:
 
 
 def _tolerations(after: Obj, before: Obj, errors: Errors) -> None:
-    new, old = after.get("tolerations") or [], before.get("tolerations") or []
+    new = after.get("tolerations") or []
+    old = before.get("tolerations") or []
     if {*map(but_seconds, old)} - {*map(but_seconds, new)}:
         detail = "existing toleration can not be modified except its tolerationSeconds"
         errors.append(forbidden_field("spec.tolerations", detail))
@@ -127,12 +129,14 @@ def put_back(mine: Obj, theirs: Obj, fields: Iterable[str]) -> None:
 
 def _node_choice(spec: Obj, before: Obj, errors: Errors) -> None:
     """Check that a pod with scheduling gates only narrows its node selection."""
-    new, old = spec.get("nodeSelector") or {}, before.get("nodeSelector") or {}
+    new = spec.get("nodeSelector") or {}
+    old = before.get("nodeSelector") or {}
     if not old.items() <= new.items():
         detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)"
         errors.append(invalid_value("spec.nodeSelector", new or None, detail))
     put_back(spec, before, ("nodeSelector",))
-    affinity, was = spec.get("affinity") or {}, before.get("affinity") or {}
+    affinity = spec.get("affinity") or {}
+    was = before.get("affinity") or {}
     if affinity.get("nodeAffinity") == was.get("nodeAffinity"):
         return
     _node_affinity(affinity.get("nodeAffinity") or {}, was.get("nodeAffinity") or {}, errors)

@@ -275,7 +275,8 @@ def _token_projection(token: Obj, path: str, outer: str, errors: Errors) -> None
 
 def _trust_bundle(bundle: Obj, path: str, errors: Errors) -> None:
     required_local_path(bundle.get("path"), f"{path}.path", errors)
-    using_name, using_signer = bundle.get("name") is not None, bundle.get("signerName") is not None
+    using_name = bundle.get("name") is not None
+    using_signer = bundle.get("signerName") is not None
     if using_name and using_signer:
         detail = "only one of name and signerName may be used"
         errors.append(invalid_value(path, _go_bundle(bundle), detail))
@@ -294,7 +295,8 @@ def _go_bundle(bundle: Obj) -> Obj:
 
 
 def _fc(source: Obj, path: str, errors: Errors) -> None:
-    wwns, wwids = source.get("targetWWNs"), source.get("wwids")
+    wwns = source.get("targetWWNs")
+    wwids = source.get("wwids")
     detail = "must specify either targetWWNs or wwids, but not both"
     if not wwns and not wwids:
         errors.append(required(f"{path}.targetWWNs", detail))
@@ -309,7 +311,8 @@ def _fc(source: Obj, path: str, errors: Errors) -> None:
 
 
 def _flocker(source: Obj, path: str, errors: Errors) -> None:
-    dataset, uuid = source.get("datasetName"), source.get("datasetUUID")
+    dataset = source.get("datasetName")
+    uuid = source.get("datasetUUID")
     if not dataset and not uuid:
         errors.append(required(path, "one of datasetName and datasetUUID is required"))
     if dataset and uuid:
@@ -320,7 +323,8 @@ def _flocker(source: Obj, path: str, errors: Errors) -> None:
 
 
 def _azure_disk(source: Obj, path: str, errors: Errors) -> None:
-    name, uri = source.get("diskName", ""), source.get("diskURI", "")
+    name = source.get("diskName", "")
+    uri = source.get("diskURI", "")
     if not name:
         errors.append(required(f"{path}.diskName"))
     if not uri:
@@ -364,7 +368,8 @@ def _quobyte(source: Obj, path: str, errors: Errors) -> None:
 
 
 def _storage_os(source: Obj, path: str, errors: Errors) -> None:
-    name, space = source.get("volumeName", ""), source.get("volumeNamespace", "")
+    name = source.get("volumeName", "")
+    space = source.get("volumeNamespace", "")
     required_name(name, names.check_dns_label, f"{path}.volumeName", errors)
     if space:
         check_all(names.check_dns_label(space), f"{path}.volumeNamespace", space, errors)

@@ -90,7 +90,8 @@ class Attributes:
 
     def versions(self) -> list[Kind]:
         """Return the kind, and the other versions in which its objects are served."""
-        kind, served = self.kind, self.call.context.kinds.versions(self.kind)
+        kind = self.kind
+        served = self.call.context.kinds.versions(self.kind)
         return [kind, *(each for each in served if each.api_version != kind.api_version)]
 
     async def shown_as(self, kind: Kind, obj: Obj | None) -> Obj | None:

@@ -85,7 +85,8 @@ async def ask(attributes: Attributes, hook: Obj, kind: Kind, *, mutating: bool) 
     request["object"] = await attributes.shown_as(kind, attributes.new)
     request["oldObject"] = await attributes.shown_as(kind, attributes.old)
     metrics, type_ = attributes.call.context.metrics, "admit" if mutating else "validating"
-    labels, begun = (name, attributes.operation, type_), trio.current_time()
+    labels = (name, attributes.operation, type_)
+    begun = trio.current_time()
     try:
         response = await _exchange(attributes, hook, request, mutating)
     except _CallFailed as error:
@@ -132,7 +133,8 @@ async def _exchange(attributes: Attributes, hook: Obj, request: Obj, mutating: b
     accepted = hook.get("admissionReviewVersions") or ["v1"]
     version = next((v for v in accepted if v in _VERSIONS), "v1")
     frame = {"kind": "AdmissionReview", "apiVersion": f"admission.k8s.io/{version}"}
-    review, config = {**frame, "request": request}, hook.get("clientConfig") or {}
+    review = {**frame, "request": request}
+    config = hook.get("clientConfig") or {}
     try:
         answer = await ask_for_review(attributes.call.context, config, review, seconds)
     except BackendError as error:

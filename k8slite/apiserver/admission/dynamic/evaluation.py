@@ -71,7 +71,8 @@ async def invocations(attributes: Attributes, policies: Kind, bindings: Kind) ->
         if kind is None or (narrower and _matches(attributes, narrower, every=True) is None):
             continue
         try:
-            parameters, problem = await _parameters(attributes, spec, bound), ""
+            parameters = await _parameters(attributes, spec, bound)
+            problem = ""
         except LookupError as error:
             parameters, problem = [], f"failed to configure binding: {error.args[0]}"
         found.append(Invocation(policy, binding, kind, parameters, problem))
@@ -83,13 +84,15 @@ def _policy_name(binding: Entry) -> str:
 
 
 def _matches(attributes: Attributes, match: Obj, *, every: bool) -> Kind | None:
-    rules, exclude = match.get("resourceRules") or (), match.get("excludeResourceRules") or ()
+    rules = match.get("resourceRules") or ()
+    exclude = match.get("excludeResourceRules") or ()
     return matching_kind(attributes, match, rules, exclude, every=every)
 
 
 async def _parameters(attributes: Attributes, spec: Obj, bound: Obj) -> list[Obj | None]:
     """Return the objects to evaluate with, one after the other. Raises LookupError."""
-    wanted, reference = spec.get("paramKind"), bound.get("paramRef")
+    wanted = spec.get("paramKind")
+    reference = bound.get("paramRef")
     if not wanted or not reference:
         return [None]
     kind = next(

@@ -109,7 +109,8 @@ async def _note(attributes: Attributes, policy: str, audit: Obj, evaluation: Eva
     value = await evaluation.value(audit["valueExpression"], STRING_OR_NULL)
     if not isinstance(value, str) or not value.strip():
         return
-    key, text = f"{policy}/{audit['key']}", value.strip()[:NOTE_BYTES_MAX]
+    key = f"{policy}/{audit['key']}"
+    text = value.strip()[:NOTE_BYTES_MAX]
     known = attributes.call.annotations.get(key, "")
     if text not in known.split(", "):
         attributes.call.annotate(key, f"{known}, {text}" if known else text)

@@ -159,7 +159,8 @@ def _check(budget: Obj, status: Obj) -> None:
         text = "DisruptedPods map too big - too many evictions not confirmed by PDB controller"
         raise forbidden(POD_DISRUPTION_BUDGETS, name, text)
     if allowed <= 0:
-        needed, healthy = status.get("desiredHealthy", 0), status.get("currentHealthy", 0)
+        needed = status.get("desiredHealthy", 0)
+        healthy = status.get("currentHealthy", 0)
         message = f"needs {needed} healthy pods and has {healthy} currently"
         raise _violated(f"The disruption budget {name} {message}", 0)
 

@@ -67,7 +67,8 @@ async def pod_log(call: Call) -> Response | StreamResponse | UpgradeResponse:
 
 def container_of(call: Call, pod: Obj) -> str:
     """Return the requested container, or the default one. Raises ApiError 400."""
-    spec, name = pod.get("spec") or {}, pod["metadata"]["name"]
+    spec = pod.get("spec") or {}
+    name = pod["metadata"]["name"]
     groups = ("initContainers", "containers", "ephemeralContainers")
     known = [c["name"] for group in groups for c in spec.get(group) or ()]
     wanted = call.param("container")

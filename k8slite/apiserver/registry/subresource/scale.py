@@ -117,7 +117,8 @@ async def get_scale(call: Call) -> Response:
     """Handle GET .../scale."""
     entry = await find(call)
     await prepare(call.context, call.kind, (entry,))
-    obj, wanted = read(call.kind, entry), _paths(call).wanted
+    obj = read(call.kind, entry)
+    wanted = _paths(call).wanted
     if is_custom(call.kind) and _find(obj, wanted) is None:
         raise internal(f'the spec replicas field "{wanted}" does not exist')
     return _answer(call, obj)
@@ -160,7 +161,8 @@ def _validate(scale: Obj) -> None:
 
 
 async def _change(call: Call, transform: Transform, *, applied: bool = False) -> Response:
-    kind, paths = call.kind, _paths(call)
+    kind = call.kind
+    paths = _paths(call)
     replicas_field = tuple(f"f:{name}" for name in paths.wanted.strip(".").split("."))
 
     async def scaled(old: Obj) -> Obj:
@@ -170,7 +172,8 @@ async def _change(call: Call, transform: Transform, *, applied: bool = False) ->
         scale = await made if isinstance(made, Awaitable) else made
         writes.check_name(call, scale)
         if not applied and before["metadata"].get("managedFields"):
-            manager, now = manager_of(call), format_time(call.context.now())
+            manager = manager_of(call)
+            now = format_time(call.context.now())
             track_update(SCALE_KIND, before, scale, manager, now, subresource="scale")
         await admit_part(call, SCALE, scale, before, operation=UPDATE, validate=_validate)
         give_owners_back(scale, old, replicas_field, kind.api_version)

@@ -131,16 +131,15 @@ def _check_account(call: Call, given: Obj, account: Obj) -> None:
 
 async def _bind(call: Call, reference: Obj, private: Obj) -> None:
     """Bind the token to the lifetime of a pod, Secret or node. Raises ApiError."""
-    version, bound_kind = reference.get("apiVersion", ""), reference.get("kind", "")
+    version = reference.get("apiVersion", "")
+    bound_kind = reference.get("kind", "")
     kind = None if "/" in version else _BINDABLE.get(bound_kind)
     if kind is None:
         shown = version if "/" in version else f"/{version}"
         raise bad_request(f"cannot bind token to object of type {shown}, Kind={bound_kind}")
     name = reference.get("name", "")
-    cache, namespace = (
-        call.context.watch_cache.cache(kind),
-        call.namespace if kind.namespaced else "",
-    )
+    cache = call.context.watch_cache.cache(kind)
+    namespace = call.namespace if kind.namespaced else ""
     entry = cache.get(namespace, name)
     if entry is None:
         await call.context.watch_cache.wait_fresh()

@@ -87,7 +87,9 @@ async def commit(
 
 async def _store(call: Call, operation: str, writes: list[Write]) -> int:
     """Commit the writes to the store and return the new revision. Raises Changed."""
-    context, kind, begun = call.context, call.kind, trio.current_time()
+    context = call.context
+    kind = call.kind
+    begun = trio.current_time()
     revision = await context.store.commit(writes, await claimed(call))
     report_write(call, revision)
     context.metrics.observe_commit(trio.current_time() - begun, kind, operation)

@@ -117,7 +117,8 @@ def keep_times(new: Obj, old: Obj) -> None:
 
     This happens, for example, if an applied atomic list lacks fields that are set by defaults.
     """
-    mine, theirs = new["metadata"].get("managedFields"), old["metadata"].get("managedFields")
+    mine = new["metadata"].get("managedFields")
+    theirs = old["metadata"].get("managedFields")
     if not mine or not theirs or mine == theirs or len(mine) != len(theirs):
         return
     if _with_owners(new, theirs) == old and _untimed(mine) == _untimed(theirs):
@@ -166,7 +167,8 @@ def track_answer(call: Call, obj: Obj) -> None:
     """Set managedFields in an object that is not stored, such as a review or a token."""
     group, _, version = obj["apiVersion"].rpartition("/")
     kind = Kind(group=group, version=version, kind=obj["kind"], plural=call.kind.plural)
-    manager, now = manager_of(call), format_time(call.context.now())
+    manager = manager_of(call)
+    now = format_time(call.context.now())
     track_update(kind, None, obj, manager, now, subresource=call.info.subresource)
 
 
@@ -183,7 +185,8 @@ def check_apply_options(call: Call) -> None:
 
     Raises ApiError 422 if fieldManager is missing, or if force is given without apply.
     """
-    problems, apply = [], is_apply(call)
+    problems = []
+    apply = is_apply(call)
     if apply and not call.param("fieldManager"):
         problems.append(required("fieldManager", "is required for apply patch"))
     if not apply and "force" in call.request.query:

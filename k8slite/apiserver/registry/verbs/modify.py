@@ -190,7 +190,8 @@ async def _require_newest(call: Call, entry: Entry, *, fresh: bool) -> None:
 def _check_preconditions(call: Call, new: Obj, old: Obj) -> None:
     """Check the uid and resourceVersion in the new object, if it has any."""
     kind, mine, theirs = call.kind, new["metadata"], old["metadata"]
-    uid, version = mine.get("uid"), mine.get("resourceVersion")
+    uid = mine.get("uid")
+    version = mine.get("resourceVersion")
     name = theirs["name"]
     if uid and uid != theirs["uid"] and call.info.verb != "patch":
         raise other_object(call, uid, theirs["uid"])

@@ -75,7 +75,8 @@ _SCALARS = ("string", "bool")
 def _not_put(error: WrongType) -> str:
     what = error.what.partition(" ")[0]
     number = "float64" if "." in error.what or "e" in error.what.partition(" ")[2] else "int64"
-    kind, target = _KINDS.get(what, number), error.go_type.removeprefix("*")
+    kind = _KINDS.get(what, number)
+    target = error.go_type.removeprefix("*")
     if target.startswith("[]"):
         return f"cannot restore slice from {kind}"
     if target.startswith("map["):

@@ -254,7 +254,8 @@ async def _stored(
     """Read from the store, at an older revision."""
     stored = storage_kind(call.kind)
     root = resource_prefix(stored.group, stored.plural)
-    at, end = root + (start or prefix).encode(), prefix_end(root + prefix.encode())
+    at = root + (start or prefix).encode()
+    end = prefix_end(root + prefix.encode())
     entries: list[Entry] = []
     limit = options.limit
     # With a selector, a small limit could otherwise take a request for every few objects.

@@ -243,7 +243,9 @@ class _Stream:
         encoded = None if with_columns else event.encoded
         if encoded is not None and (found := encoded.get(key)) is not None:
             return found
-        form, kind, entry = self._form, self._kind, _shown(type_, event)
+        form = self._form
+        kind = self._kind
+        entry = _shown(type_, event)
         if form.uses_messages(kind):
             body = enveloped(kind.api_version, kind.kind, message(kind, entry))
             framed = chunk(watch_frame(type_, body))

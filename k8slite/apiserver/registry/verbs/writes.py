@@ -98,7 +98,9 @@ def read_as(call: Call, expected: Kind | Expected) -> Obj:
 
 def read_body(call: Call) -> Obj:
     """Return the body as an object of the call's kind. Raises ApiError 400 or 415."""
-    obj, strategy, audit = read_as(call, call.kind), strategy_of(call.kind), call.request.audit
+    obj = read_as(call, call.kind)
+    strategy = strategy_of(call.kind)
+    audit = call.request.audit
     strategy.decoded(call, obj, validation_level(call))
     if audit is not None and audit.decision.logs_request:
         logged = copy(obj)

@@ -32,7 +32,8 @@ async def get(call: Call) -> Response:
 
 async def list_(call: Call) -> Response:
     """List the ComponentStatuses."""
-    form, selection = negotiate(call), list_options(call, call.kind).selection
+    form = negotiate(call)
+    selection = list_options(call, call.kind).selection
     found = [await _status(call, name) for name in sorted((STORE, *LEADERS))]
     chosen = [o for o in found if selection.labels.matches({}) and selection.fields.matches(o)]
     return answer(call, form, chosen, is_list=True)

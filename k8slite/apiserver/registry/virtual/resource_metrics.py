@@ -24,7 +24,8 @@ __all__ = ["get", "list_"]
 
 async def get(call: Call) -> Response:
     """Get the metrics of one node or pod."""
-    form, options = negotiate(call), list_options(call, call.kind)
+    form = negotiate(call)
+    options = list_options(call, call.kind)
     del options  # only validated
     stored = PODS if call.kind.namespaced else NODES
     entry = call.context.watch_cache.cache(stored).get(call.namespace, call.info.name)

@@ -66,7 +66,8 @@ async def token_review(call: Call) -> Response:
     """Answer a TokenReview by authenticating its token."""
     review = await _read(call)
     spec = review.get("spec") or {}
-    token, audiences = spec.get("token", ""), tuple(spec.get("audiences") or ())
+    token = spec.get("token", "")
+    audiences = tuple(spec.get("audiences") or ())
     if not token:
         raise bad_request("token is required for TokenReview in authentication")
     user_for = partial(call.context.authenticator.of_token, token, call.context.now())

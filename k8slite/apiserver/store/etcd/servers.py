@@ -22,7 +22,8 @@ def read_servers(
 
     Raises ValueError with a message for the user, OSError, ssl.SSLError.
     """
-    schemes, addresses = set(), []
+    schemes = set()
+    addresses = []
     for url in urls.split(","):
         try:
             parts = urlsplit(url)

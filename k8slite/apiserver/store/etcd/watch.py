@@ -77,7 +77,8 @@ class EtcdWatch:
                 except StopAsyncIteration:
                     problem, silent = "it ended a watch", False
                 except GrpcError as error:
-                    problem, silent = _passing(kv_error(error)), False
+                    problem = _passing(kv_error(error))
+                    silent = False
                 else:
                     if created.canceled:
                         raise KvError(created.cancel_reason)

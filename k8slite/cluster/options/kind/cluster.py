@@ -113,7 +113,8 @@ def _networking(wanted: Networking, plan: Plan) -> None:
     if wanted.kube_proxy_mode:
         plan.options["proxy"] = wanted.kube_proxy_mode
     with at("apiServerAddress"):
-        address, port = _address(wanted.api_server_address), max(wanted.api_server_port, 0)
+        address = _address(wanted.api_server_address)
+        port = max(wanted.api_server_port, 0)
     if address != LOOPBACK:
         plan.add("publish", str(Port(port, 1, address, service=APISERVER)))
         plan.add("cert_sans", address)

@@ -123,7 +123,8 @@ def _settings(patched: Cluster | Node, where: tuple[Key, ...], plan: Plan) -> It
                 if step.get("op") not in ("add", "replace"):
                     plan.refusals.append(unsupported(f"the operation {step.get('op')}", *place))
                     continue
-                path, value = TEXT.read(step.get("path")).split("/")[1:], step.get("value")
+                path = TEXT.read(step.get("path")).split("/")[1:]
+                value = step.get("value")
                 if path[-1:] == ["-"]:
                     path, value = path[:-1], [value]
                 leaves = _leaves(tuple(key.replace("~1", "/") for key in path), value)

@@ -82,7 +82,8 @@ def tunes_kubeadm(kind: str, name: str) -> bool:
     section = next((each for each in _BY_SECTION if name.startswith(f"{each}.")), kind)
     rest = name.removeprefix(f"{section}.")
     if name.startswith("nodeRegistration."):
-        section, rest = "KubeletConfiguration", name.partition(".")[2]
+        section = "KubeletConfiguration"
+        rest = name.partition(".")[2]
     patterns = f"{_ANY_COMPONENT} {_BY_SECTION[section]}"
     return _matches(_plain(rest), _plain(patterns))
 

@@ -223,9 +223,11 @@ def _auth_configs(repository: str, credentials: Sequence[Credential]) -> list[An
     Each names its server, or containerd would offer it to every mirror. The last attempt is
     anonymous, unless the pod has a pull secret for the registry.
     """
-    domain, keyring = repository.partition("/")[0], keyring_of_others(credentials)
+    domain = repository.partition("/")[0]
+    keyring = keyring_of_others(credentials)
     own = [each for each in credentials if not each.only_for]
-    hosts, auths = [each or Host("") for each in ways_to(domain)], []
+    hosts = [each or Host("") for each in ways_to(domain)]
+    auths = []
     for host in hosts:
         server = host.root or base_url(domain)[0]
         of_host = keyring.lookup(repository_at(host, repository)) if host.root else []

@@ -183,7 +183,8 @@ class Executions:
         `first` is the container's init process. If the caller is cancelled or the client
         disconnects, the command's session is killed.
         """
-        begins, over = trio.Event(), trio.Event()
+        begins = trio.Event()
+        over = trio.Event()
         leader = 0
 
         async def note() -> None:

@@ -117,7 +117,8 @@ class Images:
         Raises OSError.
         """
         self.note(in_use, now)
-        images, used = self.store.images(), self.uses.in_use()
+        images = self.store.images()
+        used = self.uses.in_use()
         stat = os.statvfs(self.store.directory)
         plan = make_plan(
             policy,

@@ -135,7 +135,8 @@ def read_container(directory: Path, pod_uid: str, now: float) -> ContainerStatus
     stored = read_json(directory / "config.json")
     if stored is None:
         return None
-    config, user = container_from_json(stored["config"]), stored.get("user")
+    config = container_from_json(stored["config"])
+    user = stored.get("user")
     status = ContainerStatus(
         id=directory.name,
         sandbox_id=stored["sandbox_id"],

@@ -450,7 +450,8 @@ class ShimRuntime:
         return self._images.list()
 
     async def collect_images(self, policy: Policy) -> Plan:
-        named, now = self._named_images(), self._host.now()
+        named = self._named_images()
+        now = self._host.now()
         return await trio.to_thread.run_sync(self._images.collect, policy, named, now)
 
 

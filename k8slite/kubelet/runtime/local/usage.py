@@ -56,8 +56,10 @@ def of_group(group: str, base: Path = BASE) -> Usage | None:
 
 
 def _of_unified(group: Path) -> Usage:
-    cpu, memory = _pairs(group / "cpu.stat"), _pairs(group / "memory.stat")
-    current, swap = _number(group / "memory.current"), group / "memory.swap.current"
+    cpu = _pairs(group / "cpu.stat")
+    memory = _pairs(group / "memory.stat")
+    current = _number(group / "memory.current")
+    swap = group / "memory.swap.current"
     return Usage(
         cpu_ns=cpu["usage_usec"] * MICROSECOND_NS,
         memory_bytes=current,
@@ -111,7 +113,8 @@ def of_shims(containers: Mapping[Path, ContainerStatus]) -> dict[str, Usage]:
     """
     if not containers:
         return {}
-    table, found = ProcessTable.read(), {}
+    table = ProcessTable.read()
+    found = {}
     for directory, status in containers.items():
         state = read_json(directory / "state.json")
         usage = None if state is None else table.below(state["shim"])

@@ -138,7 +138,8 @@ def rename_process(name: str) -> None:
     """Change the process's name in `ps`, by overwriting its arguments."""
     with open("/proc/self/stat", "rb") as file:
         fields = file.read().rpartition(b")")[2].split()
-    start, end = int(fields[45]), int(fields[46])
+    start = int(fields[45])
+    end = int(fields[46])
     ctypes.memset(start, 0, end - start)
     ctypes.memmove(start, name.encode(), min(len(name), end - start - 1))
     libc.prctl(PR_SET_NAME, name.rpartition("/")[2].encode(), 0, 0, 0)

@@ -124,7 +124,8 @@ class CsiVolumes:
                 secrets=await self._secrets(source, "stage"),
                 volume_context=source.context,
             )
-        context, secrets = dict(source.context), await self._secrets(source, "publish")
+        context = dict(source.context)
+        secrets = await self._secrets(source, "publish")
         if wishes.get("podInfoOnMount"):
             context |= pod_context(pod, source)
         if wishes.get("tokenRequests"):

@@ -37,7 +37,8 @@ class ApplicationLeader(Checker):
                 yield evolve(check, name=f"leader/{app}")
 
     def _check(self, journal: Journal, states: Sequence[AppState], together: float) -> Check:
-        last, healed = states[-1], journal.phase("recovery")
+        last = states[-1]
+        healed = journal.phase("recovery")
         if last.unknown and not last.leaders:  # an answer may be late as the run ends
             last = next((state for state in reversed(states) if state.settled), last)
         measured = [

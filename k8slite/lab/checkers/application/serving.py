@@ -33,7 +33,8 @@ def has_recovered(ops: Sequence[Op], rate: float, recorded_until: float = math.i
     The runner asks this when to stop, and the check asks it for the verdict. `ops` are those after
     healing, in order. From `recorded_until` on, a failure among them may still lack its record.
     """
-    needed, streak = streak_of(rate), 0
+    needed = streak_of(rate)
+    streak = 0
     for op in ops:
         if op.t >= recorded_until:
             break

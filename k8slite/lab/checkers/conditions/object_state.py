@@ -102,7 +102,8 @@ class ObjectState(Condition):
         _check_path(kind, self.path)
 
     def check(self, journal: Journal) -> Check:
-        check, kind = super().check(journal), by_name(self.ref.partition("/")[0])
+        check = super().check(journal)
+        kind = by_name(self.ref.partition("/")[0])
         is_ours = self.namespace == "kube-system" or (kind is not None and kind.kind == "Node")
         return evolve(check, subject=Subject.CONTROL_PLANE) if is_ours else check
 
@@ -157,7 +158,8 @@ def _state(wanted: ObjectState, obj: Obj) -> tuple[bool, str]:
 
 
 def _field(wanted: ObjectState, obj: Obj) -> tuple[bool, str]:
-    values, unset = find(obj, wanted.path), f"{wanted.path} is not set"
+    values = find(obj, wanted.path)
+    unset = f"{wanted.path} is not set"
     if wanted.equals is None and wanted.at_least is None and wanted.at_most is None:
         return _compare(wanted, values[-1]) if values else (False, unset)
     results = [_compare(wanted, value) for value in values]

@@ -23,7 +23,8 @@ class Healthy(Checker):
     timed = True
 
     def check(self, journal: Journal) -> Check:
-        claim, recovery = "the cluster is healthy again after healing", journal.phase("recovery")
+        claim = "the cluster is healthy again after healing"
+        recovery = journal.phase("recovery")
         seen = [each for each in journal.of(Health) if recovery is not None and each.t >= recovery]
         well = next((each for each in seen if not each.problems), None)
         if recovery is None or not seen or (well is None and not journal.completed):

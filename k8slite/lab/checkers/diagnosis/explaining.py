@@ -97,7 +97,8 @@ def _of_drain(journal: Journal, t: float) -> Iterator[Diagnosis]:
 def _meanwhile(journal: Journal, violation: Violation) -> list[str]:
     """Describe the troubles at the time of a violation, which nothing ties to them."""
     steps = (each.t for each in journal.of(Step) if each.error and each.end == violation.t)
-    start, found = next(steps, violation.t), list[Diagnosis]()
+    start = next(steps, violation.t)
+    found = list[Diagnosis]()
     for service in journal.derived(services_of).values():
         for episode in outages(journal, service):
             if episode.start <= violation.t and episode.stop >= start:
@@ -108,13 +109,16 @@ def _meanwhile(journal: Journal, violation: Violation) -> list[str]:
 
 def _of_requests(journal: Journal, offending: Sequence[Op]) -> list[Diagnosis]:
     """Attribute each request to the first episode that fits it, and rank the causes."""
-    load, bad = offending[0].load, set(offending)
+    load = offending[0].load
+    bad = set(offending)
     ops = journal.ops.get(load, offending)
     bad.update(op for op in ops if op.outcome != "ok")
     episodes = list(_episodes(journal, load, ops, bad))
     troubled = merged(each.interval for each in episodes)
     calm = _rate(due_in(ops, without([Interval(0.0, math.inf)], troubled)), bad)
-    first, counts, left = dict[str, Diagnosis](), Counter[str](), set(offending)
+    first = dict[str, Diagnosis]()
+    counts = Counter[str]()
+    left = set(offending)
     for episode in episodes:
         during = due_in(ops, [episode.interval])
         own = {op for op in during if op in left and episode.symptom(op)}

@@ -85,7 +85,9 @@ def outages(journal: Journal, service: ServiceHistory) -> Iterator[Episode]:
 
 
 def _gaps(journal: Journal, service: ServiceHistory) -> Iterator[_Gap]:
-    leavers, start, replicas = list[set[str]](), None, usual_count(journal, service)
+    leavers = list[set[str]]()
+    start = None
+    replicas = usual_count(journal, service)
     for is_up, same in groupby(service.states, key=lambda each: each.ready > 0):
         states = list(same)
         if not is_up:
@@ -142,7 +144,8 @@ def _reasons(journal: Journal, gap: _Gap) -> list[Diagnosis]:
         found = _evicted(gap, ends) or _hit(journal, gap, pods, fatal) or _deleted(gap, ends)
         if found:
             return [found]
-    pods, restarts = gap.leavers[0], journal.derived(unrequested_restarts)
+    pods = gap.leavers[0]
+    restarts = journal.derived(unrequested_restarts)
     during = (e for e in restarts if e.pod in pods and gap.start - 1 <= e.t <= gap.stop + 1)
     if causes := causes_of(during):
         return [*causes, Diagnosis("noEndpoints", gap.text, "", True)]
@@ -160,7 +163,8 @@ def _left_out(journal: Journal, gap: _Gap) -> Diagnosis | None:
     faults = (span for span in journal.faults if span.fault.kind != MAINTENANCE)
     if later > gap.stop or any(e.start <= later and e.end >= gap.start for e in faults):
         return None
-    states, begin = siblings_at(journal, gap.leavers[0], later), journal.phase("steps") or 0.0
+    states = siblings_at(journal, gap.leavers[0], later)
+    begin = journal.phase("steps") or 0.0
     for pod in (each.name for each in states if each.state == "ready" and each.t <= gap.start):
         if pod not in gap.leavers[-1] and state_at(journal, pod, begin).state != "gone":
             continue  # it may be left out by design, as a database's standby is

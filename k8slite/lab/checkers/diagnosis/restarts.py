@@ -67,7 +67,8 @@ def _of_container(
     """Explain the restarts of one container, given the Events of its kills by probes."""
     # An Event's time is rounded down to the second, but may be taken a moment after the kill.
     results = [(next((e for e in restarts if e.t > kill.t - 0.5), None), kill) for kill in kills]
-    since, name = -math.inf, short(pod)
+    since = -math.inf
+    name = short(pod)
     if f"-{container}-" not in f"-{name}-":  # it may be a sidecar
         name = f"the container {container} of {name}"
     for each in restarts:

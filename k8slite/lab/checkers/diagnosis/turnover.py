@@ -60,7 +60,8 @@ def _ending(
     journal: Journal, service: ServiceHistory, end: PodTerminating, starts: Sequence[Episode]
 ) -> Iterator[Episode]:
     exit_ = next((e for e in journal.of(PodStopped) if e.pod == end.pod and e.t >= end.t), None)
-    start, removed = end.t - SKEW_SECONDS, service.removal_of(end.pod, end.t)
+    start = end.t - SKEW_SECONDS
+    removed = service.removal_of(end.pod, end.t)
     has_rival = any(each.start < removed + LAG_SECONDS and each.stop > start for each in starts)
     routed_until = removed + (LAG_SECONDS if has_rival else 2 * LAG_SECONDS)
     text = f"requests reached {short(end.pod)} while it was terminating"
@@ -78,7 +79,8 @@ def _ending(
         yield Episode(start, routed_until, [found], _is_unserved)
     if exit_:
         text = f"{short(end.pod)} dropped open requests while it was terminating"
-        last, first = exit_.t, max(start, exit_.t - 2 * LAG_SECONDS)
+        last = exit_.t
+        first = max(start, exit_.t - 2 * LAG_SECONDS)
         found = Diagnosis("droppedRequests", text, FINISH)
         yield Episode(
             start - 2 * LAG_SECONDS,

@@ -83,7 +83,8 @@ def _effective(journal: Journal) -> list[FaultSpan]:
 def in_context(check: Check, journal: Journal, load: LoadStarted, calls: Sequence[Call]) -> Check:
     """The failed check with a sentence that names the application, and the fault or candidates."""
     assert check.violation is not None
-    pods, faults = pods_by_process(journal, load), faults_of(journal, load)
+    pods = pods_by_process(journal, load)
+    faults = faults_of(journal, load)
     is_loss = check.cause in WAITED_FOR
     gone = {mark.invoked for mark in check.marks if is_loss and mark.label in GONE}
     # A write is often lost to a fault that comes after it.
@@ -249,7 +250,8 @@ def _cuts_off(span: FaultSpan, pod: str, pods: Mapping[str, str]) -> bool:
     options = step.keys() if isinstance(step, Mapping) else set()
     if not (step and others and span.evidence) or options & {"direction", "groups", "shape"}:
         return False
-    own, peers = set(span.evidence[-1].pods), set(span.evidence[-1].peers)
+    own = set(span.evidence[-1].pods)
+    peers = set(span.evidence[-1].peers)
     if "peers" not in options:
         return pod in own
     return (pod in own and others <= peers) or (pod in peers and others <= own)

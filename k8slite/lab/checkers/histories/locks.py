@@ -62,14 +62,16 @@ class LockHistory(HistoryChecker):
             Measurement("with a fencing token", sum(map(_has_token, calls))),
         ]
         doubt = "" if acquired else "no acquire succeeded"
-        claim, proofs = "one holder at a time", filter(None, firsts)
+        claim = "one holder at a time"
+        proofs = filter(None, firsts)
         return self.conclude_from(claim, proofs, measured, doubt, cause=Cause.UNTESTED)
 
     def check_run(
         self, check: Check, journal: Journal, load: LoadStarted, calls: Sequence[Call]
     ) -> Check:
         """Qualify a pass if no lock was held during a fault, as then no holder could be lost."""
-        faults, holds = faults_of(journal, load), list(_holds(calls))
+        faults = faults_of(journal, load)
+        holds = list(_holds(calls))
         refusals = sorted(op.sent for op in journal.ops.get(load.load, ()) if op.rejected)
         unmet = [span for span in faults if not self._was_held(span, holds, refusals)]
         if lease := _measured(journal, load, "measured"):

@@ -52,7 +52,8 @@ class _Message:
 
     def missing(self) -> list[Call]:
         """The acknowledged enqueues for which no delivery is left."""
-        left, missing = list(self.deliveries), []
+        left = list(self.deliveries)
+        missing = []
         for enqueue in reversed(self.enqueues):
             if enqueue.outcome != "ok":
                 continue

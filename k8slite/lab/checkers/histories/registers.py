@@ -42,7 +42,9 @@ class RegisterHistory(HistoryChecker):
     def check_calls(self, calls: Sequence[Call]) -> Check:
         keys = by_key(call for call in calls if call.f != "read" or call.outcome == "ok")
         failed = [call for call in calls if call.outcome == "fail" and call.f != "read"]
-        proofs, stale, undecided = [], list[Call](), list[str]()
+        proofs = []
+        stale = list[Call]()
+        undecided = list[str]()
         for same in keys:
             accesses = [_access(call) for call in same]
             # Keys that are too hard get ever fewer steps, so that many of them end soon.
@@ -74,7 +76,8 @@ def _access(call: Call) -> Access:
     if call.f == "cas":
         before, after = map(identity, call.value)
     elif call.f == "write":
-        before, after = ANY, identity(call.value)
+        before = ANY
+        after = identity(call.value)
     else:
         before = after = identity(call.result)
     return Access(call.invoked, call.completed if call.outcome == "ok" else math.inf, before, after)
@@ -108,7 +111,8 @@ def _dirty_read(calls: Sequence[Call], stuck: Call, failed: Sequence[Call]) -> P
         is_begun = is_write and call.invoked < stuck.completed
         return is_begun and _access(call).after == identity(found)
 
-    culprits, sources = list(filter(wrote_it, failed)), list(filter(wrote_it, calls))
+    culprits = list(filter(wrote_it, failed))
+    sources = list(filter(wrote_it, calls))
     text = f"dirty read: the {stuck.f} of process {stuck.process} found {shown(found)}"
     if not culprits or found is None:
         return None

@@ -127,7 +127,8 @@ class _Pass:
         _, bit, before, after = self.pending[0]
         seen: dict[Hashable, list[Configuration]] = {}
         results: dict[Hashable, list[Configuration]] = {}
-        order, cheapest = count(), 0
+        order = count()
+        cheapest = 0
         # Those that have used the fewest unknown operations come first, so that they are kept.
         heap = sorted((each[3].bit_count(), next(order), each, True, True) for each in possible)
         while heap:

@@ -130,7 +130,8 @@ class SetHistory(HistoryChecker):
         proofs = [_loss(lost, acknowledged)] if lost else [_divergence(missing)] if missing else []
         proofs = proofs or [_surplus(each) for each in surplus[:1]]
         unread = [name for name, key in keys.items() if key.acknowledged and not key.finals]
-        counts, was_read = Counter(e.label for e in surplus), any(k.reads for k in keys.values())
+        counts = Counter(e.label for e in surplus)
+        was_read = any(k.reads for k in keys.values())
         unwritten = counts["invented"] + counts["dirty"]
         measured = [
             Measurement("acknowledged", acknowledged),
@@ -157,7 +158,8 @@ def _cited(gaps: Sequence[_Gap]) -> Iterator[Call]:
 
 def _loss(lost: Sequence[_Gap], acknowledged: int) -> Proof:
     only_read = [gap for gap in lost if gap.add.outcome != "ok"]
-    count, parts = len(lost) - len(only_read), list[str]()
+    count = len(lost) - len(only_read)
+    parts = list[str]()
     if count:
         parts.append(f"{count:,} of {acknowledged:,} acknowledged writes")
     if only_read:

@@ -20,12 +20,14 @@ class Errors(Limit):
     share: float = option(PERCENT, "the maximum error rate, such as 1%", key="max")
 
     def measure(self, scope: Scope) -> Check:
-        where, ops = f"{scope.load}{window_text(self.window)}", due_in(scope.ops, scope.parts)
+        where = f"{scope.load}{window_text(self.window)}"
+        ops = due_in(scope.ops, scope.parts)
         failed = [op for op in ops if op.outcome != "ok"]
         measured = (
             [Measurement("errors", len(failed) / len(ops), "share", self.share)] if ops else []
         )
-        text, found = f"{len(failed):,} of {len(ops):,} requests of {where} failed", []
+        text = f"{len(failed):,} of {len(ops):,} requests of {where} failed"
+        found = []
         if measured and not measured[0].holds:
             found.append(
                 Violation(failed[0].end, text, [op_text(op) for op in failed[:3]], requests=failed)

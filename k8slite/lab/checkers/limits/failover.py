@@ -40,7 +40,8 @@ class FailoverTime(Expectation):
 
     def check_among(self, journal: Journal, known: Iterable[Failover]) -> Check:
         """Check the `known` failovers that this entry applies to."""
-        role, parts = LEASES.get(self.of, self.of), intervals(journal, self.window)
+        role = LEASES.get(self.of, self.of)
+        parts = intervals(journal, self.window)
         all_ = [each for each in known if each.role == role]
         seen = [f for f in all_ if any(a <= f.start < b for a, b in parts)]
         faults = [f for f in journal.faults if any(a <= f.start < b for a, b in parts)]

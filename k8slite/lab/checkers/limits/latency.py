@@ -52,14 +52,17 @@ class Latency(Limit):
         return [(name, quantile, limit) for name, quantile, limit in rows if limit is not None]
 
     def measure(self, scope: Scope) -> Check:
-        where, ops = f"{scope.load}{window_text(self.window)}", due_in(scope.ops, scope.parts)
+        where = f"{scope.load}{window_text(self.window)}"
+        ops = due_in(scope.ops, scope.parts)
         # Neither timeouts may be left out, nor may quick refusals make slow answers look rare.
         samples = [sorted(op.end - op.t for op in ops)]
         samples.append(sorted(op.end - op.t for op in ops if op.outcome == "ok") or samples[0])
         # A request that was given up shows only a lower bound of its latency.
         given_up = (UNANSWERED, NOT_SENT)
         worst = sorted(math.inf if op.error in given_up else op.end - op.t for op in ops)
-        measured, found, doubt = [], [], too_few(ops, where)
+        measured = []
+        found = []
+        doubt = too_few(ops, where)
         for name, quantile, most in self.quantiles if ops else ():
             value = max(_at(each, quantile) for each in samples)
             is_open = value <= most < _at(worst, quantile)

@@ -97,7 +97,8 @@ class Outage(Limit):
         return intervals(journal, self.window)
 
     def measure(self, scope: Scope) -> Check:
-        where, ops = f"{scope.load}{window_text(self.window)}", due_in(scope.ops, scope.parts)
+        where = f"{scope.load}{window_text(self.window)}"
+        ops = due_in(scope.ops, scope.parts)
         if not ops:
             return self.conclude("", doubt=f"no request of {where} was due")
         writes = any(op.is_write for op in ops)

@@ -44,11 +44,13 @@ class Recovery(Limit):
             if not any(each.start <= part.stop <= each.stop + 1e-6 for each in scope.parts):
                 continue
             calm = Interval(part.stop, following.start)
-            well, working = _healthy_from(journal, calm), _working_from(scope.ops, calm)
+            well = _healthy_from(journal, calm)
+            working = _working_from(scope.ops, calm)
             if (relapse := _last_relapse(scope, calm)) > working:
                 working = _working_from(scope.ops, Interval(relapse, calm.stop))
             until = min(max(well, working), calm.stop, journal.duration)
-            took, ended = until - calm.start, max(well, working) < math.inf
+            took = until - calm.start
+            ended = max(well, working) < math.inf
             if ended or took > self.longest:
                 times.append((took, ended))
             if took > self.longest:
@@ -77,7 +79,8 @@ def _healthy_from(journal: Journal, calm: Interval) -> float:
 def _last_relapse(scope: Scope, calm: Interval) -> float:
     """Find when the last outage began that no later fault or step explains, or else -infinity."""
     steps = (e.t for e in scope.journal.of(Step) if e.kind in ("run", "apply", "delete"))
-    stop, began = min([calm.stop, *(t for t in steps if t > calm.start)]), -math.inf
+    stop = min([calm.stop, *(t for t in steps if t > calm.start)])
+    began = -math.inf
     ops = (op for op in due_in(scope.ops, [calm]) if op.end < stop)
     for is_ok, same in groupby(ops, key=lambda op: op.outcome == "ok"):
         times = [op.t for op in same]

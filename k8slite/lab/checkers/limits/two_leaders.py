@@ -26,7 +26,8 @@ class TwoLeaders(Expectation):
         return False
 
     def check(self, journal: Journal) -> Check:
-        states, parts = states_of(journal).get(self.of, []), intervals(journal, self.window)
+        states = states_of(journal).get(self.of, [])
+        parts = intervals(journal, self.window)
         where = f"{self.of}{window_text(self.window)}"
         if is_elected_by_lease(journal, self.of):
             return self.conclude("", doubt=ONE_HOLDER)
@@ -39,7 +40,8 @@ class TwoLeaders(Expectation):
             for start, stop in parts
             if len(state.leaders) > 1 and state.t < stop and end > start
         ]
-        total, found = sum(stop - start for start, stop, _ in overlaps), []
+        total = sum(stop - start for start, stop, _ in overlaps)
+        found = []
         if total > self.longest:
             details = [f"{a:.2f}s to {b:.2f}s: {' and '.join(pods)}" for a, b, pods in overlaps[:5]]
             text = f"{self.of} had two leaders for {seconds(total)}{window_text(self.window)}"

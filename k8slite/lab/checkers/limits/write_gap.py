@@ -44,7 +44,10 @@ class WriteGap(Limit):
         if not gaps:
             return self.conclude("", doubt=f"no write of {where} was due")
         longest = max(gaps, key=lambda gap: gap.stop - gap.start)
-        found, doubt, held_back, is_timed = [], "", scope.held_back(), True
+        found = []
+        doubt = ""
+        held_back = scope.held_back()
+        is_timed = True
         if not any(a <= op.end < b for a, b in scope.parts for op in writes if succeeded(op)):
             doubt = f"no write of {where} was acknowledged, but that time is within the limit"
         for gap in gaps:
@@ -58,12 +61,14 @@ class WriteGap(Limit):
                 doubt = f"{without}, but the runner held requests back: {HELD_BACK_REMEDY}"
                 continue
             if _waited(writes, gap) > self.longest:
-                text, waiting = f"{without}, from {gap.start:.2f}s", due_in(writes, [gap])
+                text = f"{without}, from {gap.start:.2f}s"
+                waiting = due_in(writes, [gap])
                 found.append(Violation(gap.start + self.longest, text, requests=waiting))
                 is_timed = not self._was_refused(scope, gap)
                 break
             doubt = f"{without}, but too few were due to show a gap; raise the rate"
-        length, ended = longest.stop - longest.start, _has_ended(writes, longest)
+        length = longest.stop - longest.start
+        ended = _has_ended(writes, longest)
         measured = [Measurement("longest gap", length, "seconds", self.longest, ended=ended)]
         claim, remark = f"writes of {where} kept succeeding", f"on the load {scope.load}"
         return evolve(self.conclude(claim, found, measured, doubt, remark), timed=is_timed)

@@ -156,8 +156,10 @@ def _is_unavoidable(difference: Difference, history: History) -> bool:
 
 def _of_objects(expected: Expected, view: View, ignore: Sequence[str]) -> list[Difference]:
     """The differences from the most similar of the undisturbed runs."""
-    key, counts = expected.key, list(map(len, expected.variants))
-    objects, names = view.objects.get(key, ()), view.real_names.get(key, ())
+    key = expected.key
+    counts = list(map(len, expected.variants))
+    objects = view.objects.get(key, ())
+    names = view.real_names.get(key, ())
     if "" in expected.masked:
         return []
     if len(objects) < min(counts):
@@ -206,7 +208,8 @@ def _is_harmless(path: str, expected: str, found: str) -> bool:
 def _of_effects(expected: Expected, view: View) -> Iterator[Difference]:
     """The excess creations and deletions. Fewer are fine, as an operator may skip a state."""
     key = expected.key
-    deletions, creations = view.deletions.get(key, 0), view.creations.get(key, 0)
+    deletions = view.deletions.get(key, 0)
+    creations = view.creations.get(key, 0)
     if deletions > expected.deletions and EFFECTS not in expected.masked:
         yield Difference(key, "deletions", "", str(expected.deletions), str(deletions))
     if creations > expected.creations and EFFECTS not in expected.masked:

@@ -108,7 +108,8 @@ class History:
                 self.checkpoints.append((record, self.snapshot()))
 
     def _add_change(self, record: j.ObjectChanged) -> None:
-        obj, metadata = dict(record.object), record.object["metadata"]
+        obj = dict(record.object)
+        metadata = record.object["metadata"]
         ref = Ref(record.resource, metadata.get("namespace", ""), metadata["name"])
         if record.workload:
             self.workload.add(ref)

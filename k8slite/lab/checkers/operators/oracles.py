@@ -211,7 +211,8 @@ def leftovers(history: History, ignore: Sequence[str]) -> list[d.Difference]:
     workload, and that the deletion has not changed. Others may be shared, or record the deletion.
     """
     start, before = history.checkpoints[0][1], history.checkpoints[-1][1]
-    now, workload = history.snapshot(), history.workload
+    now = history.snapshot()
+    workload = history.workload
     words = {ref.name for ref in workload}
     words |= {before.objects[ref]["metadata"]["uid"] for ref in workload & before.objects.keys()}
     found = []

@@ -62,7 +62,8 @@ def _of_changes(history: History) -> Iterator[Row]:
 
     A change has no exact time, so it is placed among the operator's writes by its revision.
     """
-    writes, touched = history.writes(), history.snapshot().touched
+    writes = history.writes()
+    touched = history.snapshot().touched
     own = {write.revision for write in writes}
     for change in history.changes:
         if change.ref in touched and change.revision not in own:
@@ -75,7 +76,8 @@ def _of_changes(history: History) -> Iterator[Row]:
 def _describe(change: Change) -> str:
     if change.old is None or change.new is None:
         return "is created" if change.old is None else "is gone"
-    paths, values = changed_fields(change.old, change.new), plain_fields(change.new)
+    paths = changed_fields(change.old, change.new)
+    values = plain_fields(change.new)
     if "metadata.deletionTimestamp" in paths:
         return "is deleted, and waits for its finalizers"
     fields = (f"{path} = {values[path][:40]}" if path in values else path for path in paths[:3])
@@ -84,7 +86,8 @@ def _describe(change: Change) -> str:
 
 def _of_requests(history: History) -> Iterator[Row]:
     """All writes, and from the first fault on also the reads. One that repeats is shown once."""
-    began, last = min(history.faults.values(), default=0.0), ""
+    began = min(history.faults.values(), default=0.0)
+    last = ""
     replicas = list(dict.fromkeys(each.credential for each in history.requests))
     has_replicas = any(each.replica > 1 for each in history.processes)
     for request in history.requests:

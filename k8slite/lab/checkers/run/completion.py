@@ -21,7 +21,8 @@ class Completion(Checker):
     safety = True
 
     def check(self, journal: Journal) -> Check:
-        end, begin = journal.end, journal.phase("steps")
+        end = journal.end
+        begin = journal.phase("steps")
         failed = [
             _failure(step)
             for step in journal.of(Step)
@@ -31,7 +32,8 @@ class Completion(Checker):
             return self.result(Result.ERROR, end.detail or "the run ended with an error")
         doubt = ""
         if journal.holes:
-            first, more = journal.holes[0], len(journal.holes) - 1
+            first = journal.holes[0]
+            more = len(journal.holes) - 1
             others = f", and {more} more" if more else ""
             doubt = f"line {first.line} of the journal is damaged ({first.problem}){others}"
         elif end is None:

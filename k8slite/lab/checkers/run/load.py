@@ -80,7 +80,8 @@ def _shortfalls(journal: Journal) -> Iterator[tuple[float, str]]:
 def _gaps_in_load(journal: Journal) -> Iterator[str]:
     ends = {each.load: each.t for each in journal.of(LoadEnded)}
     for load in journal.of(LoadStarted):
-        end, ops = ends.get(load.load, load.t), journal.ops.get(load.load, ())
+        end = ends.get(load.load, load.t)
+        ops = journal.ops.get(load.load, ())
         due = int(load.rate * (end - load.t))
         # Requests that waited in vain behind a stalled system are no shortfall of the runner.
         sent = sum(op.t <= end or not op.held for op in ops)

@@ -92,7 +92,8 @@ class AppendHistory(HistoryChecker):
         return super().misfit(calls, functions) or _repeated_append(list(map(_scoped, calls)))
 
     def check_calls(self, calls: Sequence[Call]) -> Check:
-        level, analysis = self._level, Analysis([*map(_scoped, calls)], self.final_from)
+        level = self._level
+        analysis = Analysis([*map(_scoped, calls)], self.final_from)
         committed = sum(call.outcome == "ok" for call in calls)
         measured = [
             Measurement("transactions", len(calls)),
@@ -205,7 +206,8 @@ def _violation(level: str, kind: Kind, explained: Explained, lists: Lists) -> Vi
     if len(calls) > TOLD_MAX:
         details.append(f"and so on, through {len(calls):,} transactions; -o json has them all")
     if kind in (LOST, DIVERGED):
-        t, text = calls[0].end, _absence(lists)
+        t = calls[0].end
+        text = _absence(lists)
         details.append(anomaly.conclusion)
     else:
         t = max(call.end for call in calls)

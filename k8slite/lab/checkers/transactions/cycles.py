@@ -93,7 +93,8 @@ class Cycles:
             return node // 2 if is_split else node
 
         def is_in_order(edge: Edge) -> bool:
-            source, target = transaction_of(edge[0]), transaction_of(edge[1])
+            source = transaction_of(edge[0])
+            target = transaction_of(edge[1])
             if target >= len(calls):
                 target = transaction_of(graph[edge[1]][0] >> KIND_BITS)
             later = calls[target]
@@ -124,7 +125,8 @@ class Cycles:
     ) -> None:
         """Search for a short cycle through one of `edges`, of the `wanted` kind or else of any."""
         for length_max in LENGTHS:
-            paths, shortest = Paths(), math.inf
+            paths = Paths()
+            shortest = math.inf
             for source, target, first in edges:
                 path = paths.shortest(graph, target, source, min(length_max, shortest - 1) - 1)
                 if path is not None:

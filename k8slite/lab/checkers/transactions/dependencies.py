@@ -75,7 +75,8 @@ def _add_missed(graph: Graph, readers: Sequence[int], writers: Sequence[int]) ->
     """Put each reader before each other writer, with a number of edges that is only linear."""
     hub = len(graph)
     graph[hub] = [writer << KIND_BITS | RW_LINK for writer in writers]
-    writing, updaters = set(writers), []
+    writing = set(writers)
+    updaters = []
     for reader in dict.fromkeys(readers):
         if reader in writing:
             updaters.append(reader)

@@ -73,9 +73,11 @@ def explain_flaw(lists: Lists, flaw: Flaw) -> Explained:
 
 
 def _flaw_text(lists: Lists, flaw: Flaw, story: _Story) -> str:
-    key, element = f"key {shown(flaw.key)}", shown(flaw.element)
+    key = f"key {shown(flaw.key)}"
+    element = shown(flaw.element)
     (reader, seen), (other, again) = flaw.reads[0], flaw.reads[-1]
-    who, whom = story.name(reader), story.name(other)
+    who = story.name(reader)
+    whom = story.name(other)
     writer = "" if flaw.writer is None else story.name(flaw.writer)
     followers = lists.keys[flaw.key].followers
     follower = "" if flaw.element is None else shown(followers.get(flaw.element))
@@ -133,7 +135,8 @@ class _Story:
 
     def depend(self, source: int, target: int, edge: int, key: Atom | None = None) -> None:
         """Add the sentence of an edge, which is about `key` if that is given."""
-        first, second = self.name(source), self.name(target)
+        first = self.name(source)
+        second = self.name(target)
         operations = None
         if edge == PROCESS:
             text = f"{first} ended before the same client began {second}"

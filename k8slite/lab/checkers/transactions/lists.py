@@ -196,7 +196,8 @@ class Lists:
         reader, seen = versions.reads[-1]
         if len(seen) == len(versions.writers):
             return
-        present, last = set(seen), self.calls[reader]
+        present = set(seen)
+        last = self.calls[reader]
         for element, writer in versions.writers.items():
             call = self.calls[writer]
             if element not in present and call.outcome == "ok" and call.completed < last.invoked:
@@ -216,7 +217,8 @@ class Lists:
             if element in everywhere:
                 continue
             if calls[writer].outcome == "ok":
-                witnesses, certain = list[Read](), calls[writer].completed
+                witnesses = list[Read]()
+                certain = calls[writer].completed
             elif witnesses := self._first_read(versions, element):
                 certain = calls[witnesses[0][0]].completed
             else:

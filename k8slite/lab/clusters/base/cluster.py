@@ -301,7 +301,8 @@ def _wait_for_webhooks(operator: Operator) -> None:
 
     One that works without listening is not an error: calls of its webhooks then say what is wrong.
     """
-    earlier, deadline = len(operator.requests()), time.monotonic() + START_SECONDS
+    earlier = len(operator.requests())
+    deadline = time.monotonic() + START_SECONDS
     while operator.webhook_problem and operator.returncode is None and time.monotonic() < deadline:
         with contextlib.suppress(TimeoutError):
             operator.wait_for_webhooks(1.0)

@@ -221,7 +221,8 @@ class Objects:
         deadline = time.monotonic() + seconds
         pause, pause_max = POLL_SECONDS
         while True:
-            hopeless, found = self._why_hopeless(), None
+            hopeless = self._why_hopeless()
+            found = None
             try:
                 with self._rest.limited(max(deadline - time.monotonic(), ANSWER_SECONDS)):
                     problem, found = poll()

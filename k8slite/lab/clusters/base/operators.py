@@ -218,7 +218,8 @@ class Operator:
     def describe_exit(self) -> str:
         """Describe the operator's exit code and last error, with advice for common causes."""
         output = self.output().rstrip()
-        cause, last = cause_of(output), last_error(output)
+        cause = cause_of(output)
+        last = last_error(output)
         advice = f"; {cause.advice}" if cause else ""
         return f"`{self.command}` has ended with exit code {self.returncode}: {last}{advice}"
 
@@ -247,7 +248,8 @@ class Operator:
 
 
 def _request_of(event: dict[str, Any]) -> Request:
-    status, target = event.get("responseStatus") or {}, event.get("objectRef") or {}
+    status = event.get("responseStatus") or {}
+    target = event.get("objectRef") or {}
     return Request(
         event["stageTimestamp"],
         event["verb"],

@@ -25,7 +25,8 @@ ADD_ON_KINDS: Final = {
 
 def placeholder_definition(obj: Obj) -> Obj | None:
     """A definition without a schema, if the object is of cert-manager or Prometheus."""
-    (group, _, version), kind = obj["apiVersion"].partition("/"), obj["kind"]
+    group, _, version = obj["apiVersion"].partition("/")
+    kind = obj["kind"]
     if kind not in ADD_ON_KINDS.get(group, ()):
         return None
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}

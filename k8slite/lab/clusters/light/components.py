@@ -154,7 +154,8 @@ async def _accept(server: Apiserver, listener: Listener, connections: trio.Nurse
 @asynccontextmanager
 async def _open_node(context: Context) -> AsyncIterator[Running]:
     spec, place, number = context.spec, context.place, context.component.number
-    name, pod_cidr = context.component.node, place.pod_cidr(number)
+    name = context.component.node
+    pod_cidr = place.pod_cidr(number)
     config = KubeletConfig(
         client=context.client(name),
         node_name=name,

@@ -146,7 +146,8 @@ class Members:
 
 
 async def _row(member: Member) -> dict[str, Any]:
-    running, now = member.running, trio.current_time()
+    running = member.running
+    now = trio.current_time()
     starts_in = max(0.0, member.dead_until - now)
     row = {
         "role": member.component.role,

@@ -50,7 +50,8 @@ CERTIFICATES: Final = ("admin", "apiserver", "apiserver-kubelet-client", pki.FRO
 def _make_seed(spec: ClusterSpec) -> process.Seed:
     """Run a cluster until it is ready, and keep its files and store. Raises OSError, ValueError."""
     with tempfile.TemporaryDirectory(prefix="k8slite-") as directory, process.listen(0) as api:
-        layout, place = Layout(Path(directory)), process.place_of(spec, api.getsockname()[1])
+        layout = Layout(Path(directory))
+        place = process.place_of(spec, api.getsockname()[1])
         layout.claim(spec.name)
         wanted = pki.identities(spec, ["127.0.0.1", place.service_address(1)], [])
         pki.make_pki(layout.pki, [each for each in wanted if each.file in CERTIFICATES])
@@ -70,7 +71,8 @@ def _make_seed(spec: ClusterSpec) -> process.Seed:
 async def _settle(
     layout: Layout, seed: process.Seed, api: socket.socket, clock: MovableClock
 ) -> None:
-    spec, place = seed.spec, process.place_of(seed.spec, api.getsockname()[1])
+    spec = seed.spec
+    place = process.place_of(seed.spec, api.getsockname()[1])
     async with open_members(layout, spec, place, api, seed.store, clock) as members:
         await members.wait_started()
         assert members.server is not None

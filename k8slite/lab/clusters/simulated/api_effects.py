@@ -29,7 +29,8 @@ LOOK_AGAIN_SECONDS: Final = 0.1
 def disturb_api(components: Components, fault: Fault) -> Iterator[Observe]:
     """Keep an API fault on during the block. Switching takes a few milliseconds of requests."""
     active = Active[None](Injection(id=0, fault=fault, evidence=NOT_FIRED), Resolved(fault))
-    host, ended = components.world.host(CLIENTS_HOST), trio.Event()
+    host = components.world.host(CLIENTS_HOST)
+    ended = trio.Event()
 
     async def run() -> None:
         config = components.config.client(ADMIN)

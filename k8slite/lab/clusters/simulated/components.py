@@ -140,7 +140,8 @@ class Components:
 
     @asynccontextmanager
     async def _member(self, number: int, host: SimHost) -> AsyncIterator[Server]:
-        names, id_ = self.config.hosts_of("raft"), self._ids[number]
+        names = self.config.hosts_of("raft")
+        id_ = self._ids[number]
         peers = {self._ids[n]: Address(name, PEER_PORT) for n, name in enumerate(names, 1)}
         config = ServerConfig(
             id=id_,

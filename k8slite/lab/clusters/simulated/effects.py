@@ -201,7 +201,8 @@ class Effects:
     def _apply(self, processes: list[SimProcess]) -> None:
         """Bring the disks and clocks of these processes into line with the active faults."""
         for process in processes:
-            host, offset = process.host, clock_offset(self._active, process.name)
+            host = process.host
+            offset = clock_offset(self._active, process.name)
             host.clock_offset += offset - self._offsets.get(process.name, 0.0)
             self._offsets[process.name] = offset
             state = disk_state(self._active, process.name)
@@ -227,7 +228,9 @@ class Effects:
         def count() -> int:
             return sum(disk.refused if state.full else disk.held_up for disk in disks)
 
-        before, words, thing = count(), resolved.fault.evidence, "write" if state.full else "sync"
+        before = count()
+        words = resolved.fault.evidence
+        thing = "write" if state.full else "sync"
         with self._applied(resolved, processes):
             yield lambda: counted(words.verb, count() - before, thing, words.nothing)
 

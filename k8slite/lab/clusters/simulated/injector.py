@@ -37,7 +37,8 @@ class SimInjector(Injector[None]):
 
     def begin(self, fault: Fault, snapshot: Snapshot, rng: random.Random) -> Injection:
         """Begin a fault, which ends by itself after its duration. Raises NoTarget and NotNow."""
-        effect, stack = fault.effect, ExitStack()
+        effect = fault.effect
+        stack = ExitStack()
         if reason := fault.why_not(Platform("simulation", self._config.raft_members)):
             raise NoTarget(reason)
         if isinstance(effect, PodFault):

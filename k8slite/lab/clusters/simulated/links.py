@@ -104,7 +104,8 @@ class Links:
     @contextmanager
     def shaped(self, carries: Carries, state: LinkState) -> Iterator[Observe]:
         """Add a state to all links that `carries` selects, during the block."""
-        fault, fabric = _LinkFault(carries, state), self._components.world.fabric
+        fault = _LinkFault(carries, state)
+        fabric = self._components.world.fabric
 
         def add(link: Link) -> None:
             ends = (end_of(self._components, name) for name in (link.source, link.target))

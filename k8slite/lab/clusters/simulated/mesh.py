@@ -75,7 +75,8 @@ def _shape(links: Links, fault: PodFault, shaping: Shaping, aimed: Resolved) -> 
 
 @contextmanager
 def _delete(components: Components, pods: Sequence[str], grace_seconds: int) -> Iterator[Observe]:
-    host, deleted = components.world.host(BALANCER_HOST), list[str]()
+    host = components.world.host(BALANCER_HOST)
+    deleted = list[str]()
 
     async def delete() -> None:
         async with open_client(components.config.client(ADMIN), host) as client:

@@ -202,7 +202,8 @@ class _Runtime(FakeRuntime):
         self._node.remove_pod(sandbox_id)
 
     async def start_container(self, container_id: str) -> None:
-        node, status = self._node, self._get(container_id).status
+        node = self._node
+        status = self._get(container_id).status
         while (pod := node.pods.get(status.sandbox_id)) and node.is_held(pod.info):
             await trio.sleep(HELD_SECONDS)
         await super().start_container(container_id)

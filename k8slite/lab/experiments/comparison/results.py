@@ -181,7 +181,8 @@ class Results:
 
     def to_json(self) -> dict[str, Any]:
         """Build the output of `-o json`. Times are in seconds; missing measurements are null."""
-        is_whole, figures = len(self.runs) == self.planned, self.figures
+        is_whole = len(self.runs) == self.planned
+        figures = self.figures
         return {
             "name": self.name,
             "result": self.result.value,

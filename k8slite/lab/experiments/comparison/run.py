@@ -128,7 +128,8 @@ class Comparison:
         ]
 
     def _run_all(self, results: Results, series: Series) -> None:
-        tasks, began = self._tasks(results), time.monotonic()
+        tasks = self._tasks(results)
+        began = time.monotonic()
         real = (self._run(task, series) for task in tasks)
         runs = self._simulate(tasks) if results.is_simulated else real
         with contextlib.closing(runs):
@@ -139,7 +140,8 @@ class Comparison:
                 result = run.verdict.result
                 why = "" if result is Result.PASS else f" {run.verdict.reason}"
                 say(f"[{number}/{len(tasks)}] {task.text}: {result.upper()}{why}")
-                spent, share = time.monotonic() - began, number / len(tasks)
+                spent = time.monotonic() - began
+                share = number / len(tasks)
                 show(bar(share, spent, spent / share))
                 if not results.is_simulated:
                     self._write(results)

@@ -31,7 +31,8 @@ def _column(configuration: Configuration, figures: Sequence[Figure]) -> list[str
     counts = ", ".join(f"{count} {word}" for word, count in configuration.counts.items())
     cells = [*configuration.settings.values(), counts]
     for figure in figures:
-        spread, more = configuration.spread(figure), configuration.spread_text(figure)
+        spread = configuration.spread(figure)
+        more = configuration.spread_text(figure)
         cells.append(
             (figure.show(spread.median) if spread else "unknown") + (more and f" ({more})")
         )

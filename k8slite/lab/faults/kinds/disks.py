@@ -31,7 +31,8 @@ class DiskFault(TargetedFault):
         return NO_VOLUMES if self.aims_at_pods and platform.world == "simulation" else ""
 
     def resolve(self, resolver: Resolver) -> Resolved:
-        hit, on_nodes = resolver.find(self.target), "node" in self.roles
+        hit = resolver.find(self.target)
+        on_nodes = "node" in self.roles
         nodes = hit.nodes if on_nodes else ()
         processes = [p for p in hit.processes if p.role in ("raftkv", "host") or p.node in nodes]
         if not (processes or hit.pods):

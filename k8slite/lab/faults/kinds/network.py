@@ -56,7 +56,8 @@ class NetworkFault(TargetedFault):
         if both := [host for host in hit.hosts if host in peers.hosts]:
             raise NoTarget(f"there is no network between {both[0]} and itself")
         near, far = (*hit.hosts, *hit.pods), (*peers.hosts, *peers.pods) if self.peers else OTHERS
-        out, back = Flow(near, far), Flow(far, near)
+        out = Flow(near, far)
+        back = Flow(far, near)
         flows = {"both": (out, back), "to": (out,), "from": (back,)}[self.direction]
         return Resolved(self, hit, peers, flows)
 

@@ -115,7 +115,8 @@ class FaultTable:
             await self._news.wait()
 
     async def add(self, fault: ApiFault, lease: float | None) -> StoredFault:
-        host, revision = self._parts.host, await self._parts.watch_cache.wait_fresh()
+        host = self._parts.host
+        revision = await self._parts.watch_cache.wait_fresh()
         seconds = fault.seconds
         until = None if seconds is None or seconds == inf else host.now() + seconds
         aimed = StoredFault(f"{host.rng.getrandbits(32):08x}", fault, revision, until, lease)
@@ -154,10 +155,8 @@ class FaultTable:
 
     async def _write(self, name: str, content: dict[str, Any] | None, expected: int) -> bool:
         """Commit, and wait until the cache has it. Returns False if another write came first."""
-        key, watch_cache = (
-            resource_prefix(*FAULTS_RESOURCE) + name.encode(),
-            self._parts.watch_cache,
-        )
+        key = resource_prefix(*FAULTS_RESOURCE) + name.encode()
+        watch_cache = self._parts.watch_cache
         value = None if content is None else encode({"metadata": {"name": name}, **content})
         try:
             with trio.fail_after(STORE_SECONDS):

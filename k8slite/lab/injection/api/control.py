@@ -69,7 +69,8 @@ class FaultEndpoints:
                 await self.board.record(_identity(_body(request).get("identity")))
                 return {}
             case "GET", "requests":
-                name, after = _identity(request.param("identity")), _number(request, "after")
+                name = _identity(request.param("identity"))
+                after = _number(request, "after")
                 found = (r for r in self.requests if r.number > after and r.user == name)
                 return {"requests": [attrs.asdict(each) for each in found]}
             case "GET", "changes":

@@ -77,7 +77,8 @@ class ApiInjector:
         """Act on changed and ended faults. Returns the seconds until it is needed again."""
         self._board.announce()
         await self.watches.break_due()
-        now, due = self._parts.host.now(), inf
+        now = self._parts.host.now()
+        due = inf
         for aimed in list(self._board.all().values()):
             if now >= aimed.end + KEPT_SECONDS:
                 with suppress(ApiError):
@@ -208,7 +209,8 @@ class ApiInjector:
             if status != 200:
                 break
             metadata = obj["metadata"]
-            version, finalizers = metadata["resourceVersion"], metadata.get("finalizers", [])
+            version = metadata["resourceVersion"]
+            finalizers = metadata.get("finalizers", [])
             others = [each for each in finalizers if each != FOREIGN]
             patch: dict[str, object] = {"labels": {FOREIGN: version}}
             if change == "remove-finalizer" and FOREIGN in finalizers:

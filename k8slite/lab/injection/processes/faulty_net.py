@@ -145,7 +145,8 @@ class FaultyNet(InheritingNet):
 
     def reset(self, peers: Collection[str]) -> int:
         """Abort all connections from and to these peers, and return their number."""
-        patterns, count = {each for peer in peers for each in self._patterns_of(peer)}, 0
+        patterns = {each for peer in peers for each in self._patterns_of(peer)}
+        count = 0
         for _, sock in self._own_sockets():
             host, port = _remote(sock)
             if patterns & {Pattern(host, port), Pattern(host)}:

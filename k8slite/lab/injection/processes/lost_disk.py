@@ -44,7 +44,8 @@ class LostDisks(Mechanism):
         """By fault, its members with their former ids."""
 
     async def begin(self, active: Active) -> None:
-        victims, layout = list(active.held.values()), self._cluster.layout
+        victims = list(active.held.values())
+        layout = self._cluster.layout
         async with self._turn:
             await self._check_majority(victims)
             try:
@@ -119,7 +120,8 @@ class LostDisks(Mechanism):
         from raftkv.client import open_client
 
         context = admin_context(self._cluster)
-        host, tls = context.host, context.tls("store-ca", "store-client")
+        host = context.host
+        tls = context.tls("store-ca", "store-client")
         endpoints = self._cluster.place.raft_clients()
         async with open_client(endpoints, host.net, tls=tls, rng=host.rng) as store:
             while self._is_still(child, member_id):

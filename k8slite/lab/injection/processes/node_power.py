@@ -59,7 +59,8 @@ class NodePower(Mechanism):
     async def evidence(self, active: Active) -> Evidence:
         if active.id not in self._of_pods:
             return active.injection.evidence
-        own, pods = await self._processes.evidence(active), self._of_pods[active.id]
+        own = await self._processes.evidence(active)
+        pods = self._of_pods[active.id]
         text = f"{own.text}; {pods.text}" if pods.took_effect else own.text
         return attrs.evolve(own, text=text, counters={**own.counters, **pods.counters})
 

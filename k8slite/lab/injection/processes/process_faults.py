@@ -230,7 +230,8 @@ class ProcessFaults(Mechanism):
 
     async def _restart(self, active: Active, processes: dict[str, Spawned]) -> None:
         """Shut the components down. That takes seconds for an API server, so it is a task."""
-        done, components = self._shut_down[active.id], list(active.held.values())
+        done = self._shut_down[active.id]
+        components = list(active.held.values())
         leaders = [each for each in active.hit.processes if each.leading]
         with ExitStack() as held:
             async with trio.open_nursery() as nursery:

@@ -47,7 +47,8 @@ class Requests(Handlers):
         return r.Takeovers(takeovers=tuple(found), faults=self._listed())
 
     async def _resume(self, request: r.Resume) -> r.Resumed:
-        cluster, target = self._cluster, parse_target(request.target)
+        cluster = self._cluster
+        target = parse_target(request.target)
         hit, concerned = await self._concerned(target)
         components = [cluster.children[name] for name in dict.fromkeys(hit.components)]
         if components and all(child.component.node in cluster.deleted for child in components):

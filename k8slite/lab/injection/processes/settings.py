@@ -166,7 +166,8 @@ class Settings(Mechanism):
     # --- resets ---------------------------------------------------------------------------------
 
     async def _reset(self, active: Active) -> None:
-        resolved, hosts = active.resolved, hosts_of(self._cluster.spec)
+        resolved = active.resolved
+        hosts = hosts_of(self._cluster.spec)
 
         async def reset(child: SupervisedProcess) -> None:
             peers = [peer for peer in hosts if resolved.carries(_host_of(child), peer)]
@@ -226,7 +227,9 @@ class Settings(Mechanism):
 
     def _keys(self, active: Active, child: SupervisedProcess) -> Iterator[str]:
         """The counters of a process that a fault can have raised."""
-        effect, resolved, host = active.fault.effect, active.resolved, _host_of(child)
+        effect = active.fault.effect
+        resolved = active.resolved
+        host = _host_of(child)
         if isinstance(effect, DiskState) and child.name in active.held:
             yield "full" if effect.full else "syncs"
         peers = hosts_of(self._cluster.spec) if resolved.flows else []

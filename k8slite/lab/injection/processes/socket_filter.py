@@ -75,7 +75,8 @@ class SharedFilter:
 
     def replace(self, classic: bytes) -> None:
         """Apply this classic BPF program to every socket that has the filter."""
-        key, fd = ctypes.c_uint32(0), ctypes.c_uint32(_load(_translate(classic)))
+        key = ctypes.c_uint32(0)
+        fd = ctypes.c_uint32(_load(_translate(classic)))
         try:
             addresses = ctypes.addressof(key), ctypes.addressof(fd)
             _bpf(MAP_UPDATE_ELEM, struct.pack("=I4xQQ", self._map, *addresses))
@@ -123,7 +124,8 @@ def _translate(classic: bytes) -> Iterator[_Instruction]:
 def _load(instructions: Iterable[_Instruction]) -> int:
     """Load a socket filter into the kernel, and return its descriptor."""
     packed = [each.pack() for each in instructions]
-    code, no_license = ctypes.create_string_buffer(b"".join(packed)), ctypes.create_string_buffer(1)
+    code = ctypes.create_string_buffer(b"".join(packed))
+    no_license = ctypes.create_string_buffer(1)
     addresses = ctypes.addressof(code), ctypes.addressof(no_license)
     return _bpf(PROG_LOAD, struct.pack("=IIQQ", PROG_TYPE_SOCKET_FILTER, len(packed), *addresses))
 

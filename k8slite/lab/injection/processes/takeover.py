@@ -26,7 +26,8 @@ async def wait_for_successor(
 
     Returns None if none does in time, and at once if too few are running.
     """
-    is_store, former_child = former.role == "raftkv", cluster.children.get(former.name)
+    is_store = former.role == "raftkv"
+    former_child = cluster.children.get(former.name)
     patience = STORE_SECONDS if is_store else 2 * cluster.timings.election[0]
     with trio.move_on_after(stretched(patience)):
         while True:

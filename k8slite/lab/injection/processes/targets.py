@@ -96,7 +96,8 @@ def _is_control_plane(target: Target) -> bool:
 
 def _lack_of_hooks(fault: Fault, hits_control_plane: bool, spec: ClusterSpec) -> str:
     """Explain why the control plane's programs cannot have a fault that acts from inside them."""
-    effect, why_not_here = fault.effect, distribution_of(spec).why_not
+    effect = fault.effect
+    why_not_here = distribution_of(spec).why_not
     if isinstance(effect, ApiDisturbance):
         return why_not_here(fault.kind)
     only_drops = isinstance(effect, LinkState) and effect == LinkState(loss=effect.loss)
@@ -298,7 +299,8 @@ def _spared_control_planes(resolved: Resolved, spec: ClusterSpec) -> list[str]:
 
     In kind, a control plane runs inside its node. Here it is only displayed as part of the node.
     """
-    shown, notes = pods_of(spec), []
+    shown = pods_of(spec)
+    notes = []
     for number in range(1, spec.control_planes + 1):
         server = f"apiserver-{number}"
         node, _ = shown.get(server, ("", ""))

@@ -24,7 +24,8 @@ def write_results(journal: Journal, verdict: Verdict, directory: str | Path) -> 
     """
     report_files(directory).check(*RESULTS)
     write_junit([verdict], directory)
-    page, files = write_report(journal, verdict, directory), report_files(directory)
+    page = write_report(journal, verdict, directory)
+    files = report_files(directory)
     files.remove("jepsen/*.edn")
     for load in journal.of(LoadStarted):
         # The name comes from a file, and must not lead out of the directory.

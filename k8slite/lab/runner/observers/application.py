@@ -188,7 +188,8 @@ class ApplicationObserver:
 
     async def confirm_loads(self) -> bool:
         """Wait for loads that have failed again since `wait_for_loads`; return whether any had."""
-        since, has_relapsed = self._journal.now() - POLL_SECONDS, False
+        since = self._journal.now() - POLL_SECONDS
+        has_relapsed = False
         while any(self._is_awaited(load, since) for load in self._deadlines):
             has_relapsed = True
             await trio.sleep(POLL_SECONDS / 5)
@@ -210,7 +211,8 @@ class ApplicationObserver:
         """Wait until all workloads are ready, and have stayed so for a while."""
         with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(LIST_SECONDS):
             await self._add_those_of_steps()
-        deadline, recorded = trio.current_time() + seconds, dict[str, tuple[object, ...]]()
+        deadline = trio.current_time() + seconds
+        recorded = dict[str, tuple[object, ...]]()
         note_at = trio.current_time() + NOTE_SECONDS
         # One that gets ready just in time may still show that it stays so.
         with trio.move_on_at(deadline + STEADY_SECONDS_MAX + LIST_SECONDS):

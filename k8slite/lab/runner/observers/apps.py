@@ -91,7 +91,8 @@ class AppObserver:
     async def _keep_asking(self, member: _Member, rule: LeaderRule) -> None:
         async with contextlib.aclosing(Questioner(rule, self._client)) as questioner:
             while member.pod.uid in self._members:
-                asked, member.wanted = self._journal.now(), trio.Event()
+                asked = self._journal.now()
+                member.wanted = trio.Event()
                 async with open_background() as nursery:
                     nursery.start_soon(self._doubt_later, member)
                     answer = await questioner.ask(member.pod)
@@ -181,7 +182,8 @@ class AppObserver:
 
     def problem(self) -> str:
         """Why the application is not settled, with pods and one leader if it elects; else ""."""
-        name, leaders = self.app.name, self._leaders()
+        name = self.app.name
+        leaders = self._leaders()
         if not self._members:
             return f"no pod of {name} matches {self.app.pods}: see `kubectl get pods --show-labels`"
         if not self.app.leader or len(leaders) == 1:

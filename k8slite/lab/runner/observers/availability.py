@@ -90,7 +90,9 @@ class AvailabilityObserver:
     def saw_pod(self, old: Obj | None, pod: Obj, deleted: bool) -> None:
         if why_no_target(pod):
             return
-        key, t, write = meta.key(pod), self._journal.now(), self._journal.write
+        key = meta.key(pod)
+        t = self._journal.now()
+        write = self._journal.write
         old = old if old and meta.uid(old) == meta.uid(pod) else None
         siblings = self._siblings.setdefault(_workload_of(pod), deque(maxlen=SIBLINGS_MAX))
         if (text := why_unschedulable(pod)) and not (old and why_unschedulable(old)):
@@ -166,7 +168,8 @@ class AvailabilityObserver:
             nodes = (pod["spec"].get("nodeName") for pod in known if not meta.deleting(pod))
             return Counter(places[node] for node in nodes if node in places)
 
-        own, others = places_of(pods), [set(places_of(each)) for each in self._ready.values()]
+        own = places_of(pods)
+        others = [set(places_of(each)) for each in self._ready.values()]
         chosen = min(own, key=lambda each: (others.count({each}), -own[each], each), default=None)
         return [node for node, place in places.items() if place == chosen]
 

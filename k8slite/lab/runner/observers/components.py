@@ -56,7 +56,8 @@ class Components:
             self._journal.write(Health(self._journal.now(), found, cause if found else None))
 
     def saw_status(self, status: Mapping[str, Any]) -> None:
-        t, rows = self._journal.now(), status["components"]
+        t = self._journal.now()
+        rows = status["components"]
         self._is_broken = is_broken(status)
         for name in [name for name in self._states if name not in rows]:
             del self._states[name]
@@ -96,7 +97,8 @@ class Components:
 
     def saw_checksums(self, status: Mapping[str, Any]) -> bool:
         """Record the members' checksums. Returns whether all are of the same revision."""
-        t, members = self._journal.now(), _members(status)
+        t = self._journal.now()
+        members = _members(status)
         if any(each and "digest" not in each for each in members.values()):
             return True  # etcd reports none
         for name, each in members.items():

@@ -68,7 +68,8 @@ class Questioner:
 
         rule, shell, self._shell = self._rule, self._shell, None
         container = rule.container or pod.obj["spec"]["containers"][0]["name"]
-        is_line, output = isinstance(rule.exec, str), b""
+        is_line = isinstance(rule.exec, str)
+        output = b""
         command = ["sh", "-c", LOOP, "sh", str(rule.exec)] if is_line else rule.exec
         shell = shell or await Execution.start(
             self._client, pod.namespace, pod.name, container, command

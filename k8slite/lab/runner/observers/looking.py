@@ -144,7 +144,8 @@ async def _way_to(
 
 
 async def _get(stream: trio.abc.Stream, request: bytes) -> tuple[int, bytes]:
-    connection, body = Connection(stream, Address("", 0)), bytearray()
+    connection = Connection(stream, Address("", 0))
+    body = bytearray()
     try:
         head = await connection.request(request)
         while len(body) < BODY_BYTES_MAX and (chunk := await connection.receive()):

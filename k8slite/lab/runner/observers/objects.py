@@ -81,7 +81,9 @@ class ObjectObserver:
 
     async def _follow(self, kind: Kind, handle: Handler, select: dict[str, str]) -> None:
         known: dict[str, Obj] = {}
-        version, labels, fields = "", select.get("labels", ""), select.get("fields", "")
+        version = ""
+        labels = select.get("labels", "")
+        fields = select.get("fields", "")
 
         def changed(obj: Obj, *, deleted: bool) -> None:
             old = known.pop(meta.key(obj), None)
@@ -138,7 +140,8 @@ class ObjectObserver:
         obj: Obj,
         deleted: bool,
     ) -> None:
-        (reason, place), t = state_of(obj), self._journal.now()
+        reason, place = state_of(obj)
+        t = self._journal.now()
         if deleted:
             self._journal.write(Readiness(t, kind, meta.key(obj), "gone", place=place))
         elif old is None or state_of(old) != (reason, place):
@@ -154,7 +157,9 @@ class ObjectObserver:
             self._journal.write(LeaseExpiry(now, key, True))
 
     def _note_renewal(self, lease: Obj, *, is_new: bool, deleted: bool) -> None:
-        key, spec, t = meta.key(lease), lease.get("spec") or {}, self._journal.now()
+        key = meta.key(lease)
+        spec = lease.get("spec") or {}
+        t = self._journal.now()
         if key in self._expired:
             self._expired.remove(key)
             self._journal.write(LeaseExpiry(t, key, False))
@@ -167,8 +172,11 @@ class ObjectObserver:
     def _lease(self, old: Obj | None, lease: Obj, deleted: bool) -> None:
         if deleted or old is None or old.get("spec") != lease.get("spec"):
             self._note_renewal(lease, is_new=old is None, deleted=deleted)
-        key, t, skipping = meta.key(lease), self._journal.now(), self._skipping[LEASES]
-        silence, self._renewed[key] = t - self._renewed.get(key, t), t
+        key = meta.key(lease)
+        t = self._journal.now()
+        skipping = self._skipping[LEASES]
+        silence = t - self._renewed.get(key, t)
+        self._renewed[key] = t
         holder, transitions = _term(lease)
         if deleted:
             del self._renewed[key]
@@ -193,7 +201,8 @@ def _term(lease: Obj) -> tuple[str, int]:
 
 def _early(old: Obj, new: Obj) -> float:
     """Compute how many seconds before its expiry a Lease was taken by another holder."""
-    before, after = old.get("spec") or {}, new["spec"]
+    before = old.get("spec") or {}
+    after = new["spec"]
     if before.get("holderIdentity") in (None, "", after["holderIdentity"]):
         return 0.0
     with contextlib.suppress(KeyError, TypeError, ValueError):
@@ -213,7 +222,8 @@ def _node_state(node: Obj) -> tuple[str, str]:
 
 def _pod_state(pod: Obj) -> tuple[str, str]:
     """Why it is not ready, or "", and its node."""
-    status, node = pod.get("status") or {}, pod["spec"].get("nodeName", "")
+    status = pod.get("status") or {}
+    node = pod["spec"].get("nodeName", "")
     if meta.deleting(pod):
         return "Terminating", node
     if meta.condition_is(pod, "Ready"):

@@ -83,7 +83,8 @@ class Observers:
         nursery: trio.Nursery,
     ) -> None:
         self._world, self._client, self._journal = world, client, journal
-        self._nursery, self._started = nursery, world.host.now()
+        self._nursery = nursery
+        self._started = world.host.now()
         self._prober = Prober(world, client, journal, expect, directory)
         self._pods = PodObserver(world, client, journal)
         self._application = ApplicationObserver(client, journal, self._pods, expect)

@@ -126,7 +126,8 @@ class PodObserver:
                 await self._read_logs(key, previous=True)
 
     def _record_event(self, event: Obj) -> None:
-        about, time = event["involvedObject"], event.get("lastTimestamp") or event.get("eventTime")
+        about = event["involvedObject"]
+        time = event.get("lastTimestamp") or event.get("eventTime")
         key = meta.make_key(about.get("namespace", ""), about.get("name", ""))
         t = self.time_of(time) if time else -1.0
         if about.get("kind") == "Pod" and key in self._noted and t >= 0:
@@ -203,7 +204,8 @@ class PodObserver:
 
     def _keep_lines(self, key: str, container: str, body: bytes) -> list[float]:
         """Remember the lines of a log, and return their times."""
-        lines, times = self._lines.setdefault(key, {}), []
+        lines = self._lines.setdefault(key, {})
+        times = []
         for line in _abridged(body.decode(errors="replace").removesuffix("\n").split("\n")):
             stamp, _, text = line.partition(" ")
             with contextlib.suppress(ValueError):
@@ -254,7 +256,8 @@ def _restarts(old: Obj, pod: Obj) -> Iterator[str]:
     """A sentence for each container that has restarted between two versions of a pod."""
     before = {each["name"]: each.get("restartCount", 0) for each in containers_of(old)}
     for each in containers_of(pod):
-        count, ended = each.get("restartCount", 0), each.get("lastState", {}).get("terminated")
+        count = each.get("restartCount", 0)
+        ended = each.get("lastState", {}).get("terminated")
         if count > before.get(each["name"], 0):
             how = f" after exit code {ended['exitCode']} ({ended.get('reason')})" if ended else ""
             yield f"restart {count} of the container {each['name']}{how}"

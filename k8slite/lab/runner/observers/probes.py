@@ -126,7 +126,8 @@ class Prober:
         while True:
             while not self._may_be_open(condition.window):
                 await trio.sleep(WAIT_SECONDS)
-            following, fault = trio.current_time() + condition.every, self._fault_started
+            following = trio.current_time() + condition.every
+            fault = self._fault_started
             await self._probe(index)
             with trio.move_on_at(following):
                 await fault.wait()  # a short fault must not slip through between two probes

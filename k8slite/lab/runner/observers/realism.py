@@ -27,7 +27,8 @@ SHARED: Final = frozenset({"ReadWriteMany", "ReadOnlyMany"})
 
 def record_settings(timings: Timings, journal: JournalWriter) -> None:
     """Record how a cluster with these timings differs from a realistic cluster, if it does."""
-    ours, real = _timeouts(timings), _timeouts(REALISTIC)
+    ours = _timeouts(timings)
+    real = _timeouts(REALISTIC)
     shortened = [(name, ours[name], real[name]) for name in ours if ours[name] < real[name]]
     protections = [name for name, is_on in attrs.asdict(timings.protections).items() if is_on]
     if shortened or protections:
@@ -59,7 +60,8 @@ class RealismObserver:
         if record.kind == "node":
             self._zones[record.name] = record.place
         elif pod := self._pods.pods.get(record.name):
-            namespace, spec = meta.namespace(pod), pod["spec"]
+            namespace = meta.namespace(pod)
+            spec = pod["spec"]
             for volume in spec.get("volumes") or ():
                 if claim := volume.get("persistentVolumeClaim"):
                     key = f"{namespace}/{claim['claimName']}"

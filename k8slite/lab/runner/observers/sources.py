@@ -70,7 +70,8 @@ def file_reports(logs: Path) -> Iterator[Callable[[], list[Report]]]:
     def collect() -> list[Report]:
         find(from_end=False)
         now = trio.current_time()
-        monotonic, wall = now - time.monotonic(), now - time.time()
+        monotonic = now - time.monotonic()
+        wall = now - time.time()
         found: list[Report] = []
         for name, tail in tails.items():
             source = name.rpartition(".")[0]

@@ -31,10 +31,14 @@ async def observe_starvation(journal: JournalWriter, supervisor: int) -> None:
         cluster = {pid: times_of(pid) for pid in _session(supervisor)}
         return {"cluster": cluster, "runner": {0: times_of()}}
 
-    t, before, in_a_row, noted = journal.now(), read(), 0, False
+    t = journal.now()
+    before = read()
+    in_a_row = 0
+    noted = False
     while True:
         await trio.sleep(SAMPLE_SECONDS)
-        end, after = journal.now(), read()
+        end = journal.now()
+        after = read()
         samples = [sample(t, end, group, before[group], after[group]) for group in after]
         for each in samples:
             journal.write(each)

@@ -185,7 +185,9 @@ class _AppendDriver(SettlingDriver):
 
     async def _round(self) -> tuple[State, Reading]:
         """Read all keys through every pod, decide the result, and record the deciding reads."""
-        t, is_last, clients = trio.current_time(), self.is_overdue, self.one_for_each_pod()
+        t = trio.current_time()
+        is_last = self.is_overdue
+        clients = self.one_for_each_pod()
         groups = await self._read_beside(clients)
         views: dict[str, set[int | str]] = {}
         for reply in itertools.chain.from_iterable(groups):

@@ -225,7 +225,8 @@ class Convergence:
     def _is_lost_by_leader(self, reading: Reading, stage: _Stage) -> bool:
         if stage is _Stage.EARLY or reading.leader not in reading.views:
             return False
-        gone, found = self._gone(reading.leader, reading.t), reading.views[reading.leader]
+        gone = self._gone(reading.leader, reading.t)
+        found = reading.views[reading.leader]
         if stage is _Stage.LAST:
             return bool(self._left_behind(gone, found))
         return bool(gone) and self._is_lost_early(gone, found)

@@ -302,7 +302,8 @@ class Driver(w.LoadClient):
         self.pool.is_strict = False  # a fault takes effect before its record is written
 
     def _note_outcome(self, client: Client, operation: Operation, answer: Answer) -> None:
-        pool, key = self.pool, (client.pod, self.load.is_write(operation))
+        pool = self.pool
+        key = (client.pod, self.load.is_write(operation))
         if answer.outcome == "ok":
             self._last_errors.pop(key, None)
             return
@@ -344,7 +345,8 @@ class Driver(w.LoadClient):
         await self.pool.start_early()
 
     async def prepare(self) -> None:
-        pool, deadline = self.pool, trio.current_time() + stretched(SILENT_SECONDS)
+        pool = self.pool
+        deadline = trio.current_time() + stretched(SILENT_SECONDS)
         await self._look_for_pods()
         while not pool.pods:
             if trio.current_time() > deadline:
@@ -374,13 +376,15 @@ class Driver(w.LoadClient):
 
         Raises NotReady if all are refused, or one does not answer.
         """
-        began, served = trio.current_time(), math.inf
+        began = trio.current_time()
+        served = math.inf
 
         async def repeat(client: Client) -> Client | None:
             nonlocal served
             unanswered, buffered = 0, 0
             while (result := await attempt(client)) and result[1].outcome != "ok":
-                (operation, answer), now = result, trio.current_time()
+                operation, answer = result
+                now = trio.current_time()
                 if (trouble := client.trouble) is not None:
                     unanswered, buffered = unanswered + 1, buffered + (trouble.hint == BUFFERS)
                     if buffered > 1 or (unanswered > 1 and now > began + stretched(SILENT_SECONDS)):

@@ -258,7 +258,8 @@ class _LockDriver(Driver):
             self._record_lease(lasted, ages)
 
     def _record_lease(self, lasted: float, ages: list[float]) -> None:
-        lease, journal = max(lasted / 2, lasted - EXPIRY_JITTER_SECONDS), self.pool.journal
+        lease = max(lasted / 2, lasted - EXPIRY_JITTER_SECONDS)
+        journal = self.pool.journal
         facts = {"load": self.pool.load, "seconds": lease, "measured": lasted}
         journal.write(Observation(journal.now(), LEASE_TOPIC, facts))
         if unclear := [age for age in ages if lease <= age < lasted - RETRY_SECONDS]:

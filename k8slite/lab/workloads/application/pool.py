@@ -79,7 +79,8 @@ def assign(present: Sequence[str], pods: Sequence[str]) -> list[str]:
     """Spread the clients evenly over the pods, moving as few clients as possible."""
     if not pods:
         return list(present)
-    assigned, counts = list(present), Counter({pod: present.count(pod) for pod in pods})
+    assigned = list(present)
+    counts = Counter({pod: present.count(pod) for pod in pods})
     for is_homeless in (True, False):
         for index, pod in enumerate(assigned):
             emptiest = min(pods, key=counts.__getitem__)
@@ -137,7 +138,9 @@ class Pool:
         """
         if not await self._start(client):
             return Answer("fail", error=NO_POD)
-        t, process, line = self.journal.now(), client.process, next(self._lines)
+        t = self.journal.now()
+        process = client.process
+        line = next(self._lines)
         answer = Answer("info")
         try:
             answer = await self._ask(client, operation, self.timeout)
@@ -151,7 +154,8 @@ class Pool:
 
     async def peek(self, client: Client, operation: Operation, timeout: float = 0.0) -> Reply:
         """Like `call`, for a read that gets into the history only by `record`."""
-        answer, t = Answer("fail", error=NO_POD), self.journal.now()
+        answer = Answer("fail", error=NO_POD)
+        t = self.journal.now()
         if await self._start(client):
             t = self.journal.now()
             answer = await self._ask(client, operation, max(timeout, self.timeout))
@@ -162,7 +166,8 @@ class Pool:
     def record(self, reply: Reply, *others: Reply) -> None:
         """Add reads that overlap to the history. No call may have begun or ended meanwhile."""
         replies = sorted((reply, *others), key=lambda each: each.end)
-        lines, began = [next(self._lines) for _ in replies], min(each.t for each in replies)
+        lines = [next(self._lines) for _ in replies]
+        began = min(each.t for each in replies)
         for each, line in zip(replies, lines, strict=True):
             self._write(each._replace(t=began), line)
 
@@ -179,7 +184,8 @@ class Pool:
 
     def _write(self, reply: Reply, invoked: int) -> None:
         _, (f, value, key, _), (outcome, result, _), t, end, process = reply
-        lines, key_text = (invoked, next(self._lines)), "" if key is None else str(key)
+        lines = (invoked, next(self._lines))
+        key_text = "" if key is None else str(key)
         writes = self.is_write(reply.operation) if self.is_write else None
         call = Call(t, end, self.load, process, f, outcome, *lines, key_text, value, result, writes)
         self.journal.write(call)
@@ -212,7 +218,8 @@ class Pool:
         self.place()
         if (network := self._networks.get(client.pod)) is None:
             return False
-        process, (namespace, _, name) = str(next(self._processes)), network.pod.partition("/")
+        process = str(next(self._processes))
+        namespace, _, name = network.pod.partition("/")
         environment = {
             **self.environment,
             "K8SLITE_POD": name,

@@ -145,7 +145,8 @@ class Program:
         with trio.move_on_after(EXIT_SECONDS):
             await self._process.wait()
             await self._errors_ended.wait()
-        code, why = self._process.returncode, "".join(f": {line}" for line in self.errors[-1:])
+        code = self._process.returncode
+        why = "".join(f": {line}" for line in self.errors[-1:])
         if code in CANNOT_RUN and self.is_new:
             hint = "check its command, which `run` starts in the directory of the scenario"
             return Stray(f"cannot be started{why}", hint)

@@ -63,7 +63,8 @@ class _QueueDriver(SettlingDriver):
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
         """Drain any messages left by an earlier run."""
         taken: set[int] = set()
-        repeats, deadline = 0, trio.current_time() + stretched(FINAL_SECONDS)
+        repeats = 0
+        deadline = trio.current_time() + stretched(FINAL_SECONDS)
         while (answer := (await self.pool.peek(client, DEQUEUE)).answer).value is not None:
             repeats += answer.value in taken
             taken.add(answer.value)
@@ -127,7 +128,8 @@ class _QueueDriver(SettlingDriver):
             "": delivered
         }
         reading = Reading(trio.current_time(), views, is_whole=not errors)
-        state, missing = convergence.decide(reading, is_last=is_last), len(convergence.missing())
+        state = convergence.decide(reading, is_last=is_last)
+        missing = len(convergence.missing())
         if not missing:
             return True
         what = f"{missing:,} of {len(convergence.expected):,} messages have not been delivered"

@@ -129,7 +129,8 @@ class _SetDriver(SettlingDriver):
 
     async def _round(self) -> bool:
         """Read the set through every pod, and return whether the wait is over."""
-        t, is_last = trio.current_time(), self.is_overdue
+        t = trio.current_time()
+        is_last = self.is_overdue
         replies = await for_each(self.one_for_each_pod(), self._peek)
         heard = [each for each in replies if each.answer.outcome == "ok"]
         if not heard:

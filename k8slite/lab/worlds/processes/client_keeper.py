@@ -188,7 +188,8 @@ def _become_user(uid: int, gid: int, groups: Sequence[int]) -> None:
 
 
 def _become_client(wanted: dict[str, Any]) -> NoReturn:
-    program, etc = wanted["command"][0], Path(wanted["etc"])
+    program = wanted["command"][0]
+    etc = Path(wanted["etc"])
     try:
         os.setsid()  # so that `kill 0` in a script spares the keeper
         if wanted["pid"]:

@@ -141,7 +141,8 @@ async def open_launcher(
             words = f"an image needs containers, not the runtime {spec.runtime}: use run"
             raise WorldError(words + what_containers_lack(spec.runtime, layout.root))
         found = await _image(layout, spec, environment, image)
-        config, (user, home) = found.config, _user_of(found, image)
+        config = found.config
+        user, home = _user_of(found, image)
         wanted = {
             "command": command or [*filter(None, config.entrypoint), *config.command],
             "directory": os.path.join("/", config.working_dir),
@@ -174,7 +175,8 @@ async def _image(
     """The image in the cluster's store, to which it is pulled if necessary."""
     try:
         store = ImageStore(layout.images)
-        found, problem = store.resolve(name), "it has no files"
+        found = store.resolve(name)
+        problem = "it has no files"
         if found is None or not found.layers:
             pull = module_command("k8slite.cli.main", "image", "pull", "--name", spec.name, name)
             result = await run_command(tuple(pull), ".", environment)

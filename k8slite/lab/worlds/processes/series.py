@@ -137,7 +137,8 @@ class Series:
         return self._cluster
 
     def _users(self, scenario: Scenario, spec: ClusterSpec) -> _Cluster:
-        layout, cluster = clusters.find_running(spec.name), self._cluster
+        layout = clusters.find_running(spec.name)
+        cluster = self._cluster
         if cluster is None or cluster.spec.name != spec.name:
             self.close()
             cluster = self._cluster = _Cluster(layout, spec, False, scenario)

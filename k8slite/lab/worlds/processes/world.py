@@ -77,7 +77,8 @@ class ProcessWorld:
 
     def open_api(self, connections: int = 32) -> AbstractAsyncContextManager[Client]:
         """An administrator's client of all API servers. Each new client prefers another one."""
-        count, turn = self.spec.control_planes, next(self._clients)
+        count = self.spec.control_planes
+        turn = next(self._clients)
         config = ClientConfig(
             endpoints=tuple(self.place.apiserver((turn + n) % count + 1) for n in range(count)),
             tls=self._tls("ca", "admin").client,

@@ -113,7 +113,8 @@ def _why_not_target(fault: Fault) -> str:
         return ""
     targets = targets_of(fault)
     has_nodes = any(_is_node(each) or isinstance(each, Zone) for each in targets)
-    near, far = [*parts_of(fault.target)], [*parts_of(fault.peers)]
+    near = [*parts_of(fault.target)]
+    far = [*parts_of(fault.peers)]
     ends = [targets] if fault.is_divided else [near, far]
     only_pods = any(all(isinstance(each, Pods) for each in end) for end in ends)
     return NO_POD_TRAFFIC if only_pods and not has_nodes else ""

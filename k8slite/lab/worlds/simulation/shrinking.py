@@ -58,7 +58,8 @@ def _smaller(steps: Steps) -> Iterator[Steps]:
         yield _without(steps, removed) or (s.Wait(1.0),)
     joined = _joined(steps)
     is_wait = [isinstance(step, s.Wait) for step in joined]
-    first, last = int(is_wait[:1] == [True]), len(joined) - (is_wait[-1:] == [True])
+    first = int(is_wait[:1] == [True])
+    last = len(joined) - (is_wait[-1:] == [True])
     tried = [(), steps]
     for each in (joined[first:last], joined[first:], joined[:last], joined):
         if each not in tried:

@@ -120,7 +120,8 @@ class SimWorld:
         if (namespace, name, port) in self._services:
             return self._services[namespace, name, port]
         address = await service_address(self, namespace, name, port)
-        nodes, turns = list(self.cluster.components.nodes), itertools.count()
+        nodes = list(self.cluster.components.nodes)
+        turns = itertools.count()
 
         async def connect() -> trio.abc.Stream:
             hit = {target for each in self.cluster.active_faults() for target in each.targets}
@@ -212,7 +213,8 @@ def _cancelled_at_signal() -> Iterator[None]:
     This uses signal handlers, because a task that waited for signals would change the scheduling
     order, and only the main thread could have one.
     """
-    token, former = trio.lowlevel.current_trio_token(), dict[int, Any]()
+    token = trio.lowlevel.current_trio_token()
+    former = dict[int, Any]()
 
     def restore() -> None:
         for number, handler in former.items():

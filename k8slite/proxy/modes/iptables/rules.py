@@ -283,9 +283,11 @@ def _internal_rejects(entry: ServicePort) -> list[str]:
     if entry.cluster_endpoints:
         return []
     if entry.endpoints:
-        comment, verdict = _comment(f"{entry.key} has no local endpoints"), "DROP"
+        comment = _comment(f"{entry.key} has no local endpoints")
+        verdict = "DROP"
     else:
-        comment, verdict = _comment(f"{entry.key} has no endpoints"), "REJECT"
+        comment = _comment(f"{entry.key} has no endpoints")
+        verdict = "REJECT"
     return [f"{comment} {_match(entry, entry.cluster_ip)} -j {verdict}"]
 
 
@@ -293,9 +295,11 @@ def _external_rejects(entry: ServicePort) -> list[str]:
     if not _is_external(entry) or entry.external_endpoints:
         return []
     if entry.endpoints:
-        comment, verdict = _comment(f"{entry.key} has no local endpoints"), "DROP"
+        comment = _comment(f"{entry.key} has no local endpoints")
+        verdict = "DROP"
     else:
-        comment, verdict = _comment(f"{entry.key} has no endpoints"), "REJECT"
+        comment = _comment(f"{entry.key} has no endpoints")
+        verdict = "REJECT"
     rules = [f"{comment} {_match(entry, ip)} -j {verdict}" for ip in entry.external_ips]
     if entry.node_port:
         match = _match(entry, "", entry.node_port)

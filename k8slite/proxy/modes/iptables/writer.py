@@ -87,7 +87,8 @@ class _Side:
                 texts = ["".join(changes({}, wanted, at_once=FIRST_CHAINS_AT_ONCE))]
             jumps = _jumps([jump for jump in JUMPS if jump not in present])
         else:
-            texts, jumps = changes(written, wanted, self._builder.touched), ""
+            texts = changes(written, wanted, self._builder.touched)
+            jumps = ""
         for text in (*texts, jumps):
             if text:
                 await self._restore(text)

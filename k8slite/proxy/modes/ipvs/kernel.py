@@ -82,7 +82,8 @@ class Kernel:
         found = {}
         for message in self._balancer.service("dump"):
             nla = message.get("service")
-            protocol, family = NAMES.get(nla.get("protocol")), nla.get("af")
+            protocol = NAMES.get(nla.get("protocol"))
+            family = nla.get("af")
             if protocol is None or family not in WIDTHS or nla.get("addr") is None:
                 continue  # firewall marks have no address
             where = VirtualServer(protocol, _ip(nla.get("addr"), family), int(nla.get("port")))
@@ -131,7 +132,8 @@ class Kernel:
         found = self._links.link_lookup(ifname=INTERFACE)
         if not found:
             raise OSError(errno.ENODEV, f"there is no interface {INTERFACE}")
-        was, wanted = dict.fromkeys(old), dict.fromkeys(new)
+        was = dict.fromkeys(old)
+        wanted = dict.fromkeys(new)
         for ip in wanted:
             if ip not in was:
                 self._links.addr("replace", index=found[0], address=host_cidr(ip))

@@ -139,7 +139,8 @@ def _plainly(entry: ServicePort) -> ServicePort:
 
 
 def _add(plan: IpvsPlan, entry: ServicePort, node_addresses: Sequence[str]) -> None:
-    sets, protocol = plan.sets[entry.family], entry.protocol.lower()
+    sets = plan.sets[entry.family]
+    protocol = entry.protocol.lower()
     _serve(plan, entry, entry.cluster_ip, entry.port, entry.cluster_endpoints)
     sets["KUBE-CLUSTER-IP"][f"{entry.cluster_ip} . {protocol} . {entry.port}"] = None
     is_elsewhere = bool(entry.endpoints) and not entry.external_endpoints

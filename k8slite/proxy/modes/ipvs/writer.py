@@ -144,7 +144,8 @@ class IpvsWriter:
         with open_kernel(self._enter) as kernel:
             if written is None:
                 kernel.prepare()
-                there, addresses = kernel.servers(), kernel.addresses()
+                there = kernel.servers()
+                addresses = kernel.addresses()
             else:
                 there, addresses = written.there, written.plan.addresses
             todo = list(steps(there, wanted.servers, self._scheduler))

@@ -174,7 +174,8 @@ class _Port:
             self._refuse(refuses, front)
         if not entry.endpoints:
             return
-        count, here = len(entry.endpoints), len(entry.local_endpoints)
+        count = len(entry.endpoints)
+        here = len(entry.local_endpoints)
         if entry.affinity_seconds:
             everywhere = wire.go(wire.GOTO, self._sticky("service", entry.endpoints))
             nearby = b""
@@ -183,7 +184,8 @@ class _Port:
             name = f"external-{self._name}"
         else:
             self._spread(f"{maps}-endpoints", front, entry.endpoints)
-            everywhere, nearby = self._choose(maps, count), b""
+            everywhere = self._choose(maps, count)
+            nearby = b""
             name = f"{kind}-{count}"
             if entry.external_local:
                 name = f"{kind}-local-{count}-{here}"
@@ -259,7 +261,8 @@ class _Port:
         family, name, at = self._family, f"{maps}-endpoints", 0
         key = b""
         if maps.startswith("service"):
-            key, at = wire.load_destination(family), family.registers
+            key = wire.load_destination(family)
+            at = family.registers
         key += wire.load_protocol(at) + wire.load_port(at + 1) + wire.load_random(count, at + 2)
         return key + wire.find(name, 0, 0) + wire.dnat_to_endpoint(family)
 
@@ -357,7 +360,8 @@ def foundation(family: Family) -> Iterator[Message]:
 
 
 def _fixed_chains(family: Family) -> dict[str, tuple[bytes, ...]]:
-    bit, others = pack("=I", MARK), pack("=I", ~MARK & 0xFFFFFFFF)
+    bit = pack("=I", MARK)
+    others = pack("=I", ~MARK & 0xFFFFFFFF)
     marked = wire.load_mark() + wire.change_bits(bit, bytes(4)) + wire.equal(bytes(4), negated=True)
     flip = wire.load_mark() + wire.change_bits(pack("=I", 0xFFFFFFFF), bit) + wire.set_mark()
     mark = wire.load_mark() + wire.change_bits(others, bit) + wire.set_mark()

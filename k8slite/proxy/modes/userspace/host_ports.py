@@ -35,7 +35,8 @@ def pod_ports(pods: Iterable[Obj], node_addresses: Sequence[str], *, ready: bool
     """
     table: dict[Key, ServicePort] = {}
     for pod in pods:
-        spec, status = pod["spec"], pod.get("status") or {}
+        spec = pod["spec"]
+        status = pod.get("status") or {}
         if not status.get("podIP") or status.get("phase") != "Running" or spec.get("hostNetwork"):
             continue
         conditions = {each["type"]: each["status"] for each in status.get("conditions") or ()}
@@ -51,7 +52,9 @@ def pod_ports(pods: Iterable[Obj], node_addresses: Sequence[str], *, ready: bool
 
 
 def _entry(pod: Obj, port: Obj, node_addresses: Sequence[str]) -> ServicePort:
-    ip, where, number = pod["status"]["podIP"], port.get("hostIP") or "", port["hostPort"]
+    ip = pod["status"]["podIP"]
+    where = port.get("hostIP") or ""
+    number = port["hostPort"]
     of_node = where in EVERYWHERE or where in node_addresses
     return ServicePort(
         namespace=pod["metadata"]["namespace"],
@@ -88,7 +91,8 @@ class PodPorts:
             self._dirty = trio.Event()
             wanted = pod_ports(self._pods.list(), self._node_addresses, ready=self._ready)
             if wanted != table or self.problems:
-                problems, table = await self._writer.sync(wanted), wanted
+                problems = await self._writer.sync(wanted)
+                table = wanted
                 for problem in problems if problems != self.problems else ():
                     log.warning("problem=%s", problem)
                 self.problems = problems

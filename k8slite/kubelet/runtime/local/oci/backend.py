@@ -171,7 +171,8 @@ class OciBackend:
         )
         bundle = adapt(bundle, own_ids(), limited=self.features.limits)
         bundle_dir = directory / "bundle"
-        lower, target = list(root_of(image.layers).paths), str(bundle_dir / "rootfs")
+        lower = list(root_of(image.layers).paths)
+        target = str(bundle_dir / "rootfs")
         first = first_user(directory.parent.parent / "sandboxes" / sandbox.id)
         mapped: dict[str, Any] = {}
         if first:

@@ -123,7 +123,8 @@ def capabilities_of(
     def full(names: tuple[str, ...]) -> list[str]:
         return [n if n.startswith("CAP_") else f"CAP_{n}" for n in (n.upper() for n in names)]
 
-    drop, add = full(security.drop_capabilities), full(security.add_capabilities)
+    drop = full(security.drop_capabilities)
+    add = full(security.add_capabilities)
     start = [] if "CAP_ALL" in drop else everything if "CAP_ALL" in add else DEFAULT_CAPABILITIES
     return [c for c in dict.fromkeys((*start, *add)) if c not in drop and c != "CAP_ALL"]
 

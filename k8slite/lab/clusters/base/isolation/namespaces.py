@@ -98,7 +98,8 @@ def _egress(pid: int) -> Iterator[None]:
     user = f"/proc/{pid}/ns/user"
     options = [] if os.path.samefile(user, "/proc/self/ns/user") else [f"--userns-path={user}"]
     options += "--configure", f"--cidr={LINK_CIDR}", "--disable-host-loopback", "--netns-type=path"
-    (ready, tells_ready), (awaits_end, end) = os.pipe(), os.pipe()
+    ready, tells_ready = os.pipe()
+    awaits_end, end = os.pipe()
     options += f"--ready-fd={tells_ready}", f"--exit-fd={awaits_end}"
     with open(ready, "rb", 0) as readiness, open(end, "wb"):
         with open(tells_ready, "wb"), open(awaits_end, "rb"):

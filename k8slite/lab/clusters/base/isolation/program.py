@@ -133,7 +133,8 @@ def _make_sockets(channel: socket.socket, mounts: dict[str, str]) -> None:
 
 class _Relays:
     def __init__(self, channel: socket.socket) -> None:
-        self._channel, self._lock = channel, threading.Lock()
+        self._channel = channel
+        self._lock = threading.Lock()
         self._poll = select.poll()
         self._served: dict[int, tuple[socket.socket, Callable[[socket.socket], None]]] = {}
 

@@ -62,7 +62,8 @@ def _matching(targets: Sequence[Pods], pods: Iterable[PodInfo]) -> list[PodInfo]
 def aim(parts: Iterable[PodFault], pods: Sequence[PodInfo], rng: random.Random) -> AimedFault:
     """Draw the pods of the targets that do not follow their selector. Raises NoTarget."""
     notes: list[str] = []
-    aimed, hit = [], set[str]()
+    aimed = []
+    hit = set[str]()
     for part in parts:
         own = _pinned(part, part.pods, pods, rng, notes)
         peers = _pinned(part, part.peers, pods, rng, notes, besides=own)

@@ -75,7 +75,9 @@ class Watch:
     """The state of one rule, which was given to the tracer at the time `since`."""
 
     def __init__(self, rule: Rule, since: float) -> None:
-        self.rule, self.since, self._rng = rule, since, random.Random(rule.seed)
+        self.rule = rule
+        self.since = since
+        self._rng = random.Random(rule.seed)
         self.hits = 0
         self._matched = 0
         self._first_hit: Event | None = None
@@ -107,7 +109,8 @@ class Watch:
         counted = self._points + self._unmasked
         paths = frozenset(path for point in counted for path in point[1:3])
         once = frozenset(path for path, count in self._temporary.items() if count == 1)
-        patterns, points = patterns_of(paths, once), Counter[tuple[str, ...]]()
+        patterns = patterns_of(paths, once)
+        points = Counter[tuple[str, ...]]()
         for (kind, path, to, following), count in counted.items():
             point = kind, patterns[path], patterns[to], following
             if point in points or len(points) < POINTS_MAX:

@@ -194,7 +194,8 @@ class CallTracer:
 
     def release(self) -> list[int]:
         """Release and return the threads whose delay has elapsed or whose rule was removed."""
-        now, watches = time.monotonic(), self.watches.values()
+        now = time.monotonic()
+        watches = self.watches.values()
         free = [
             t for t, held in self._held.items() if held.until <= now or held.watch not in watches
         ]
@@ -244,7 +245,8 @@ class CallTracer:
 
     def _event_of(self, tid: int, call: FileCall, origin: Origin) -> Event:
         file = call.file
-        path, to = self._on_volume(tid, origin, file), self._on_volume(tid, origin, call.to)
+        path = self._on_volume(tid, origin, file)
+        to = self._on_volume(tid, origin, call.to)
         if len(self._previous) > FILES_MAX:
             self._previous.clear()
         following = self._previous.get((origin, file.identity), "")

@@ -92,16 +92,15 @@ class PodCalls(PodMechanism[Traced]):
         """The fields `volumes` and `disks` of the request to a pod's tracer."""
         if not _is_whole(pod):
             return {}
-        own, context = await self._volumes_of(pod), self.cluster.context
+        own = await self._volumes_of(pod)
+        context = self.cluster.context
         mounts = [m for each in all_containers(pod.obj) for m in each.get("volumeMounts") or ()]
         is_linked = context.spec.runtime == "process"  # it links volumes instead of mounting them
         directories = {each.name: each.directory for each in own if is_linked}
         volumes = {}
         for mount in mounts:
-            path, linked = (
-                str(PurePosixPath("/", mount["mountPath"])),
-                directories.get(mount["name"]),
-            )
+            path = str(PurePosixPath("/", mount["mountPath"]))
+            linked = directories.get(mount["name"])
             volumes[str(linked / (mount.get("subPath") or "")) if linked else path] = path
         disks = (Disk(home_of(context.layout.volumes), each.directory) for each in own)
         controls = {str(disk.directory): str(disk.control_file) for disk in disks if disk.exists()}

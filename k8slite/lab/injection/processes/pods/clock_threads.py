@@ -205,7 +205,8 @@ def hold(tids: list[int]) -> dict[int, Position]:
     """
     for tid in tids:
         interrupt(tid)
-    deadline, positions = time.monotonic() + STOP_SECONDS, {}
+    deadline = time.monotonic() + STOP_SECONDS
+    positions = {}
     for tid in tids:
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             while (position := _position(tid)) is None:
@@ -280,7 +281,8 @@ def read_skew(vdso: Vdso, tid: int) -> int | None:
     os.pwrite(vdso.memory, frame, stack)
     probe = {"rip": vdso.settings + PROBE, "rsp": stack, "rdx": vdso.clock_gettime, "orig_rax": -1}
     _set_registers(tid, saved | probe)
-    deadline, skew = time.monotonic() + STOP_SECONDS / 2, None
+    deadline = time.monotonic() + STOP_SECONDS / 2
+    skew = None
     while True:
         ptrace(CONT, tid)
         time.sleep(POLL_SECONDS)

@@ -159,7 +159,8 @@ class Tracer:
         try:
             while True:
                 has_more = self.resume_all()
-                due, left = self.run_timers(), deadline - time.monotonic()
+                due = self.run_timers()
+                left = deadline - time.monotonic()
                 if left <= 0:
                     return 0.0 if has_more else due
                 if not has_more:
@@ -403,7 +404,8 @@ def serve(listener: socket.socket, events: int | None = None) -> None:
         if events is not None:
             os.write(events, b"!")
 
-    tracer, renewed_at = Tracer(notify), 0.0
+    tracer = Tracer(notify)
+    renewed_at = 0.0
     signals, wake = os.pipe2(os.O_NONBLOCK)
     signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
     for number in (signal.SIGCHLD, signal.SIGTERM):

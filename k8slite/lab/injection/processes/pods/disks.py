@@ -72,7 +72,8 @@ class PodDisks:
         """Start backing volumes with disks, if the host supports that."""
         async with self._turn:
             if not self.is_on:
-                name, root = self._spec.name, str(self._layout.root)
+                name = self._spec.name
+                root = str(self._layout.root)
                 janitor = module_command("k8slite.cluster.disk_janitor", name, root)
                 await trio.lowlevel.open_process(janitor, start_new_session=True)
                 await trio.to_thread.run_sync(disks.make_home, self._home)
@@ -94,7 +95,8 @@ class PodDisks:
 
         Returns notes to show to the user.
         """
-        notes, is_power_loss = [], isinstance(part.effect, Killed)
+        notes = []
+        is_power_loss = isinstance(part.effect, Killed)
         for pod in pods:
             if (volumes := await self.look_up(pod)) is None:
                 continue
@@ -119,8 +121,10 @@ class PodDisks:
     def _check_volume(
         self, part: PodFault, pod: PodInfo, volume: Volume, hit: Sequence[PodInfo]
     ) -> None:
-        words, disk = f"the volume {volume.name} of {pod.key}", self._disk(volume)
-        users, is_mounted = self._users(volume, pod), disk.is_mounted()
+        words = f"the volume {volume.name} of {pod.key}"
+        disk = self._disk(volume)
+        users = self._users(volume, pod)
+        is_mounted = disk.is_mounted()
         is_plain = not disk.exists() and (users or not self.is_on)
         is_preparation = isinstance(part.effect, DiskPreparation)
         if is_plain and Need.DISKS in traits_of(part.effect).needs and not is_preparation:
@@ -230,7 +234,9 @@ class PodDisks:
         self._seen = {(i, d): seen for (i, d), seen in self._seen.items() if i in wanted.get(d, ())}
 
     def _count(self, fault_id: int, state: DiskState, disk: Disk, earlier: tuple[int, int]) -> None:
-        counters, key, now = self._counters[fault_id], (fault_id, disk), disk.counters()
+        counters = self._counters[fault_id]
+        key = (fault_id, disk)
+        now = disk.counters()
         delayed, held = (
             max(0, a - b) for a, b in zip(now, self._seen.get(key, earlier), strict=True)
         )

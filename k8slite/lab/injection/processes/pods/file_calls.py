@@ -128,7 +128,8 @@ def _named(tid: int, entry: Entry, directory: int | None, name: int, follows: bo
 
 def _on_path(tid: int, entry: Entry) -> Iterator[FileCall]:
     operation, directory, name = BY_PATH[entry.name]
-    file, to = _named(tid, entry, directory, name, entry.name in FOLLOW_LINKS), None
+    file = _named(tid, entry, directory, name, entry.name in FOLLOW_LINKS)
+    to = None
     if bool(file.status) == (KINDS.get(operation) == "create"):
         return  # it is going to fail with EEXIST or ENOENT
     if entry.name == "unlinkat" and entry.arguments[2] & AT_REMOVEDIR:

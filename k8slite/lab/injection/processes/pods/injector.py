@@ -139,7 +139,8 @@ class _PodInjector:
             await self._informer.wait_synced()
 
     async def _evidence(self, request: ReadEvidence | End) -> Evidence:
-        aimed, ends = self._faults.get(request.id, AimedFault((), ())), isinstance(request, End)
+        aimed = self._faults.get(request.id, AimedFault((), ()))
+        ends = isinstance(request, End)
         await self._try_to_reconcile()  # which also counts
         if ends:
             async with self._striking:

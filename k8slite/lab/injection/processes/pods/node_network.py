@@ -106,7 +106,8 @@ class _Node:
                 with trio.move_on_at(self._held[0].due if self._held else math.inf):
                     await trio.lowlevel.wait_readable(self._queue.socket)
                 self._judge_arrived()
-                now, due = trio.current_time(), []
+                now = trio.current_time()
+                due = []
                 while self._held and self._held[0].due <= now:
                     due.append(heapq.heappop(self._held))
                 self._release(due)

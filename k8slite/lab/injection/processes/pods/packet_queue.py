@@ -66,7 +66,8 @@ def _parse(message: bytes) -> Queued:
         attributes[number] = message[at + 4 : at + length]
         at += length + -length % 4
     packet_id, _, hook = struct.unpack_from("!IHB", attributes[PACKET_HEADER])
-    data, queue = attributes[PAYLOAD], int.from_bytes(message[BODY_START - 2 : BODY_START])
+    data = attributes[PAYLOAD]
+    queue = int.from_bytes(message[BODY_START - 2 : BODY_START])
     size = int.from_bytes(attributes.get(WHOLE_LENGTH, b"")) or len(data)
     return Queued(queue, packet_id, hook, data, size)
 

@@ -85,7 +85,8 @@ def falsified(packet: Packet, answer: str, rng: random.Random) -> bytes:
     """An answer over UDP, replaced by SERVFAIL (`error`) or by a `random` address."""
     original = _message(packet)
     assert original is not None, "the caller has checked it by is_answer_for"
-    message, question = dns.message.Message(original.id), original.question[0]
+    message = dns.message.Message(original.id)
+    question = original.question[0]
     message.flags = dns.flags.QR | dns.flags.RA | (original.flags & dns.flags.RD)
     message.question = [question]
     if answer == "error":

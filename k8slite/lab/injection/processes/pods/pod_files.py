@@ -111,7 +111,8 @@ def _path_at(mount: Obj, names: Sequence[str]) -> str:
 
 
 def _files_in(volume: Path) -> list[VolumeFile]:
-    found, directories = [], [tuple[str, ...]()]
+    found = []
+    directories = [tuple[str, ...]()]
     while directories:
         names = directories.pop()
         with contextlib.ExitStack() as stack, contextlib.suppress(_NotOwn, FileNotFoundError):

@@ -40,7 +40,8 @@ class ProcessTable:
         for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
             fields = _read(pid, "stat").rpartition(b")")[2].split()
             if fields and fields[0] not in (b"Z", b"X"):
-                self._states[pid], self._parents[pid] = fields[0], int(fields[1])
+                self._states[pid] = fields[0]
+                self._parents[pid] = int(fields[1])
                 self._children.setdefault(int(fields[1]), []).append(pid)
 
     def runs(self, pid: int) -> bool:
@@ -126,7 +127,8 @@ def _shims_of(runtime: Path) -> dict[str, list[tuple[str, str, int]]]:
     """The id, name and shim of each running container of our own runtimes, by the pod's uid."""
     found: dict[str, list[tuple[str, str, int]]] = {}
     for directory in runtime.glob("containers/*"):
-        state, stored = read_json(directory / "state.json"), read_json(directory / "config.json")
+        state = read_json(directory / "state.json")
+        stored = read_json(directory / "config.json")
         if state and stored and alive(state["shim"], state["shim_start"]):
             sandbox = read_json(runtime / "sandboxes" / stored["sandbox_id"] / "config.json")
             entry = (directory.name, stored["config"]["name"], state["shim"])

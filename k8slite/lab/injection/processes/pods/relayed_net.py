@@ -68,7 +68,8 @@ class RelayedNet:
         return stream
 
     def _relay_if_affected(self, stream: trio.abc.Stream) -> None:
-        pod, fd = self._direct[stream], plain_socket(stream)
+        pod = self._direct[stream]
+        fd = plain_socket(stream)
         if self._faults is not None and self._faults.affects(pod) and fd >= 0:
             with suppress(OSError):  # out of descriptors: the injector's next request tries again
                 self._nursery.start_soon(self._faults.relay, pod, *splice(fd))

@@ -117,7 +117,8 @@ class RelayFaults:
             return data, partial(self._deliver, *await self._transmit(pod, point, len(data)))
 
         async with near, far:
-            out, back = partial(depart, Point.ARRIVES), partial(depart, Point.LEAVES)
+            out = partial(depart, Point.ARRIVES)
+            back = partial(depart, Point.LEAVES)
             await forward(near, far, out, back, CHUNKS_MAX)
 
     def _active(self) -> frozenset[int]:
@@ -125,10 +126,12 @@ class RelayFaults:
 
     async def _transmit(self, pod: str, point: Point, size: int) -> tuple[float, frozenset[int]]:
         """Wait until a chunk is not dropped. Returns when it arrives, and who delays it."""
-        address, attempt = packed(pod), 0
+        address = packed(pod)
+        attempt = 0
         ends = (address, b"") if point == Point.LEAVES else (b"", address)
         while self._active():
-            now, packet = trio.current_time(), Packet(*ends, HEADER_BYTES + size)
+            now = trio.current_time()
+            packet = Packet(*ends, HEADER_BYTES + size)
             verdict = self._traffic.judge(packet, point, (address,), now)
             if verdict.delay is not None:
                 return now + verdict.delay, verdict.held_by

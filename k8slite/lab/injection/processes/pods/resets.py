@@ -72,7 +72,8 @@ class ConnectionResets(PodMechanism[Resets]):
 
     def _reset_from(self, pods: Sequence[PodInfo], is_hit: Callable[[Endpoint], bool]) -> int:
         """Reset the pods' connections to the affected peers, and return how many were reset."""
-        table, found = self.cluster.list_processes(), []
+        table = self.cluster.list_processes()
+        found = []
         for pod in pods:
             found += connections_of(pid for each in table.containers_of(pod) for pid in each.pids)
         return sum(reset(each) for each in found if is_hit(each.remote))

@@ -69,7 +69,8 @@ class Restarts(PodMechanism[ShutDown]):
         """Do nothing: the injector itself keeps the containers from starting."""
 
     async def _shut_down(self, fault_id: int, pod: PodInfo, ended: trio.Event) -> None:
-        path, began = kubelet_socket(self.cluster.context.layout, pod.node), time.time()
+        path = kubelet_socket(self.cluster.context.layout, pod.node)
+        began = time.time()
         exits: Sequence[Exit] = ()
         try:
             exits = (await control.request(path, RestartPod(pod.uid))).containers
@@ -83,7 +84,8 @@ class Restarts(PodMechanism[ShutDown]):
 
 
 def _words_of(ended: Exit, pod: PodInfo, began: float) -> str:
-    seconds, grace = max(0.0, ended.finished_at - began), grace_seconds(pod.obj)
+    seconds = max(0.0, ended.finished_at - began)
+    grace = grace_seconds(pod.obj)
     if ended.code == 128 + signal.SIGKILL and seconds >= grace:
         return f"{ended.name} of {pod.key} was killed at the end of its grace period of {grace} s"
     return f"{ended.name} of {pod.key} exited with {ended.code} after {seconds:.1f} s"

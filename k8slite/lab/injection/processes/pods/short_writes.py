@@ -29,7 +29,8 @@ def halved(tid: int, entry: Entry, fd: int) -> Entry | None:
 
     None if no kernel would cut this write.
     """
-    name, arguments = entry.name, list(entry.arguments)
+    name = entry.name
+    arguments = list(entry.arguments)
     if name == "io_submit" or (name == "pwritev2" and arguments[5] & RWF_ATOMIC):
         return None
     unit = BLOCK_BYTES if descriptor(tid, fd).flags & os.O_DIRECT else 1

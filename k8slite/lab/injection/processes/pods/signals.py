@@ -83,7 +83,8 @@ async def signal_containers(
     Returns their processes. One may fork after they were listed, so one round is not enough.
     """
     found: list[tuple[int, Container]] = []
-    ledger, deadline = cluster.ledger, trio.current_time() + SIGNAL_SECONDS
+    ledger = cluster.ledger
+    deadline = trio.current_time() + SIGNAL_SECONDS
     counter = "containers stopped" if number == signal.SIGSTOP else KILLED
     while any(part.pods for part in parts):
         table = cluster.list_processes()

@@ -81,7 +81,8 @@ def by_descriptor(tid: int, fd: int) -> File | None:
 def by_path(tid: int, path: str, directory: int = AT_FDCWD, *, follows: bool = False) -> File:
     """Resolve a path as the thread sees it, following a final symlink if `follows` is set."""
     if own := OWN_DESCRIPTOR.fullmatch(path):
-        directory, path = int(own[1]), own[2].lstrip("/")
+        directory = int(own[1])
+        path = own[2].lstrip("/")
     start = link_of(tid, directory)
     handle = _resolved(f"/proc/{tid}/root", start, path, follows)
     try:
@@ -102,7 +103,8 @@ def by_mapping(tid: int, addresses: range, path: str) -> File | None:
 
 
 def _reached(handle: str, follows: bool = True) -> File:
-    fd, own = os.open(handle, os.O_PATH if follows else os.O_PATH | os.O_NOFOLLOW), os.getpid()
+    fd = os.open(handle, os.O_PATH if follows else os.O_PATH | os.O_NOFOLLOW)
+    own = os.getpid()
     try:
         return File(os.readlink(link_of(own, fd)), descriptor(own, fd).mount, os.fstat(fd), handle)
     finally:
@@ -111,7 +113,9 @@ def _reached(handle: str, follows: bool = True) -> File:
 
 def _resolved(root: str, start: str, path: str, follows: bool) -> str:
     """Resolve symlinks one at a time, since the kernel would resolve them against our root."""
-    handle, parts, links = root if path.startswith("/") else start, _parts(path), 0
+    handle = root if path.startswith("/") else start
+    parts = _parts(path)
+    links = 0
     while parts:
         part = parts.pop(0)
         if part == ".." and os.path.samefile(handle, root):
@@ -165,7 +169,8 @@ class Volumes:
         """The path of a file, or another of its links if that one was deleted."""
         if not (file.status and file.path.endswith(DELETED)):
             return file.path
-        top, known = _top(tid), self._names.get(file.identity)
+        top = _top(tid)
+        known = self._names.get(file.identity)
         if known and _is_link_to(top + known, file.status):
             return known
         paths = (f"{at}/{name}" for at, _, names in os.walk(top + directory) for name in names)

@@ -76,7 +76,8 @@ class Tracers:
         if not (wishes or self._wishes.get(owner)):
             return
         self._wishes[owner] = [each for each in wishes if each[0].node and not each[0].has_ended]
-        pods, fields = dict[str, PodInfo](), dict[str, dict[str, Any]]()
+        pods = dict[str, PodInfo]()
+        fields = dict[str, dict[str, Any]]()
         for pod, some in (each for wished in self._wishes.values() for each in wished):
             pods[pod.uid] = pod
             fields.setdefault(pod.uid, {"offsets": {}}).update(some)
@@ -118,7 +119,8 @@ class Tracers:
                 self.on_event()
 
     async def _update(self, pod: PodInfo, fields: Fields, table: ProcessTable) -> None:
-        tracer, pids = self._tracers[pod.uid], dict[str, list[int]]()
+        tracer = self._tracers[pod.uid]
+        pids = dict[str, list[int]]()
         for container in table.containers_of(pod):
             if "rules" in fields or fields["offsets"].keys() & {container.name, ALL}:
                 directory = self._runtime_directory(pod) / "containers" / container.id
@@ -179,7 +181,8 @@ def _inside(container: Container, commands: Sequence[int]) -> list[int]:
     pids: list[int] = []
     with contextlib.suppress(OSError):
         shim = int(clock_threads.status_of(container.pids[0])["PPid"])
-        outside, inside = _namespace_of(shim), _namespace_of(container.pids[0])
+        outside = _namespace_of(shim)
+        inside = _namespace_of(container.pids[0])
         pids += [pid for pid in container.pids if _namespace_of(pid) != outside or not outside]
         if inside not in ("", outside, _namespace_of(os.getpid())):
             pids += [pid for pid in commands if _namespace_of(pid) == inside]

@@ -168,7 +168,8 @@ class Traffic:
         self, packet: Packet, points: Point, local: Collection[bytes], now: float
     ) -> PacketVerdict:
         """Decide about a packet on the node whose pods have the `local` addresses."""
-        verdict, seen = PacketVerdict(), set()
+        verdict = PacketVerdict()
+        seen = set()
         for each in self.filters:
             link = None if each.id in seen else each.link_of(packet, points, local)
             if link is None:

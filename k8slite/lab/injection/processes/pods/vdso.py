@@ -98,7 +98,8 @@ def layout() -> Layout:
         raise OSError("this kernel gives programs no vDSO")
     start, end = (int(each, 16) for each in span.split("-"))
     image = ctypes.string_at(start, end - start)
-    symbols, settings = dict(_symbols(image)), len(image) - RESERVED_BYTES
+    symbols = dict(_symbols(image))
+    settings = len(image) - RESERVED_BYTES
     replacements = vdso_arm64.REPLACEMENTS if IS_ARM64 else REPLACEMENTS
     if _loaded_bytes(image) > settings or not replacements.keys() <= symbols.keys():
         raise OSError("the vDSO of this kernel has an unknown layout")
@@ -188,7 +189,8 @@ def open_vdso(tid: int) -> Iterator[Vdso | None]:
         with open(f"/proc/{tid}/auxv", "rb") as vector:
             words = vector.read()
         pairs = struct.iter_unpack("<QQ", words[: len(words) // 16 * 16])
-        address, head = dict(pairs).get(AT_SYSINFO_EHDR, 0), layout().image[:RESERVED_BYTES]
+        address = dict(pairs).get(AT_SYSINFO_EHDR, 0)
+        head = layout().image[:RESERVED_BYTES]
         try:
             is_known = address and os.pread(file.fileno(), len(head), address) == head
         except (OSError, OverflowError):  # the program has moved it

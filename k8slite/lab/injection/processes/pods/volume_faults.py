@@ -71,7 +71,8 @@ class VolumeFaults(PodMechanism[VolumeEffect]):
             await self.disks.strike(part.id, part.fault, part.pods, rng.getrandbits(64))
 
     async def _stop_pods(self, part: Part[VolumeEffect]) -> None:
-        is_preparation, is_loss = isinstance(part.effect, DiskPreparation), _is_loss(part.effect)
+        is_preparation = isinstance(part.effect, DiskPreparation)
+        is_loss = _is_loss(part.effect)
         if is_preparation:
             await self.disks.switch_on()
         await self.cluster.wait_for_starts(part.pods)

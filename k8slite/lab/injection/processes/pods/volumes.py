@@ -42,7 +42,8 @@ async def find_volumes(api: Api, layout: Layout, pod: Obj) -> Volumes | None:
 
     Raises ApiError, ClientError and ConfigFailure.
     """
-    meta, claims = pod["metadata"], await fetch_claims(api, pod)
+    meta = pod["metadata"]
+    claims = await fetch_claims(api, pod)
     written = {
         entry["name"]
         for container in all_containers(pod)
@@ -55,7 +56,8 @@ async def find_volumes(api: Api, layout: Layout, pod: Obj) -> Volumes | None:
     of_pod = Paths(layout.node(pod["spec"]["nodeName"])).volumes(meta["uid"])
     own, foreign, in_memory = [], [], []
     for volume in pod["spec"].get("volumes") or ():
-        name, claim = volume["name"], claim_name(pod, volume)
+        name = volume["name"]
+        claim = claim_name(pod, volume)
         if claim and claim not in claims:
             return None
         if name not in written:
