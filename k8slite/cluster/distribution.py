@@ -125,6 +125,8 @@ class _Upstream(Distribution):
 
         path = programs.find(programs.PROGRAMS[component.role], self._spec.upstream_dir)
         command = [path, *commands.flags_of(component, self._spec, place, layout)]
+        if component.role == "raftkv":
+            command += commands.versioned_etcd_flags(programs.version_of(programs.ETCD, path))
         netns = path_of(component_namespace(layout.network(self._spec.name), component.name))
         with launching.become(command, netns, component.name) as program:
             yield partial(monitors.open_monitor, program)

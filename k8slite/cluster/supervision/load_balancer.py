@@ -1,8 +1,8 @@
 """The TCP load balancer through which users reach API servers that do not share a socket.
 
-It behaves like HAProxy with default settings in front of a kubeadm cluster. It hands out
-connections in turn, and learns about a failed server only from its health checks. It never closes
-an established connection, so a client stays with a frozen server until it gives up itself.
+It behaves like HAProxy as it is commonly configured for kubeadm. It hands out connections in turn,
+and takes a failed server out only after its health checks. It closes an established connection only
+when that is idle, so a client that keeps sending stays with a frozen server.
 """
 
 from __future__ import annotations
@@ -29,6 +29,8 @@ CHECK_SECONDS: Final = 2.0
 FALL, RISE = 3, 2
 """How many checks in a row must fail to take a server out, and pass to put it back."""
 CONNECT_SECONDS: Final = 5.0
+IDLE_SECONDS: Final = 35.0
+"""client-go's HTTP/2 pings keep a connection open. A quiet HTTP/1.1 watch is cut off."""
 RETRIES, RETRY_SECONDS = 3, 1.0
 CONNECTIONS_MAX: Final = 4_096
 READY_REQUEST: Final = b"GET /readyz HTTP/1.1\r\nHost: kubernetes\r\nConnection: close\r\n\r\n"
@@ -126,20 +128,31 @@ class LoadBalancer:
 
     async def relay(self, client: trio.abc.Stream) -> None:
         """Connect a client to the next server that is up. Without one, close its connection."""
-        async with client:
-            up = [each for each in self._servers().items() if self.is_up(each[0])]
-            if not up:
-                return
-            self._turn += 1
-            server, address = up[self._turn % len(up)]
-            if backend := await self._connect(server, address):
-                async with backend:
-                    await copy_both_ways(client, backend, lambda: self._wait_reachable(server))
 
-    async def _connect(self, server: str, address: Address) -> trio.abc.Stream | None:
-        for attempt in range(1 + RETRIES):
-            await trio.sleep(RETRY_SECONDS if attempt else 0)
+        async def gate() -> None:
+            idle.deadline = trio.current_time() + IDLE_SECONDS
+            await self._wait_reachable(server)
+
+        async with client:
+            if connected := await self._connect():
+                server, backend = connected
+                async with backend:
+                    with trio.move_on_after(IDLE_SECONDS) as idle:
+                        await copy_both_ways(client, backend, gate)
+
+    async def _connect(self) -> tuple[str, trio.abc.Stream] | None:
+        """Connect to a server. A retry prefers another one, as with HAProxy's `redispatch`."""
+        failed: set[str] = set()
+        for _ in range(1 + RETRIES):
+            up = {name: address for name, address in self._servers().items() if self.is_up(name)}
+            if not up:
+                break
+            candidates = [name for name in up if name not in failed] or list(up)
+            self._turn += 1
+            server = candidates[self._turn % len(candidates)]
+            await trio.sleep(RETRY_SECONDS if server in failed else 0)
             with trio.move_on_after(CONNECT_SECONDS), suppress(OSError):
                 await self._wait_reachable(server)
-                return await self._net.open_stream(address)
+                return server, await self._net.open_stream(up[server])
+            failed.add(server)
         return None

@@ -101,6 +101,16 @@ def flags_of(component: Component, spec: ClusterSpec, place: Place, layout: Layo
     return [*elected_flags(component.role, layout.pki, server), *passed_on]
 
 
+def versioned_etcd_flags(version: tuple[int, ...]) -> list[str]:
+    """Return those of kubeadm's etcd flags whose names depend on etcd's version."""
+    if version >= (3, 6):
+        return ["--feature-gates=InitialCorruptCheck=true", "--watch-progress-notify-interval=5s"]
+    flags = ["--experimental-initial-corrupt-check=true"]
+    if version >= (3, 4, 13):
+        flags.append("--experimental-watch-progress-notify-interval=5s")
+    return flags
+
+
 def _etcd_url(number: int, port: int) -> str:
     return f"https://{private_address('raftkv', number)}:{port}"
 
@@ -123,6 +133,8 @@ def _server_flags(
 ) -> Iterator[str]:
     host, port = place.apiserver_for_pods(server.number)
     store = _etcd_url(server.number, ETCD_CLIENT_PORT)
+    # The first issuer signs. The one in `apiserver_flags` keeps existing tokens valid.
+    yield "--service-account-issuer=https://kubernetes.default.svc.cluster.local"
     yield from apiserver_flags(layout.pki, host, port, [store], place.service_cidr)
     yield f"--kubelet-certificate-authority={layout.pki}/ca.crt"
     yield "--enable-aggregator-routing"  # no proxy runs beside it, so it cannot use cluster IPs

@@ -53,7 +53,8 @@ def find(name: str, directory: str = "") -> str:
 
 
 @functools.cache
-def _version(name: str, path: str) -> tuple[int, ...]:
+def version_of(name: str, path: str) -> tuple[int, ...]:
+    """Ask a program for its version. Raises UnusableProgram."""
     try:
         output = subprocess.run(
             [path, "--version"],
@@ -82,7 +83,7 @@ def _text(version: tuple[int, ...]) -> str:
 def describe(directory: str = "") -> str:
     """Check all programs, and name their versions. Raises UnusableProgram."""
     paths = {name: find(name, directory) for name in PROGRAMS.values()}
-    versions = {name: _version(name, path) for name, path in paths.items()}
+    versions = {name: version_of(name, path) for name, path in paths.items()}
     etcd = versions.pop(ETCD)
     server = versions["kube-apiserver"]
     for name, version in versions.items():

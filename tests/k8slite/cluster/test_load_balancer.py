@@ -15,9 +15,12 @@ class Servers:
 
     def __init__(self, nursery):
         self.nursery, self.ready, self.latency = nursery, {"a", "b"}, 0.0
+        self.dead = set()
         self.balancer = LoadBalancer(lambda: {name: Address(name, 1) for name in "ab"}, self)
 
     async def open_stream(self, address):
+        if address.host in self.dead:
+            raise ConnectionRefusedError
         near, far = trio.testing.memory_stream_pair()
         self.nursery.start_soon(self._serve, address.host, far)
         return near
@@ -90,9 +93,26 @@ async def test_a_partition_holds_data_back_until_it_heals(autojump_clock):
     async with open_servers() as servers:
         held = (await servers.connect_twice())["a"]
         servers.balancer.cut_off(["a"])
-        with trio.move_on_after(60) as waiting:
+        with trio.move_on_after(30) as waiting:
             await ask(held)
         assert waiting.cancelled_caught
         assert not servers.balancer.is_up("a")
         servers.balancer.cut_off([])
         assert await held.receive_some() == b"a"
+
+
+async def test_a_refused_connection_goes_to_another_server(autojump_clock):
+    async with open_servers() as servers:
+        servers.dead = {"a"}
+        streams = [servers.connect() for _ in range(6)]
+        assert [await ask(stream) for stream in streams] == ["b"] * 6
+        assert servers.balancer.is_up("a")
+
+
+async def test_only_an_idle_connection_is_closed(autojump_clock):
+    async with open_servers() as servers:
+        stream = servers.connect()
+        for _ in range(3):
+            await trio.sleep(30)  # the interval of client-go's pings
+            assert await ask(stream)
+        assert await stream.receive_some() == b""

@@ -15,7 +15,7 @@ from k8slite.bench.realism.experiments import EXPERIMENTS, scenario_of
 from k8slite.bench.realism.results import disagreements, summarize
 from k8slite.cluster.launcher.cleanup import leftovers
 from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, InvalidSpec
-from k8slite.cluster.upstream import output
+from k8slite.cluster.upstream import commands, output
 from k8slite.cluster.upstream.programs import PROGRAMS, UnusableProgram, describe
 from k8slite.experiments import Invalid
 from k8slite.lab.scenario.files import scenario_in
@@ -114,6 +114,12 @@ def test_only_realistic_and_upstream_verdicts_must_agree():
     passed, failed = {"verdict": "pass"}, {"verdict": "fail"}
     planes = {"built-in": {"a": passed}, "realistic": {"a": failed, "b": passed}}
     assert disagreements(planes | {"upstream": {"a": failed, "b": failed}}) == ["b"]
+
+
+@pytest.mark.parametrize(("version", "is_experimental"), [((3, 5, 16), True), ((3, 6, 0), False)])
+def test_etcd_flags_lose_their_experimental_prefix_in_3_6(version, is_experimental):
+    flags = commands.versioned_etcd_flags(version)
+    assert {flag.startswith("--experimental-") for flag in flags} == {is_experimental}
 
 
 def test_elections_and_errors_are_read_from_the_output():
