@@ -329,12 +329,13 @@ class WatchStreams:
     def _send_common_progress(self, session: Session) -> bool:
         """Send the common progress of all watches of a connection.
 
-        False if any of them is behind. A watch that starts at a future revision cannot miss events
-        by it.
+        False if any of them is behind, or starts at a future revision. etcd's Go client resumes
+        after the last progress that it got, even if that is before the watch's start (etcd#20221).
         """
-        if self._is_notifying or any(each in self._behind for each in session.watches.values()):
+        revision = self.hub.progress(session.watches.values())
+        if revision is None or self._is_notifying:
             return False
-        session.outbox.add([0, ALL_WATCHES, PROGRESS_PUSH, self.hub.revision])
+        session.outbox.add([0, ALL_WATCHES, PROGRESS_PUSH, revision])
         return True
 
     # --- time -----------------------------------------------------------------------------------
