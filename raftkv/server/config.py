@@ -56,7 +56,7 @@ class ServerConfig:
     advertise_client_address: where clients reach this member, if not at the listening address.
     snapshot_entries, snapshot_bytes: log entries and log bytes between two snapshots.
     catch_up_entries: entries kept before a snapshot, so that slow followers need no snapshot.
-        Fewer are kept if they would be larger than the snapshot.
+        Fewer are kept if they would be larger than `snapshot_bytes`.
     progress_seconds: interval of progress notifications for idle watches that requested them.
     check_seconds: interval at which members compare their states (`corruption`).
     sweep_seconds: interval at which the leader ages client sessions; ten idle ones end a session.

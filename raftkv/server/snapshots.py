@@ -26,6 +26,7 @@ from collections.abc import AsyncIterator, Callable, Generator, Iterator
 import trio
 
 from raftkv.base.host import Disk
+from raftkv.base.kv import thresholds
 from raftkv.base.streams import Wakeup
 from raftkv.errors import SnapshotDamaged
 from raftkv.mvcc.machine import Machine
@@ -40,12 +41,6 @@ log = logging.getLogger(__name__)
 
 PATIENCE = 10
 """After `every_entries` times this, a snapshot is made even if the entries are small."""
-
-SMALL_BYTES = 1024 * 1024
-"""Up to this size, a snapshot is always made after `every_entries`."""
-
-STALE_SECONDS = 60.0
-"""It only trades memory against snapshots. A follower that lags for longer still catches up."""
 
 BACKLOG_FACTOR = 4
 """The entries that are kept for a member that catches up may be this many times the snapshot."""
@@ -93,13 +88,13 @@ class Snapshots:
             self._bytes += len(entry.data)
 
     def tick(self, node: RaftNode, applied: int, state_bytes: int) -> None:
-        """Look for stale entries, once in `STALE_SECONDS`."""
+        """Look for stale entries, once in `stale_log_seconds`."""
         now = trio.current_time()
         if self._mark is not None:
             at, index = self._mark
-            if now < at + STALE_SECONDS:
+            if now < at + thresholds.current.stale_log_seconds:
                 return
-            if node.log_bytes(index) > state_bytes + SMALL_BYTES:
+            if node.log_bytes(index) > state_bytes + thresholds.current.small_log_bytes:
                 self._stale_until = index
         self._mark = now, applied
 
@@ -111,7 +106,7 @@ class Snapshots:
             return True
         behind = applied - self.index
         if behind >= self._every_entries:
-            little = 4 * self._bytes + SMALL_BYTES < self._size
+            little = 4 * self._bytes + thresholds.current.small_log_bytes < self._size
             return not little or behind >= PATIENCE * self._every_entries
         return self._bytes > max(self._every_bytes, 2 * self._size)
 
@@ -173,9 +168,8 @@ class Snapshots:
         self.newest, self._size = meta, size
         keep = max(0, min(self._keep_behind, meta.index - self._stale_until))
         size_until = node.log_bytes(meta.index)
-        # Beyond this size, a follower catches up sooner from the snapshot than from the entries.
-        kept_bytes_max = min(self._every_bytes, size + SMALL_BYTES)
-        while keep and size_until - node.log_bytes(meta.index - keep) > kept_bytes_max:
+        # Even a small snapshot is no substitute: it lacks compacted events, and so ends watches.
+        while keep and size_until - node.log_bytes(meta.index - keep) > self._every_bytes:
             keep //= 2
         keep = max(keep, meta.index - self._first_needed(node, meta.index - keep))
         self._stale_until = 0

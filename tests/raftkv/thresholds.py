@@ -1,4 +1,4 @@
-"""Shrinks the store's size thresholds, so that small inputs take the paths meant for large ones.
+"""Shrinks the store's thresholds, so that small, short runs take the paths of large, long ones.
 
 `python -m tests.raftkv.thresholds serve ...` runs the `raftkv` command with tiny thresholds.
 """

@@ -1,8 +1,8 @@
-"""The sizes at which the store splits work into steps, pages, batches and messages. Pure.
+"""The sizes at which the store splits its work, and the ages at which it does rare chores. Pure.
 
 A threshold changes what a request costs, never its result, so members with different thresholds
 can form one cluster. The tests check this by replacing `current` with tiny values, which send
-ordinary random requests down the paths meant for large ones. Always read a threshold as
+ordinary random requests down the paths meant for large or old ones. Always read a threshold as
 `thresholds.current.NAME`, at the time of use.
 
 Limits that refuse a request or belong to a stored format are not thresholds. They are constants
@@ -18,7 +18,7 @@ MIB = 1024 * 1024
 
 @attrs.frozen(kw_only=True)
 class Thresholds:
-    """All size thresholds. The defaults keep uninterrupted work to about ten milliseconds."""
+    """All thresholds. The default sizes keep uninterrupted work to about ten milliseconds."""
 
     step_keys: int = 1_000
     """Keys or events that a long operation handles before it lets other tasks run."""
@@ -58,6 +58,13 @@ class Thresholds:
     """A larger range response counts against `response_memory_bytes`."""
     response_memory_bytes: int = 512 * MIB
     """When large responses take more memory than this, newer ones wait for older ones."""
+
+    checkpoint_seconds: int = 300
+    """Interval at which the remaining TTL of long leases is replicated; the same as in etcd."""
+    stale_log_seconds: float = 60.0
+    """Older log entries are replaced by a snapshot if they outweigh the state."""
+    small_log_bytes: int = MIB
+    """A difference in size between the log and the state that is too small to act on."""
 
 
 current = Thresholds()

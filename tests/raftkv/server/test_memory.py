@@ -4,8 +4,8 @@ import tracemalloc
 
 import trio
 
-from raftkv.server import snapshots
 from tests.raftkv.server.support import client_of, open_cluster, put_surely
+from tests.raftkv.thresholds import shrink
 from tests.waiting import until
 
 VALUE = bytes(200_000)
@@ -19,7 +19,7 @@ def copies(*files):
 
 
 async def test_a_stale_log_goes_and_a_follower_gets_the_snapshot(tmp_path, monkeypatch):
-    monkeypatch.setattr(snapshots, "STALE_SECONDS", 0.05)
+    shrink(monkeypatch, stale_log_seconds=0.05)
     async with open_cluster(tmp_path, 3) as cluster, client_of(cluster) as kv:
         away = (await cluster.wait_leader()).id % 3 + 1
         await cluster.stop(away)
@@ -37,7 +37,7 @@ async def test_a_stale_log_goes_and_a_follower_gets_the_snapshot(tmp_path, monke
 
 
 async def test_a_log_that_is_no_larger_than_the_state_stays(tmp_path, monkeypatch):
-    monkeypatch.setattr(snapshots, "STALE_SECONDS", 0.0)
+    shrink(monkeypatch, stale_log_seconds=0.0)
     async with open_cluster(tmp_path, 1) as cluster, client_of(cluster) as kv:
         for _ in range(12):
             await kv.put(b"k", VALUE)
@@ -49,13 +49,14 @@ async def test_a_log_that_is_no_larger_than_the_state_stays(tmp_path, monkeypatc
         assert server.snapshots.index == 0
 
 
-async def test_the_log_behind_a_snapshot_is_no_larger_than_the_snapshot(tmp_path):
-    async with open_cluster(tmp_path, 1, snapshot_entries=60) as cluster, client_of(cluster) as kv:
+async def test_the_log_behind_a_snapshot_is_limited_by_snapshot_bytes_alone(tmp_path):
+    limit = 30 * len(VALUE)
+    async with open_cluster(tmp_path, 1, snapshot_bytes=limit) as cluster, client_of(cluster) as kv:
         server = cluster.servers[1]
         while not server.snapshots.index:
             await kv.compact(await put_surely(kv, b"k", VALUE))
         behind = server.replica.node.log_bytes(server.snapshots.index)
-        assert 0 < behind <= 3 * len(VALUE) + snapshots.SMALL_BYTES
+        assert limit // 2 <= behind <= limit
 
 
 async def test_compacted_history_goes_without_further_writes(tmp_path):
