@@ -24,8 +24,7 @@ from raftkv.mvcc.commands import Command
 
 __all__ = ["CHECKPOINT_SECONDS", "Lease", "LeaseTable", "Lessor"]
 
-CHECKPOINT_SECONDS: Final = 300
-"""Interval at which the remaining TTL of long leases is replicated; the same as in etcd."""
+CHECKPOINT_SECONDS: Final = thresholds.Thresholds().checkpoint_seconds
 
 
 class Lease:
@@ -106,6 +105,10 @@ class Lessor:
 
     # --- roles ----------------------------------------------------------------------------------
 
+    @property
+    def is_leading(self) -> bool:
+        return self._leading
+
     def promote(self, now: float, extension: float = 0.0) -> None:
         """Become leader: restart every lease at `now`, plus `extension` (an election timeout)."""
         self.demote()
@@ -127,8 +130,9 @@ class Lessor:
         self._renewed[lease_id] = now
         self._deadlines[lease_id] = now + seconds
         heapq.heappush(self._expiries, (now + seconds, lease_id))
-        if seconds > CHECKPOINT_SECONDS:
-            heapq.heappush(self._checkpoints, (now + CHECKPOINT_SECONDS, lease_id))
+        interval = thresholds.current.checkpoint_seconds
+        if seconds > interval:
+            heapq.heappush(self._checkpoints, (now + interval, lease_id))
 
     # --- commands from the log ------------------------------------------------------------------
 
@@ -152,9 +156,9 @@ class Lessor:
 
         Raises LeaseNotFound if it does not exist or is being revoked, as a renewal must only
         succeed if the lease survives. Raises LeaderChanged if this member has lost leadership; only
-        the new leader can answer then. If `must_clear` is true, the caller must commit
-        `["lease_checkpoint", id, 0]` before it answers. Otherwise a new leader would use the old
-        checkpoint and end the lease too early.
+        the new leader can answer then. If `must_clear` is true, or a checkpoint is proposed but not
+        yet applied, the caller must commit `["lease_checkpoint", id, 0]` before it answers.
+        Otherwise a new leader would use the old checkpoint and end the lease too early.
         """
         if not self._leading:
             raise LeaderChanged
@@ -226,17 +230,18 @@ class Lessor:
         """
         found: list[tuple[int, int]] = []
         batch = thresholds.current.entry_commands
+        interval = thresholds.current.checkpoint_seconds
         while len(found) < batch and self._checkpoints and self._checkpoints[0][0] <= now:
             _, lease_id = heapq.heappop(self._checkpoints)
             deadline = self._deadlines.get(lease_id)
             if deadline is None:
                 continue
             since = self._renewed[lease_id]
-            if now < since + CHECKPOINT_SECONDS:
-                heapq.heappush(self._checkpoints, (since + CHECKPOINT_SECONDS, lease_id))
+            if now < since + interval:
+                heapq.heappush(self._checkpoints, (since + interval, lease_id))
                 continue
             left = math.ceil(deadline - now)
             if left > 0 and lease_id not in self._revoking:
                 found.append((lease_id, left))
-                heapq.heappush(self._checkpoints, (now + CHECKPOINT_SECONDS, lease_id))
+                heapq.heappush(self._checkpoints, (now + interval, lease_id))
         return sorted(found)

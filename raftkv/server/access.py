@@ -6,10 +6,13 @@ this member alone when it arrives. Proposals of the member itself have no `Calle
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from itertools import chain
 from typing import Any, Final
 
+from raftkv.base.kv.commands import Command
 from raftkv.errors import AuthError, KvError, Unavailable
+from raftkv.mvcc.commands import operations_in, unwrapped
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.permissions import OPEN, Principal, Request, Rights, check, rights_of
 from raftkv.outbox import Outbox
@@ -72,6 +75,32 @@ def index_to_await(recovered: Recovered) -> int:
     return max((entry.index for entry in later if b"auth_enable" in entry.data), default=commit)
 
 
+class _Attaching:
+    """The keys that unapplied commands attach to leases. Only a revocation makes it read them."""
+
+    def __init__(self, unapplied: Iterable[Command]) -> None:
+        self._unapplied = iter(unapplied)
+        self._added: list[Command] = []
+        self._keys: dict[int, list[bytes]] = {}
+
+    def add(self, command: Command) -> None:
+        self._added.append(command)
+
+    def check(self, rights: Rights, command: Command) -> None:
+        """Raise PermissionDenied for a revocation that would delete a forbidden key among these."""
+        write = unwrapped(command)
+        if write[0] != "lease_revoke" or rights.is_root:
+            return
+        for earlier in map(unwrapped, chain(self._unapplied, self._added)):
+            for operation in operations_in(earlier) if earlier[0] == "txn" else [earlier]:
+                if operation[0] == "put":
+                    _, key, _, lease, _ = operation
+                    self._keys.setdefault(lease, []).append(key)
+        self._added.clear()
+        for key in self._keys.get(write[1], ()):
+            rights.writable.require(key)
+
+
 class Access:
     def __init__(
         self,
@@ -103,11 +132,15 @@ class Access:
             raise Unavailable("etcdserver: this member is still catching up")
         self.check(caller, request)
 
-    def permitted_writes(self, proposals: list[Proposal], inbox: Inbox) -> list[Proposal]:
+    def permitted_writes(
+        self, proposals: list[Proposal], inbox: Inbox, unapplied: Iterable[Command] = ()
+    ) -> list[Proposal]:
         """The proposals that may go into the log. Call it only while users are enabled.
 
         The others are refused as linearizable reads, since a deposed leader may lack a permission.
+        `unapplied`: the commands that precede the proposals in the log, and are not yet applied.
         """
+        attaching = _Attaching(unapplied)
         leases = self._machine().leases
         permitted = []
         known: dict[ReplyTo, Rights] = {}
@@ -118,10 +151,12 @@ class Access:
                     if caller not in known:
                         known[caller] = self._rights_of(caller)
                     check(known[caller], leases, command)
+                    attaching.check(known[caller], command)
                 except KvError:
                     inbox.reads.append(Read(caller, request_id, "refused", list(command)))
                     continue
             permitted.append(proposal)
+            attaching.add(command)
         return permitted
 
     def permitted_reads(self, reads: list[Read]) -> list[Read]:

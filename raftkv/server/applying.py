@@ -9,6 +9,7 @@ Writes and linearizable reads wait, because they are ordered after the command.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Iterator
 from functools import cache
 from itertools import chain
 from typing import cast
@@ -93,6 +94,13 @@ class Applier:
             return
         self._steps = None
 
+    def unapplied(self) -> Iterator[Command]:
+        """Yield the commands of the entry that is being applied, and this member's later ones.
+
+        For a leader that has applied an entry of its own term, that is the rest of the log.
+        """
+        return chain(self._current, self._pending.commands(self.term))
+
     def ready_reads(self, term: int) -> list[Read]:
         """Take the confirmed reads that can be answered now. `term` is Raft's current term."""
         if self._steps is None:
@@ -107,7 +115,7 @@ class Applier:
         def changing() -> set[int]:
             return {
                 write[1]
-                for write in map(unwrapped, chain(self._current, self._pending.commands()))
+                for write in map(unwrapped, self.unapplied())
                 if write[0] == "lease_revoke" or write[0] == "lease_checkpoint"
             }
 

@@ -107,6 +107,12 @@ class Inbox:
         if len(self.proposals) >= self.wanted:
             self._wakeup.set()
 
+    def propose_first(self, proposals: list[Proposal]) -> None:
+        """Queue proposals ahead of those that are waiting."""
+        self.proposals[:0] = proposals
+        if len(self.proposals) >= self.wanted:
+            self._wakeup.set()
+
     def call(self, function: Any) -> None:
         """Run a short synchronous function in the replica's task: events of peers, and membership
         requests of clients."""

@@ -11,7 +11,8 @@ with the commit latency, so that a slow network or disk does not slow down expir
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 import attrs
@@ -19,9 +20,12 @@ import attrs
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.commands import Command, LeaseCommand
 from raftkv.base.starvation import stretched
+from raftkv.errors import ProposalDropped
+from raftkv.mvcc.commands import unwrapped
 from raftkv.mvcc.leases import Lessor
 from raftkv.mvcc.machine import Machine
 from raftkv.server.inbox import Inbox, Proposal, Read, ReplyTo
+from raftkv.wire.protocol import error_result
 
 __all__ = ["LeaseManager"]
 
@@ -41,6 +45,9 @@ class LeaseManager(ReplyTo):
     election_seconds: float
     lessor: Lessor = attrs.field(init=False)
     now: float = 0.0
+    unapplied: Callable[[], Iterable[Command]] = tuple
+    """Lists the commands that this leader has appended to the log, but not yet applied."""
+    _checkpoints: ProposedCheckpoints = attrs.field(init=False)
     _proposed_at: float | None = attrs.field(default=None, init=False)
     _latencies: deque[float] = attrs.field(
         factory=lambda: deque(maxlen=LATENCY_SAMPLES), init=False
@@ -48,12 +55,14 @@ class LeaseManager(ReplyTo):
 
     def __attrs_post_init__(self) -> None:
         self.lessor = Lessor(self.machine.leases)
+        self._checkpoints = ProposedCheckpoints()
 
     def replace_machine(self, machine: Machine) -> None:
         self.machine = machine
         self.lessor.replace_table(machine.leases)
 
     def promote(self, now: float) -> None:
+        """Start the deadlines. Earlier terms must be applied, as they may reset a checkpoint."""
         self.now = now
         self.lessor.promote(now, self.election_seconds)
 
@@ -76,16 +85,35 @@ class LeaseManager(ReplyTo):
         # The minimum ignores single slow commits, and those that a large batch has slowed down.
         growth = int(min(self._latencies, default=0) / stretched(BATCH_SECONDS))
         budget = thresholds.current.expiry_batch * min(max(1, growth), GROWTH_MAX)
-        for lease_id in self.lessor.due(self.now, budget):
+        if expired := self.lessor.due(self.now, budget):
             self._proposed_at = now
-            self._propose(self, lease_id, ("lease_revoke", lease_id))
+            self._propose_unless_revoked(self, [("lease_revoke", lease) for lease in expired])
 
     def tick(self, now: float) -> None:
         """Propose revocations and checkpoints that are due."""
         self.now = now
         self._revoke_next_batch(now)
-        for lease_id, remaining in self.lessor.checkpoints(now):
-            self._propose(IGNORED, lease_id, ("lease_checkpoint", lease_id, remaining))
+        if due := self.lessor.checkpoints(now):
+            self._checkpoints.counts.update(lease for lease, _ in due)
+            self._propose_unless_revoked(
+                self._checkpoints, [("lease_checkpoint", lease, left) for lease, left in due]
+            )
+
+    def _propose_unless_revoked(self, reply_to: ReplyTo, commands: Sequence[LeaseCommand]) -> None:
+        """Propose commands so that none follows a client's revocation of its lease in the log.
+
+        A client may grant the same ID again, and the command would then end the new lease early.
+        """
+        writes = map(unwrapped, self.unapplied())
+        revoked = {write[1] for write in writes if write[0] == "lease_revoke"}
+        proposals = []
+        for command in commands:
+            lease_id = command[1]
+            if lease_id in revoked:
+                reply_to.reply(lease_id, error_result(ProposalDropped()))
+            else:
+                proposals.append(Proposal(reply_to, lease_id, command))
+        self.inbox.propose_first(proposals)
 
     def reply(self, request_id: int, result: Any) -> None:
         """The result of a revocation proposed here. `request_id` is the lease id."""
@@ -102,10 +130,10 @@ class LeaseManager(ReplyTo):
         (lease_id,) = read.arguments
         ttl = self.lessor.renew(lease_id, now)
         result = [self.machine.revision, ttl]
-        if not self.lessor.must_clear(lease_id):
+        if not (self.lessor.must_clear(lease_id) or lease_id in self._checkpoints):
             return result
         clearing = Clearing(read.session, result)
-        self._propose(clearing, read.request_id, ("lease_checkpoint", lease_id, 0))
+        self.inbox.propose([Proposal(clearing, read.request_id, ("lease_checkpoint", lease_id, 0))])
         return None
 
     def time_to_live(self, read: Read, now: float) -> list[Any]:
@@ -116,8 +144,20 @@ class LeaseManager(ReplyTo):
         keys = sorted(lease.keys) if want_keys else []
         return [self.machine.revision, self.lessor.remaining(lease_id, now), lease.ttl, keys]
 
-    def _propose(self, reply_to: ReplyTo, request_id: int, command: LeaseCommand) -> None:
-        self.inbox.propose([Proposal(reply_to, request_id, command)])
+
+class ProposedCheckpoints(ReplyTo):
+    """Counts each lease's checkpoints from their proposal until they are applied or have failed."""
+
+    def __init__(self) -> None:
+        self.counts: Counter[int] = Counter()
+
+    def __contains__(self, lease_id: int) -> bool:
+        return lease_id in self.counts
+
+    def reply(self, request_id: int, result: Any) -> None:
+        self.counts[request_id] -= 1
+        if not self.counts[request_id]:
+            del self.counts[request_id]
 
 
 @attrs.frozen(eq=False, slots=True)
@@ -133,7 +173,7 @@ class Clearing(ReplyTo):
 
 class Ignored(ReplyTo):
     def reply(self, request_id: int, result: Any) -> None:
-        """Ignore the result, since the next checkpoint replaces a lost one."""
+        """Ignore the result of a proposal that its sender repeats if necessary."""
 
 
 IGNORED = Ignored()

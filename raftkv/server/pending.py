@@ -70,9 +70,10 @@ class Pending:
         fail(batch.proposals, ProposalDropped())
         return None
 
-    def commands(self) -> Iterator[Command]:
+    def commands(self, term_min: int = 0) -> Iterator[Command]:
         """Yield the commands of all proposed entries that have not been taken yet."""
-        return (each.command for batch in self._batches.values() for each in batch.proposals)
+        batches = (batch for batch in self._batches.values() if batch.term >= term_min)
+        return (proposal.command for batch in batches for proposal in batch.proposals)
 
     def covered(self, index: int) -> None:
         """Fail the proposals up to `index`, whose outcome an installed snapshot has hidden."""

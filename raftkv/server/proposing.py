@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
+
 import attrs
 
+from raftkv.base.kv.commands import Command
 from raftkv.errors import ProposalDropped
 from raftkv.mvcc.commands import AUTHORIZED
 from raftkv.mvcc.machine import Machine
@@ -26,6 +29,7 @@ class Proposer:
     pending: Pending
     access: Access
     quota_bytes: int
+    unapplied: Callable[[], Iterable[Command]] = tuple
 
     def propose(self, proposals: list[Proposal], machine: Machine, applied_term: int) -> None:
         assert self.node.role is Role.LEADER  # Otherwise the replica has refused the proposals.
@@ -34,7 +38,7 @@ class Proposer:
             if applied_term != self.node.term:  # It may not know all keys of a lease yet.
                 fail(proposals, ProposalDropped())
                 return
-            proposals = self.access.permitted_writes(proposals, self.inbox)
+            proposals = self.access.permitted_writes(proposals, self.inbox, self.unapplied())
             head = [Proposal(IGNORED, 0, (AUTHORIZED, machine.auth.revision))]
         if machine.size > self.quota_bytes:
             proposals = refuse_growth(proposals, machine.sessions, self.quota_bytes)

@@ -105,11 +105,13 @@ class Replica:
         self.handovers = Handovers(node, self.announcements, election_seconds)
         self._batching = Batching()
         self.watches = WatchStreams(machine)
-        self.leasing = LeaseManager(machine, self.inbox, election_seconds)
+        self.leasing: LeaseManager = LeaseManager(
+            machine, self.inbox, election_seconds, unapplied=lambda: self.applier.unapplied()
+        )
         self._comparing = CorruptionChecker(self.inbox, check_seconds, node.status().last_index)
         self._session_expiry = SessionExpiry(self.inbox, sweep_seconds)
         self._reporter = Reporter(node)
-        self.applier = Applier(
+        self.applier: Applier = Applier(
             machine,
             node.status().applied,
             pending=self.pending,
@@ -131,7 +133,9 @@ class Replica:
         self._leader_address = leader_address
         self._election_seconds = election_seconds
         self._access = access or Access(lambda: self.machine, Tokens(trio.current_time))
-        self._proposer = Proposer(node, self.inbox, self.pending, self._access, quota_bytes)
+        self._proposer = Proposer(
+            node, self.inbox, self.pending, self._access, quota_bytes, self.applier.unapplied
+        )
         self._changes = MemberChanges(node, roster, self.pending, self._access, election_seconds)
         self._arrivals: list[tuple[SnapshotMeta, Arrival]] = []
         self._read_numbers = 0
@@ -288,12 +292,18 @@ class Replica:
         applier = self.applier
         self._flusher.hold()
         applier.advance(committed)
+        if not self.leasing.lessor.is_leading and self._knows_all_leases():
+            self.leasing.promote(trio.current_time())
         if reads := applier.ready_reads(self.node.term):
             if self.machine.auth.enabled:
                 reads = self._access.permitted_reads(reads)
             answer_reads(reads, self.machine, self.leasing, self.long_reads)
         self._flusher.release()
         self.node.applied_to(applier.index)
+
+    def _knows_all_leases(self) -> bool:
+        """Whether this member leads, and has applied all that its predecessors acknowledged."""
+        return self.is_leader and self.applier.term == self.node.term
 
     async def _sync(self) -> None:
         self._sync_since = trio.current_time()
@@ -370,7 +380,6 @@ class Replica:
         now = trio.current_time()
         if (node.role is Role.LEADER) != (self._role is Role.LEADER):
             if node.role is Role.LEADER:
-                self.leasing.promote(now)
                 self.pending.leading_again()
             else:
                 log.info("stepping down term=%d reason=%s", node.term, node.election_reason)
