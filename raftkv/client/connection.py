@@ -15,6 +15,7 @@ from __future__ import annotations
 import enum
 import logging
 import ssl
+from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from math import inf
 from typing import Any, NamedTuple, Protocol
@@ -79,6 +80,7 @@ HELLO = 1
 CONNECT_SECONDS = 5.0
 """Like the two silence limits above, this is only the default of an option of `open_client`."""
 SUBMITTED_MAX = 8_192
+ROUND_TRIP_SAMPLES = 4
 UNANSWERED = "it was closed without an answer; is this a member, and do both sides use TLS or none?"
 
 
@@ -156,7 +158,8 @@ class Connection:
         self.handover_until = -inf
         """Until when the member, as the leader, expects to announce a planned successor."""
         self.round_trip = 0.0
-        """The seconds that the first `hello`, or the latest `ping`, has taken."""
+        """The seconds that the fastest recent `ping`, or the first `hello`, has taken."""
+        self._round_trips: deque[float] = deque(maxlen=ROUND_TRIP_SAMPLES)
         self.on_traffic: Callable[[float], None] = _discard
         """Called with the time when data arrives, and when a request ends an idle period."""
         self._can_announce = False
@@ -238,7 +241,8 @@ class Connection:
     def _measured(self, sent_at: float) -> None:
         # A longer time means that a process was stalled, and says nothing about the network.
         if (seconds := self._heard_at - sent_at) < 2 * self._quiet_seconds:
-            self.round_trip = seconds
+            self._round_trips.append(seconds)
+            self.round_trip = min(self._round_trips)
 
     def _request(self, request: tuple[Any, ...]) -> int:
         """Queue a request. Returns its id."""
