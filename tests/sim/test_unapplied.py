@@ -1,12 +1,14 @@
 """A leader's decisions allow for entries that are proposed, but not yet applied."""
 
+import contextlib
+
 import pytest
 import trio
 
 import netsim
 from raftkv.client import put_op
 from raftkv.client.login import FORWARDED_TOKEN
-from raftkv.errors import PermissionDenied
+from raftkv.errors import LeaseNotFound, PermissionDenied
 from tests.raftkv.thresholds import shrink
 from tests.sim.members import cluster
 
@@ -65,6 +67,10 @@ def test_a_new_leader_honors_a_renewal_that_it_had_not_applied_when_it_was_elect
 @pytest.mark.parametrize("old_ttl", [CHECKPOINT_SECONDS, TTL], ids=["expiry", "checkpoint"])
 @pytest.mark.parametrize("slow", ["network", "disk"])
 def test_a_lease_is_not_shortened_by_an_earlier_lease_with_its_id(old_ttl, slow):
+    async def revoke(kv, lease):
+        with contextlib.suppress(LeaseNotFound):  # It may expire first.
+            await kv.lease_revoke(lease)
+
     async def scenario(world):
         async with cluster(world) as (members, kv):
             lease = await kv.lease_grant(old_ttl)
@@ -74,7 +80,7 @@ def test_a_lease_is_not_shortened_by_an_earlier_lease_with_its_id(old_ttl, slow)
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(kv.put, b"busy", b"")
                     await trio.sleep(0.02)
-                    nursery.start_soon(kv.lease_revoke, lease)
+                    nursery.start_soon(revoke, kv, lease)
                     await trio.sleep(0.02)
                     await kv.lease_grant(TTL, lease)
             await trio.sleep(1)
