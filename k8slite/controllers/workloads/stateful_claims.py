@@ -49,12 +49,15 @@ def claims_of(stateful_set: Obj, number: int) -> list[Action]:
     templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
     for template, own in zip(templates, claim_names(stateful_set, number), strict=True):
         metadata: Obj = {
+            **copy(template["metadata"]),
             "name": own,
             "namespace": namespace(stateful_set),
             "labels": {**labels(template), **own_labels},
         }
-        if _policy(stateful_set)[1] == DELETE:
-            metadata["ownerReferences"] = [owner_reference(STATEFUL_SETS, stateful_set)]
+        metadata.pop("resourceVersion", None)  # a template may be a copy of a live claim
+        if _policy(stateful_set)[1] == DELETE and controller_of(template) is None:
+            owners = metadata.get("ownerReferences") or ()
+            metadata["ownerReferences"] = [*owners, owner_reference(STATEFUL_SETS, stateful_set)]
         claim = {
             "apiVersion": "v1",
             "kind": "PersistentVolumeClaim",

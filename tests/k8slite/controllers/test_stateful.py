@@ -130,6 +130,17 @@ async def test_an_update_goes_down_from_the_top_to_the_partition(
         assert status["currentRevision"] == status["updateRevision"]
 
 
+async def test_claims_keep_the_metadata_of_their_template(autojump_clock) -> None:
+    kept = {"annotations": {"backup": "daily"}, "finalizers": ["example.com/keep"]}
+    template = {"metadata": {"name": "data", "labels": {"app": "x", "a": "b"}, **kept}, "spec": {}}
+    async with open_cluster(CONTROLLER) as cluster:
+        cluster.api.add(STATEFUL_SETS, stateful_set(1, volumeClaimTemplates=[template]))
+        await trio.sleep(10)
+        claim = cluster.api.read(PERSISTENT_VOLUME_CLAIMS, "n/data-db-0")
+        assert kept.items() <= claim["metadata"].items()
+        assert labels(claim) == {"app": "db", "a": "b"}
+
+
 async def test_each_number_has_claims_that_outlive_its_pod(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
