@@ -118,6 +118,7 @@ class Listeners:
                     address=_address_of(stream),
                     crowd=core.connections,
                     h2c=core.config.http2,
+                    cancels_abandoned=core.config.http2,  # so that both protocols behave alike
                 )
         finally:
             del self._connections[scope]

@@ -14,7 +14,7 @@ A connection that turns out to speak HTTP/2 is passed to `http2_connection`.
 from __future__ import annotations
 
 import ssl
-from collections.abc import Iterator
+from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager, suppress
 from math import inf
 
@@ -97,11 +97,13 @@ async def serve_connection(
     address: Address | None = None,
     crowd: ConnectionTracker | None = None,
     h2c: bool = False,
+    cancels_abandoned: bool = False,
 ) -> None:
     """Serve until the client disconnects or sends invalid HTTP. Raises nothing because of a client.
 
     If `crowd` is given, the caller must run it. With TLS, ALPN selects the protocol. Without TLS,
-    `h2c` lets clients begin with HTTP/2 ("prior knowledge").
+    `h2c` lets clients begin with HTTP/2 ("prior knowledge"). With `cancels_abandoned`, an HTTP/1.1
+    client that disconnects cancels its request, as an HTTP/2 client always does.
     """
     if crowd is None:
         async with trio.open_nursery() as nursery:
@@ -115,6 +117,7 @@ async def serve_connection(
                 address=address,
                 crowd=crowd,
                 h2c=h2c,
+                cancels_abandoned=cancels_abandoned,
             )
             nursery.cancel_scope.cancel()
         return
@@ -136,7 +139,8 @@ async def serve_connection(
 
             await Http2Connection(stream, handler, peer, body_bytes_max, crowd).serve(first)
         else:
-            await _Connection(stream, handler, peer, body_bytes_max, crowd).serve(first)
+            kind = _CancellingConnection if cancels_abandoned else _Connection
+            await kind(stream, handler, peer, body_bytes_max, crowd).serve(first)
     except BROKEN:
         return
     finally:
@@ -324,7 +328,7 @@ class _Connection:
                 continue
             request = parser.ready.popleft()
             self._used = True
-            answer = await self._handler(request)
+            answer = await self._handle(request)
             request.body = b""  # this connection may now be idle, or stream, for a long time
             self._release()
             close = (
@@ -354,6 +358,9 @@ class _Connection:
                 return False
             if close:
                 return False
+
+    def _handle(self, request: Request) -> Awaitable[Response | StreamResponse | UpgradeResponse]:
+        return self._handler(request)
 
     async def _receive(self) -> None:
         """Wait for a complete request, for the end, or for data that the task must send."""
@@ -450,3 +457,26 @@ class _Connection:
         client = Endpoint(self._stream, self._parser.upgraded or b"")
         await answer.run(client.receive, client.send)
         await wait_delivered(self._stream)
+
+
+class _CancellingConnection(_Connection):
+    """Cancels the handler when the client disconnects, as Go's HTTP server does."""
+
+    _is_abandoned = False
+    _handling: tuple[Request, trio.CancelScope] | None = None
+
+    async def _read(self) -> None:
+        await super()._read()
+        self._is_abandoned = True
+        if self._handling is not None:
+            request, scope = self._handling
+            if not request.outlives_client:
+                scope.cancel()
+
+    async def _handle(self, request: Request) -> Response | StreamResponse | UpgradeResponse:
+        with trio.CancelScope() as scope:
+            self._handling = request, scope
+            if self._is_abandoned:
+                scope.cancel()
+            return await self._handler(request)
+        raise trio.BrokenResourceError("the client has gone")

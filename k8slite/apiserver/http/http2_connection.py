@@ -73,6 +73,10 @@ class _Stream:
         """Whether the client has sent its whole request."""
         self.scope = trio.CancelScope()
 
+    @property
+    def is_too_large(self) -> bool:
+        return self.problem is not None and self.problem.status == 413
+
 
 class Http2Connection:
     """The server's side of one connection, and the `Receiver` of its frames."""
@@ -320,6 +324,11 @@ class Http2Connection:
             await stream.writer.send_data(answer.body)
             await stream.writer.send_data(answer.tail)
             self._end(stream)
+        if not stream.ended and stream.is_too_large:
+            # curl 7 discards a response that arrives together with the reset of its upload.
+            self._output.mark()
+            await trio.sleep(LINGER_SECONDS)
+            self._http2.reset(stream.id, http2.NO_ERROR)
 
     async def _send_streamed(self, stream: _Stream, answer: StreamResponse) -> None:
         head = response_head(answer.status, answer.content_type, answer.headers, None)
@@ -341,7 +350,7 @@ class Http2Connection:
             stream.writer.closed = True
             del self._streams[stream.id]
             self._http2.send_data(stream.id, data, end=True)
-            if not stream.ended:
+            if not stream.ended and not stream.is_too_large:
                 self._http2.reset(stream.id, http2.NO_ERROR)
 
     def _reset(self, stream: _Stream, code: int) -> None:

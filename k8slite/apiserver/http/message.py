@@ -95,7 +95,7 @@ class Request:
     `received_at` is in seconds since 1970. `audit` is set if the request is audited. `answer_type`
     is the negotiated media type, if it is not JSON. `seconds` is the client's timeout, 0 if there
     is none. The values of a repeated header are joined by commas in `headers`, and separate in
-    `repeated`. An HTTP/2 client that gives up cancels the handler, unless `outlives_client` is set.
+    `repeated`. A client that gives up may cancel the handler, unless `outlives_client` is set.
     """
 
     __slots__ = (

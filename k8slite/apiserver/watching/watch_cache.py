@@ -12,17 +12,19 @@ reads instead of answering from old data.
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Container
 
 import trio
 
 from k8slite.api.kinds import Kind
-from k8slite.api.status import ApiError, too_large_resource_version
+from k8slite.api.status import ApiError, too_large_resource_version, too_many_requests
 from k8slite.apiserver.objects import FAULTS_RESOURCE, ROOT, parse_key, storage_kind
 from k8slite.apiserver.store.base import Batch, Store, Watch, prefix_end, store_unavailable
 from k8slite.apiserver.watching.cache import KindCache
 from k8slite.apiserver.watching.dispatcher import Dispatcher
 from k8slite.apiserver.watching.events import Written
+from raftkv.base.nursery import open_background
 from raftkv.base.starvation import stretched
 from raftkv.errors import Compacted, KvError
 
@@ -36,6 +38,9 @@ REVISION_WAIT_SECONDS = 3.0  # as kube-apiserver: then 504 "Too large resource v
 RETRY_SECONDS = 0.5
 PATIENCE_SECONDS = 0.02  # how long a revision request waits for the previous one
 LAG_SECONDS = 2.0  # the maximum lag behind the store before the watch is restarted
+STALE_SECONDS = 30.0  # as kube-apiserver: how long a cache that has lost its watch keeps serving
+RETRY_AFTER_GROWTH = 0.06  # as kube-apiserver: Retry-After grows exponentially with the downtime
+RETRY_AFTER_SECONDS_MAX = 30
 
 
 class _Fresh:
@@ -73,6 +78,7 @@ class WatchCache:
         self._watch: Watch | None = None
         self._following = trio.CancelScope()
         self._floor = 0
+        self._stale_since: float | None = None
 
     # --- the caches -----------------------------------------------------------------------------
 
@@ -125,21 +131,39 @@ class WatchCache:
         """Follow the store forever; list everything again if history is missing."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._dispatcher.run)
-            listed = False
+            await self._list_until_done()
             while True:
                 try:
-                    if not listed:
-                        await self._list()
-                        listed = True
                     await self._follow()
                 except Compacted as error:
                     log.warning(
                         "history was compacted, listing again at=%s: %s", self.revision, error
                     )
-                    listed = False
+                    async with open_background() as relisting:
+                        relisting.start_soon(self._become_stale)
+                        await self._list_until_done()
+                    self._stale_since = None
                 except KvError as error:
                     log.warning("lost the connection to the store, retrying: %s", error)
                     await trio.sleep(RETRY_SECONDS)
+
+    async def _become_stale(self) -> None:
+        await trio.sleep(STALE_SECONDS)
+        log.warning("the watch cache is stale, ending all watches at=%s", self.revision)
+        self._stale_since = trio.current_time()
+        for cache in self._caches.values():
+            cache.groups.close()
+
+    async def _list_until_done(self) -> None:
+        while True:
+            try:
+                await self._list()
+                return
+            except Compacted as error:
+                log.warning("history was compacted during a list, retrying: %s", error)
+            except KvError as error:
+                log.warning("lost the connection to the store, retrying: %s", error)
+                await trio.sleep(RETRY_SECONDS)
 
     async def _list(self) -> None:
         pages = []
@@ -189,6 +213,18 @@ class WatchCache:
         advanced.set()
 
     # --- freshness ------------------------------------------------------------------------------
+
+    @property
+    def is_stale(self) -> bool:
+        """Whether the cache lost its watch long ago, and has not been able to list since."""
+        return self._stale_since is not None
+
+    def refuse_if_stale(self) -> None:
+        """Raise ApiError 429 if the cache is stale."""
+        if self._stale_since is not None:
+            exponent = RETRY_AFTER_GROWTH * (trio.current_time() - self._stale_since)
+            seconds = math.exp(min(exponent, math.log(RETRY_AFTER_SECONDS_MAX)))
+            raise too_many_requests("storage is (re)initializing", round(seconds))
 
     async def wait_revision(self, revision: int) -> None:
         """Wait until the watch cache has everything up to `revision`."""

@@ -412,3 +412,24 @@ def test_an_upgrade_with_a_body_is_declined_and_the_body_is_read(body: bytes, st
     found = [(each.method, each.body, each.headers[b"impersonate-group"]) for each in parser.ready]
     assert found == [("DELETE", b"abc", b"a, b")] * 2
     assert (parser.upgraded, parser.keep_alive) == (None, True)
+
+
+@pytest.mark.parametrize(("patience", "outlives"), [(0, False), (1, False), (1, True)])
+async def test_a_disconnect_cancels_a_request_unless_it_outlives_its_client(
+    patience, outlives, autojump_clock
+):
+    finished = trio.Event()
+
+    async def slow(request):
+        request.outlives_client = outlives
+        await trio.sleep(5)
+        finished.set()
+        return Response(200, b"")
+
+    ours, theirs = memory_stream_pair()
+    serve = partial(serve_connection, tls=None, body_bytes_max=LIMIT, cancels_abandoned=True)
+    await ours.send_all(b"POST / HTTP/1.1\r\n\r\n")
+    async with trio.open_nursery() as nursery, ours:
+        nursery.start_soon(serve, theirs, slow)
+        await trio.sleep(patience)
+    assert finished.is_set() == outlives

@@ -330,3 +330,10 @@ async def test_draining_finishes_accepted_requests_but_not_followed_logs(
         await client.upload(running, LARGE)
         assert (await client.finish(running)).body == LARGE
     assert not log.ended
+
+
+async def test_a_large_upload_is_reset_only_after_its_refusal_has_arrived(client, autojump_clock):
+    reply = client.begin("/", "POST", [("content-length", "2000001")], end=False)
+    await client.finish(reply)
+    assert (reply.status, reply.reset) == (413, None)
+    await client.until(lambda: reply.reset == ErrorCodes.NO_ERROR)

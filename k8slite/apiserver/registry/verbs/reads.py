@@ -61,9 +61,9 @@ async def find(call: Call, *, version: int | None = None) -> Entry:
     Raises ApiError 404.
     """
     watch_cache = call.context.watch_cache
-    if version is None:
+    if version is None or watch_cache.is_stale:
         await watch_cache.wait_fresh()
-    elif version:
+    if version:
         await watch_cache.wait_at_least(version)
     entry = watch_cache.cache(call.kind).get(call.namespace, call.info.name)
     if entry is None:
@@ -154,6 +154,10 @@ async def read_slice(call: Call, options: ListOptions, holding: ExitStack | None
     cache = watch_cache.cache(call.kind)
     prefix = _prefix(call)
     version = options.resource_version
+    if watch_cache.is_stale:
+        if not _may_bypass_cache(call, options):
+            watch_cache.refuse_if_stale()
+        await watch_cache.wait_fresh()
     if options.selection.converts is not None:
         await watch_cache.wait_fresh()
         await prepare(call.context, call.kind, cache.select(prefix))
@@ -187,6 +191,13 @@ async def read_slice(call: Call, options: ListOptions, holding: ExitStack | None
     elif version:
         await watch_cache.wait_at_least(version)
     return _mirrored(cache, options, prefix, "", watch_cache.revision)
+
+
+def _may_bypass_cache(call: Call, options: ListOptions) -> bool:
+    """Return whether kube-apiserver sends this list to the store while its cache is not ready."""
+    # `options` has no limit for resourceVersion 0.
+    is_cheap = call.param("limit") not in ("", "0") and options.selection.empty
+    return bool(is_cheap or options.continue_ or options.match == EXACT)
 
 
 def _has_passed(cache: KindCache, watch_cache: WatchCache, revision: int) -> bool:

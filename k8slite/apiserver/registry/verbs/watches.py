@@ -44,6 +44,7 @@ async def watch(call: Call) -> StreamResponse:
         raise not_acceptable([f"{media};stream=watch" for media in streams])
     options = list_options(call, call.kind, watch=True)
     watch_cache, context = call.context.watch_cache, call.context
+    watch_cache.refuse_if_stale()
     version = options.resource_version
     if options.send_initial_events or version is None:
         if version is None:
@@ -62,8 +63,8 @@ async def watch(call: Call) -> StreamResponse:
         seconds = int(low + context.host.rng.random() * low)
 
     async def run(writer: Writer) -> None:
-        if context.connections.closing:
-            return  # the server is shutting down
+        if context.connections.closing or watch_cache.is_stale:
+            return  # the other watches have just been ended
         # Subscribe only when the client has got the response's head, so that nothing leaks if it
         # left.
         cache = watch_cache.cache(call.kind)

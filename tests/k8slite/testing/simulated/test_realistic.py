@@ -1,5 +1,7 @@
 """A realistic cluster shows its clients the failures that kubeadm's does, and stays safe."""
 
+import traceback
+
 import attrs
 import pytest
 import trio
@@ -8,7 +10,8 @@ from k8slite.api.kinds import CONFIG_MAPS, ENDPOINT_SLICES
 from k8slite.api.status import ApiError
 from k8slite.client.client import open_client
 from k8slite.experiments import run_scenario
-from k8slite.lab.matrix.branches import Branches
+from k8slite.lab.matrix.branches import BranchError, Branches
+from k8slite.lab.scenario.files import shipped
 from k8slite.testing import ClusterConfig, run_cluster
 from raftkv.base.host import Address
 from tests.seeds import batches, seeds_of
@@ -28,9 +31,13 @@ def outcomes():
     """Tells each story on a copy of one started cluster. All times are simulated."""
 
     async def tell(cluster, function):
-        with trio.fail_after(200):
-            leader = int((await cluster.wait_leader("raft"))[-1])
-            await function(cluster, leader, leader % 3 + 1)
+        try:
+            with trio.fail_after(200):
+                leader = int((await cluster.wait_leader("raft"))[-1])
+                await function(cluster, leader, leader % 3 + 1)
+        except Exception:  # or the failed branch would go on to tell the other stories
+            return AssertionError(traceback.format_exc())
+        return None
 
     async def scenario(cluster):
         await trio.sleep(1)
@@ -38,7 +45,7 @@ def outcomes():
         for function in STORIES:
             try:
                 found[function] = await branches.run(lambda f=function: tell(cluster, f))
-            except Exception as error:
+            except BranchError as error:
                 found[function] = error
         return found
 
@@ -126,6 +133,45 @@ async def watches_end_after_their_member_has_had_no_leader(cluster, leader, foll
 
 
 @story
+async def a_server_stops_serving_its_cache_after_35_leaderless_seconds(cluster, leader, follower):
+    async def status_of(target):
+        """Return the first status, which our client would hide by retrying, or None if it waits."""
+        token = cluster.client_config().token
+        head = f"GET /api/v1/namespaces{target} HTTP/1.1\r\nAuthorization: Bearer {token}\r\n\r\n"
+        address = Address(f"apiserver-{follower}", 6443)
+        async with await cluster.host("user").net.open_stream(address) as stream:
+            await stream.send_all(head.encode())
+            with trio.move_on_after(1):
+                return int((await stream.receive_some()).split()[1])
+        return None
+
+    async def cached_reads():
+        targets = "?", "?watch=1&", "?limit=1&labelSelector=a&", "?limit=1&", "/default?"
+        return [await status_of(f"{target}resourceVersion=0") for target in targets]
+
+    others = ",".join(f"raftkv-{n}" for n in (1, 2, 3) if n != follower)
+    async with client_of(cluster, follower) as client, client.watch(CONFIG_MAPS, "none") as events:
+        cluster.pause(others, seconds=45)
+        await trio.sleep(30)
+        assert await cached_reads() == [200] * 5
+        with trio.fail_after(8):
+            assert {kind async for kind, _ in events} <= {"BOOKMARK"}
+    assert await cached_reads() == [429, 429, 429, None, None]
+    await trio.sleep(20)
+    assert await cached_reads() == [200] * 5
+
+
+@story
+async def a_write_is_dropped_if_its_client_leaves_before_it_is_sent(cluster, leader, follower):
+    cluster.kill(f"raftkv-{follower}", seconds=3)
+    await trio.sleep(0.1)
+    with trio.move_on_after(1):
+        await write(cluster, follower)
+    await trio.sleep(10)
+    assert (await write(cluster, follower))[1] == ""
+
+
+@story
 async def a_dead_server_stays_an_endpoint_until_its_lease_expires(cluster, leader, follower):
     async def count():
         found = await cluster.client().get(ENDPOINT_SLICES, "kubernetes", "default")
@@ -168,3 +214,18 @@ def test_random_faults_break_no_safety_check(seeds):
             "random-faults", simulate=True, seed=seed, parameters={"realistic": True}
         )
         assert ran, ran.verdict.reason
+
+
+@pytest.mark.long
+def test_a_half_open_watch_is_resumed_before_it_is_judged():
+    fault = {"power-loss": {"target": "apiserver-all", "for": "1s"}}
+    spec = {"load": [{"api": {"rate": 10}}], "steps": [{"wait": "1.4s"}, fault, {"wait": "2s"}]}
+    ran = run_scenario(spec, simulate=True, seed=1, parameters={"realistic": True})
+    assert ran, ran.verdict.reason
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize("name", [n for n, f in shipped().items() if "- run:" not in f.read_text()])
+def test_shipped_scenarios_pass(name):
+    ran = run_scenario(name, simulate=True, seed=1, parameters={"realistic": True})
+    assert ran, ran.verdict.reason
