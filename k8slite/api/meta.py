@@ -199,7 +199,7 @@ def set_condition(status: Obj, condition: Obj, now: str) -> bool:
     """Put a condition into status["conditions"]. Returns whether anything changed.
 
     lastTransitionTime is set to `now` (formatted) only if the condition's status changes, as in the
-    API conventions.
+    API conventions. The explanation of the former status is then dropped.
     """
     conditions = status.setdefault("conditions", [])
     for i, old in enumerate(conditions):
@@ -212,7 +212,8 @@ def set_condition(status: Obj, condition: Obj, now: str) -> bool:
         }
         if {k: v for k, v in old.items() if k in new} == new:
             return False
-        conditions[i] = {**old, **new}
+        outdated = ("reason", "message", "observedGeneration") if moved else ()
+        conditions[i] = {k: v for k, v in old.items() if k in new or k not in outdated} | new
         return True
     conditions.append({**condition, "lastTransitionTime": now})
     return True

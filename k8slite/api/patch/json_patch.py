@@ -26,21 +26,38 @@ class TestFailed(ApiError):
     __test__ = False  # tells pytest that this is no test class
 
 
+class _Inapplicable(Exception):
+    """The cause of a rejected patch, which names the operation."""
+
+    def __init__(self, operation: Obj) -> None:
+        source = f' from "{operation["from"]}"' if operation.get("from") else ""
+        path = operation.get("path", "")
+        super().__init__(f'{operation.get("op")} operation{source} does not apply to "{path}"')
+
+
+def explanation(error: ApiError) -> str:
+    """Say why `json_patch` failed. kube-apiserver tells this only for admission's patches."""
+    return str(error.__cause__) if isinstance(error.__cause__, _Inapplicable) else error.message
+
+
 def json_patch(obj: Obj, operations: Any) -> Obj:
     """Apply a JSON patch and return the patched copy.
 
     Raises ApiError 400 if the patch is malformed, 413 if it is too long, or 422 if it does not
-    apply.
+    apply. See `explanation` for the operation that failed.
     """
     _check(operations)
     holder: dict[str, Any] = {"": copy(obj)}
     copied = 0
     for operation in operations:
-        if operation["op"] == "copy":
-            copied += _size(_source(holder, operation))
-            if copied > COPIED_BYTES_MAX:
-                raise rejected_patch()
-        _OPERATIONS[operation["op"]](holder, operation)
+        try:
+            if operation["op"] == "copy":
+                copied += _size(_source(holder, operation))
+                if copied > COPIED_BYTES_MAX:
+                    raise rejected_patch()
+            _OPERATIONS[operation["op"]](holder, operation)
+        except ApiError as error:
+            raise error from _Inapplicable(operation)
     result = holder.get("")
     if not isinstance(result, dict):
         raise rejected_patch()
@@ -73,7 +90,7 @@ def _check(operations: Any) -> None:
                 " of type handlers.jsonPatchOp"
             )
         if operation.get("op") not in _OPERATIONS or not isinstance(operation.get("path"), str):
-            raise rejected_patch()
+            raise rejected_patch() from _Inapplicable(operation)
 
 
 def _steps(pointer: Any) -> list[str]:

@@ -212,3 +212,9 @@ def test_status_texts() -> None:
     assert status.invalid(PODS, "x", errors).message == text
     again = status.from_status(status.too_many_requests("slow down", 7).to_status())
     assert (again.code, again.reason, again.retry_after) == (429, "TooManyRequests", 7)
+
+
+def test_a_condition_that_changes_its_status_loses_its_old_reason() -> None:
+    status = {"conditions": [{"type": "A", "status": "False", "reason": "r", "message": "m"}]}
+    meta.set_condition(status, {"type": "A", "status": "True"}, "t")
+    assert status["conditions"] == [{"type": "A", "status": "True", "lastTransitionTime": "t"}]

@@ -187,7 +187,12 @@ REFUSED: list[tuple[dict[str, Any], str]] = [
     ),
     (
         patches('[JSONPatch{op: "remove", path: "/data/missing"}]'),
-        "JSON Patch: the server rejected our request due to an error in our request",
+        'JSON Patch: remove operation does not apply to "/data/missing"',
+    ),
+    (
+        patches('[JSONPatch{op: "add", path: "/data", value: {}},'
+                ' JSONPatch{op: "move", from: "/a/b", path: "/data/c"}]'),
+        'JSON Patch: move operation from "/a/b" does not apply to "/data/c"',
     ),
 ]  # fmt: skip
 

@@ -13,6 +13,7 @@ from k8slite.api.encoding.codec import STRICT, WARN, Expected, from_parsed
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj, copy
 from k8slite.api.patch import TestFailed, json_patch
+from k8slite.api.patch.json_patch import explanation
 from k8slite.api.status import ApiError, forbidden, internal
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.admission.dynamic.evaluation import Evaluation, Invocation, invocations
@@ -142,7 +143,7 @@ async def _json_patched(evaluation: Evaluation, source: str, shown: Obj) -> Obj:
     except TestFailed:
         return shown
     except ApiError as error:
-        raise _MutationError(f"JSON Patch: {error.message}") from None
+        raise _MutationError(f"JSON Patch: {explanation(error)}") from None
 
 
 def _json(value: object) -> list[Obj]:

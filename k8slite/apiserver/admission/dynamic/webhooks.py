@@ -11,6 +11,7 @@ import trio
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj
 from k8slite.api.patch import json_patch
+from k8slite.api.patch.json_patch import explanation
 from k8slite.api.status import ApiError, internal
 from k8slite.apiserver.admission.dynamic.attributes import Attributes
 from k8slite.apiserver.admission.dynamic.calls import Verdict, ask, kind_for_webhook
@@ -75,9 +76,9 @@ async def _mutate(attributes: Attributes, hook: Obj, kind: Kind, verdict: Verdic
     assert shown is not None
     try:
         patched = json_patch(shown, verdict.patch)
-    except ApiError:
-        paths = [each.get("path") for each in verdict.patch if isinstance(each, dict)]
-        raise internal(f'the patch of webhook "{hook["name"]}" fails at one of {paths}') from None
+    except ApiError as error:
+        why = explanation(error)
+        raise internal(f'the patch of webhook "{hook["name"]}" fails: {why}') from None
     try:
         return await attributes.take(kind, patched)
     except ApiError as error:
