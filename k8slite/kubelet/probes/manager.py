@@ -11,9 +11,9 @@ from collections.abc import Callable, Collection
 import attrs
 import trio
 
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, get_condition
 from k8slite.kubelet.plan import Health
-from k8slite.kubelet.pods import find_container
+from k8slite.kubelet.pods import find_container, saved_status
 from k8slite.kubelet.probes.machine import ProbeKind, ProbeSpec, ProbeState, is_over, observe
 from k8slite.kubelet.probes.outcome import Outcome
 from k8slite.kubelet.probes.prober import probe
@@ -85,9 +85,11 @@ class ProbeManager:
                 for kind in ProbeKind
                 if container.get(kind.field)
             ]
-            states = {spec.kind: ProbeState.initial(spec.kind) for spec in specs}
+            states = {spec.kind: _first_state(spec.kind, pod, status) for spec in specs}
             watched = self._watched[status.id] = _Watched(container, status, states)
             for spec in specs:
+                if is_over(spec, states[spec.kind]):
+                    continue
                 scope = trio.CancelScope()
                 watched.scopes.append(scope)
                 self._nursery.start_soon(self._run, watched, spec, pod_ip, scope)
@@ -191,6 +193,19 @@ class ProbeManager:
             pod_ip=pod_ip,
             timeout=stretched(spec.timeout),
         )
+
+
+def _first_state(kind: ProbeKind, pod: Obj, status: ContainerStatus) -> ProbeState:
+    """Return a probe's initial state. A container keeps what an earlier kubelet reported of it."""
+    saved = saved_status(pod, status.name)
+    if saved.get("containerID", "").endswith(f"://{status.id}"):
+        if kind is ProbeKind.STARTUP and saved.get("started"):
+            return ProbeState(True)
+        # After a long absence, the node controller has marked only the pod as unready.
+        is_pod_ready = (get_condition(pod, "Ready") or {}).get("status") == "True"
+        if kind is ProbeKind.READINESS and saved.get("ready") and is_pod_ready:
+            return ProbeState(True)
+    return ProbeState.initial(kind)
 
 
 def _started(watched: _Watched) -> bool:
