@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import signal
 from pathlib import Path
 
 import attrs
@@ -22,6 +23,7 @@ from k8slite.kubelet.runtime.interface import (
     RuntimeFailure,
     StartFailure,
 )
+from k8slite.kubelet.runtime.shim.launcher import open_launcher
 from k8slite.kubelet.volumes.volume_files import mounts_below
 from raftkv.base.linux.host import OsHost
 from tests.k8slite.kubelet.runtime_bench import KINDS, OCI, REAL, Bench, open_bench, opener
@@ -354,3 +356,28 @@ async def test_a_start_whose_kubelet_dies_goes_on(kind: str, tmp_path: Path) -> 
     finally:
         await trio.to_thread.run_sync(cleanup, tmp_path)
         assert leftovers(tmp_path) == []
+
+
+async def test_a_container_whose_start_was_cancelled_is_still_stopped(tmp_path: Path) -> None:
+    async with open_bench("process", tmp_path) as bench:
+        sandbox = await bench.sandbox()
+        await bench.run(sandbox, "true", name="first")
+        container = await bench.create(sandbox, "sleep", "1000")
+        launcher = bench.runtime._launcher._process
+        launcher.send_signal(signal.SIGSTOP)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(bench.runtime.start_container, container)
+            await wait_all_tasks_blocked()
+            nursery.cancel_scope.cancel()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(bench.runtime.stop_container, container, 0)
+            await wait_all_tasks_blocked()
+            launcher.send_signal(signal.SIGCONT)
+        assert (await bench.runtime.container_status(container)).state is ContainerState.EXITED
+
+
+async def test_a_shim_without_its_directory_ends_without_a_traceback(tmp_path: Path, capfd) -> None:
+    async with open_launcher(tmp_path) as launcher:
+        with trio.fail_after(20), pytest.raises(RuntimeFailure, match="was removed"):
+            await launcher.launch("container", tmp_path / "gone")
+    assert "Traceback" not in capfd.readouterr().err

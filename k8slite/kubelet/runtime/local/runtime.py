@@ -331,6 +331,7 @@ class ShimRuntime:
         await trio.to_thread.run_sync(self._backend.update_pod, pod_uid, resources)
 
     async def stop_container(self, container_id: str, grace_seconds: float) -> None:
+        await self._launcher.wait_launched(self._container_root / container_id)
         status = self._containers.get(container_id)
         if status is None or self._refresh(container_id).state is not ContainerState.RUNNING:
             return

@@ -28,11 +28,13 @@ from raftkv.base.reports import report
 log = logging.getLogger(__name__)
 
 SHIM = Path(__file__).with_name("shim.py")
+LAUNCH_SECONDS = 10.0  # a start that hangs must not keep its pod from being deleted
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 @attrs.define
 class _Ticket:
+    directory: Path
     done: trio.Event = attrs.field(factory=trio.Event)
     answer: dict[str, Any] | None = None
 
@@ -55,24 +57,34 @@ class Launcher:
         """
         self._last += 1
         number = self._last
-        ticket = self._tickets[number] = _Ticket()
+        ticket = self._tickets[number] = _Ticket(directory)
         request = {"op": op, "dir": str(directory), "ticket": number}
+        is_sent = False
         try:
             async with self._turn:  # one request at a time is written to the pipe
                 stdin = await self._pipe()
                 await stdin.send_all(json.dumps(request).encode() + b"\n")
+                is_sent = True
             await ticket.done.wait()
         except trio.BrokenResourceError:
             raise RuntimeFailure("the launcher of containers has died") from None
         except CodeChanged as error:
             raise RuntimeFailure(str(error)) from None
         finally:
-            del self._tickets[number]
+            if not is_sent:
+                self._tickets.pop(number, None)
         if ticket.answer is None:
             raise RuntimeFailure("the launcher of containers has died")
         if "error" in ticket.answer:
             raise RuntimeFailure(ticket.answer["error"])
         return int(ticket.answer["pid"])
+
+    async def wait_launched(self, directory: Path) -> None:
+        """Wait for a shim that is still starting, as it does even if `launch` was cancelled."""
+        for ticket in list(self._tickets.values()):
+            if ticket.directory == directory:
+                with trio.move_on_after(LAUNCH_SECONDS):
+                    await ticket.done.wait()
 
     async def _pipe(self) -> trio.abc.SendStream:
         """Return the standard input of a running launcher, which is started if necessary."""
@@ -101,7 +113,7 @@ class Launcher:
                 *lines, rest = (rest + chunk).split(b"\n")
                 for line in lines:
                     answer = json.loads(line)
-                    ticket = self._tickets.get(answer["ticket"])
+                    ticket = self._tickets.pop(answer["ticket"], None)
                     if ticket is not None:
                         ticket.answer = answer
                         ticket.done.set()
@@ -113,6 +125,7 @@ class Launcher:
             report("helperCrashed", helper="container launcher", error=f"it ended with code {code}")
         for ticket in self._tickets.values():
             ticket.done.set()
+        self._tickets.clear()
 
     async def aclose(self) -> None:
         if self._process is None:

@@ -420,12 +420,22 @@ def become(request: dict[str, Any]) -> NoReturn:
             os.dup2(null, fd)
 
     os.setsid()
-    with open(f"{request['dir']}/shim.json") as file:
-        spec = json.load(file)
-    if request["op"] == "sandbox":
-        hold_namespaces(spec, reply)
-    else:
-        Shim(spec).run(reply)
+    path = f"{request['dir']}/shim.json"
+    shim = None
+    try:
+        with open(path) as file:
+            spec = json.load(file)
+        if request["op"] == "sandbox":
+            hold_namespaces(spec, reply)
+        else:
+            shim = Shim(spec)
+            shim.run(reply)
+    except FileNotFoundError:
+        if os.path.exists(path):
+            raise
+        if shim is not None:
+            shim.kill_all()
+        reply({"error": f"the {request['op']} was removed while it started"})
     os._exit(0)
 
 
