@@ -15,6 +15,7 @@ from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.devices.grant import Grant
 from k8slite.kubelet.inputs.fields import NodeFacts
 from k8slite.kubelet.metrics import KubeletMetrics
+from k8slite.kubelet.node.allocations import Allocation
 from k8slite.kubelet.node.node import Machine
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import containers, ephemeral_containers, find_container, init_containers
@@ -156,6 +157,7 @@ class Context:
     pods: Callable[[], Sequence[Obj]] = tuple
     """The node's pods."""
     metrics: KubeletMetrics = attrs.field(factory=KubeletMetrics)
+    allocations: Callable[[], Sequence[Allocation]] = tuple
 
     def devices_of(self, pod: Obj) -> dict[str, list[Obj]]:
         """Return the health of the devices, by container name."""

@@ -191,10 +191,9 @@ class Kubelet:
             return Rejection("UnexpectedAdmissionError", describe(error))
 
     def _check(self, pod: Obj) -> Rejection | None:
-        others = [worker.pod for worker in self._workers.values() if not worker.is_removed]
         return admit(
             pod,
-            [other for other in others if phase(other) not in TERMINAL],
+            [allocation.held for allocation in self._context.allocations()],
             allocatable=self._allocatable(),
             conditions=self.conditions(),
             node=self.node() or None,
@@ -388,6 +387,7 @@ async def open_kubelet_with(
             storage=plugins.storage,
             pods=workers.pods,
             metrics=parts.metrics,
+            allocations=workers.allocations,
         )
         node = _Assembly(context, nursery, workers, plugins, listener, measure)
         await node.register()

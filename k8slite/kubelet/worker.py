@@ -24,6 +24,7 @@ from k8slite.kubelet.containers.setup import PodSetup
 from k8slite.kubelet.containers.termination import give_back, remove_pod, stop_containers
 from k8slite.kubelet.containers.waiting import record_waiting
 from k8slite.kubelet.context import Context
+from k8slite.kubelet.node.allocations import Allocation
 from k8slite.kubelet.plan import (
     Action,
     CreateSandbox,
@@ -142,6 +143,9 @@ class PodWorker:
     @property
     def is_removed(self) -> bool:
         return self._removed
+
+    def allocation(self) -> Allocation:
+        return self._resizer.allocation(self.pod, is_ending=self._is_over())
 
     def replace(self, container_ids: Collection[str]) -> None:
         """Start these containers again once they have ended, whatever their restart policy."""

@@ -6,6 +6,8 @@ import attrs
 
 from k8slite.api.meta import Obj
 from k8slite.kubelet.eviction.ranking import Verdict
+from k8slite.kubelet.node.allocations import Allocation
+from k8slite.kubelet.pods import TERMINAL, phase
 from k8slite.kubelet.worker import PodWorker
 
 __all__ = ["PodWorkers"]
@@ -19,6 +21,14 @@ class PodWorkers:
     def pods(self) -> list[Obj]:
         """Return the pods of this node, as in the API."""
         return [worker.pod for worker in self.by_uid.values()]
+
+    def allocations(self) -> list[Allocation]:
+        """Return the shares of the pods that occupy this node."""
+        return [
+            worker.allocation()
+            for worker in self.by_uid.values()
+            if not worker.is_removed and phase(worker.pod) not in TERMINAL
+        ]
 
     def evict(self, pod: Obj, verdict: Verdict) -> None:
         """Stop a pod at once, with phase Failed."""

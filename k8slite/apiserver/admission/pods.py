@@ -1,11 +1,12 @@
-"""Plugins for pods: service account, priority, tolerations, runtime class, topology."""
+"""Plugins for pods: service account, priority, tolerations, runtime class, topology, resize."""
 
 from __future__ import annotations
 
+from k8slite.api.helpers.quota import pod_total
 from k8slite.api.kinds import KIND, NODES, PRIORITY_CLASSES, RUNTIME_CLASSES, SERVICE_ACCOUNTS
 from k8slite.api.meta import Obj, shown_name
-from k8slite.api.status import forbidden, plain_internal
-from k8slite.api.values.quantity import parse
+from k8slite.api.status import ApiError, forbidden, plain_internal
+from k8slite.api.values import quantity
 from k8slite.apiserver.identity import lasting_name
 from k8slite.apiserver.request.call import Call
 from k8slite.apiserver.watching.entry import Entry
@@ -238,7 +239,9 @@ async def runtime_class(call: Call, new: Obj, old: Obj | None) -> None:
 
 def _same(one: dict[str, str], other: dict[str, str]) -> bool:
     """Return whether resources have the same quantities, however they are written."""
-    return one.keys() == other.keys() and all(parse(one[key]) == parse(other[key]) for key in one)
+    return one.keys() == other.keys() and all(
+        quantity.parse(one[key]) == quantity.parse(other[key]) for key in one
+    )
 
 
 async def overhead_has_class(call: Call, new: Obj, old: Obj | None) -> None:
@@ -271,3 +274,35 @@ def topology_of(call: Call, node: str) -> dict[str, str]:
     entry = call.context.watch_cache.cache(NODES).get("", node)
     labels = entry.parsed()["metadata"].get("labels") or {} if entry is not None else {}
     return {key: labels[key] for key in _TOPOLOGY if key in labels}
+
+
+async def resize_fits_node(call: Call, new: Obj, old: Obj | None) -> None:
+    """Refuse a resize that the pod's node could not grant even if it were empty."""
+    node_name = new["spec"].get("nodeName")
+    if call.info.subresource != "resize" or not node_name or not old or new["spec"] == old["spec"]:
+        return
+    entry = await _look_up(call, NODES.resource, "", node_name)
+    if entry is None:
+        raise forbidden(call.kind, call.info.name, f'node "{node_name}" not found')
+    node = entry.parsed()
+    system = (node["metadata"].get("labels") or {}).get("kubernetes.io/os", "linux")
+    if system != "linux":
+        text = f'pod resize is only supported on linux nodes, node "{node_name}" is "{system}"'
+        raise _refused_resize(call, "UnsupportedPlatform", text)
+    requests = pod_total(new["spec"], "requests")
+    allocatable = (node.get("status") or {}).get("allocatable") or {}
+    shortages = []
+    for resource, measure in (("cpu", quantity.milli_value), ("memory", quantity.value)):
+        requested = measure(requests.get(resource, "0"))
+        room = measure(allocatable.get(resource, "0"))
+        if requested > room:
+            shortages.append(f"{resource}, requested: {requested}, allocatable: {room}")
+    if shortages and requests != pod_total(old["spec"], "requests"):
+        text = f"node didn't have enough allocatable resources: {'; '.join(shortages)}"
+        raise _refused_resize(call, "NodeCapacity", text)
+
+
+def _refused_resize(call: Call, cause: str, text: str) -> ApiError:
+    error = forbidden(call.kind, call.info.name, text)
+    error.details = {**(error.details or {}), "causes": [{"reason": cause}]}
+    return error

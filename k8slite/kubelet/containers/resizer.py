@@ -5,6 +5,8 @@ Owns the pod's allocated resources, and its resize conditions.
 
 from __future__ import annotations
 
+from math import inf
+
 import attrs
 
 from k8slite.api.meta import Obj
@@ -19,9 +21,10 @@ from k8slite.kubelet.containers.resize import (
 )
 from k8slite.kubelet.containers.resources import memory_of, resources_of
 from k8slite.kubelet.context import Context
+from k8slite.kubelet.node.allocations import Allocation, others_at_turn
 from k8slite.kubelet.node.node import allocatable
 from k8slite.kubelet.plan import KillContainer
-from k8slite.kubelet.pods import TERMINAL, Observed, find_container, phase
+from k8slite.kubelet.pods import Observed, find_container
 from k8slite.kubelet.runtime.interface import RuntimeFailure
 
 __all__ = ["Resizer"]
@@ -35,6 +38,13 @@ class Resizer:
     conditions: dict[str, tuple[str, str]] = attrs.field(factory=dict)
     """Reason and message by condition type."""
     _allocated: dict[str, Obj] | None = None
+    _accepted: Obj | None = attrs.field(default=None, init=False)
+    """The pod whose resize is being applied. Its room is taken before the runtime has answered."""
+    _deferred_at: float = attrs.field(default=inf, init=False)
+
+    def allocation(self, pod: Obj, *, is_ending: bool) -> Allocation:
+        held = self._accepted or self.granted(pod)
+        return Allocation(held, held if is_ending else pod, self._deferred_at)
 
     def granted(self, pod: Obj) -> Obj:
         """Return the pod with its allocated resources."""
@@ -50,19 +60,18 @@ class Resizer:
             self._allocated = first_allocated(pod)
         if not differs(pod, self._allocated):
             self.conditions.clear()
+            self._accepted = None
+            self._deferred_at = inf
             return [], None
-        uid = pod["metadata"]["uid"]
-        others = [
-            other
-            for other in self.context.pods()
-            if other["metadata"]["uid"] != uid and phase(other) not in TERMINAL
-        ]
         room = allocatable(self.context.config, self.context.machine)
+        others = others_at_turn(pod, self.context.allocations(), room)
         plan = plan_resize(pod, self._allocated, others, room)
         if plan.refused is not None:
             self._refuse(pod, *plan.refused)
             return [], self.context.host.now() + RETRY_SECONDS
         self.conditions.pop(PENDING, None)
+        self._accepted = pod
+        self._deferred_at = inf
         kills = []
         for name, restarts in plan.changed.items():
             kill = await self._change(pod, name, restarts, observed)
@@ -73,6 +82,8 @@ class Resizer:
         return kills, None
 
     def _refuse(self, pod: Obj, reason: str, message: str) -> None:
+        now = self.context.host.now()
+        self._deferred_at = min(self._deferred_at, now) if reason == "Deferred" else inf
         if self.conditions.get(PENDING) != (reason, message):
             self.conditions[PENDING] = reason, message
             self.context.event(pod, "Warning", f"Resize{reason}", message)

@@ -88,3 +88,28 @@ async def test_resize_of_a_pod_as_a_whole(limits: dict[str, Any], message: str) 
         assert (status, message in answer.get("message", "")) == (422 if message else 200, True)
         if not message:
             assert answer["spec"]["resources"]["limits"] == limits
+
+
+@pytest.mark.parametrize(
+    ("requests", "system", "cause"),
+    [
+        ({"cpu": "150m", "memory": "1Gi"}, "linux", None),
+        ({"cpu": "151m"}, "linux", "NodeCapacity"),
+        ({"memory": "2Gi"}, "linux", "NodeCapacity"),
+        ({"cpu": "150m"}, "windows", "UnsupportedPlatform"),
+    ],
+)
+async def test_a_resize_that_the_node_can_never_grant_is_forbidden(requests, system, cause):
+    node = {
+        "metadata": {"name": "n", "labels": {"kubernetes.io/os": system}},
+        "status": {"allocatable": {"cpu": "150m", "memory": "1Gi"}},
+    }
+    bound = pod()
+    bound["spec"]["nodeName"] = "n"
+    body = {"spec": {"containers": [{"name": "c", "resources": {"requests": requests}}]}}
+    async with open_test_apiserver() as server, open_session(server) as session:
+        await session.call("POST", "/api/v1/nodes", node)
+        await session.call("POST", "/api/v1/namespaces/default/pods", bound)
+        status, answer = await session.call("PATCH", f"{POD}/resize", body, content_type=MERGE)
+    causes = answer.get("details", {}).get("causes")
+    assert (status, causes) == ((403, [{"reason": cause}]) if cause else (200, None))

@@ -155,6 +155,45 @@ async def test_in_place_and_put_off(autojump_clock: MockClock) -> None:
         await node.until(lambda: told(node) == "100m")
 
 
+def sized(name: str, cpu: str, priority: int = 0, guaranteed: bool = False) -> Obj:
+    amounts = {"cpu": cpu, "memory": "1Mi"}
+    resources = {"requests": amounts} | ({"limits": amounts} if guaranteed else {})
+    made = pod(uid=name, containers=[container("c", resources=resources)], priority=priority)
+    made["metadata"]["name"] = name
+    return made
+
+
+@pytest.mark.parametrize("pause", [1, 7], ids=["early retries first", "late retries first"])
+@pytest.mark.parametrize(
+    ("early", "late", "winner"),
+    [
+        ({}, {}, "early"),
+        ({}, {"guaranteed": True}, "late"),
+        ({"guaranteed": True}, {"priority": 1}, "late"),
+        ({"priority": 1, "cpu": "1999m"}, {}, "late"),
+    ],
+)
+async def test_freed_room_goes_to_the_highest_ranking_resize_that_fits(
+    early: Obj, late: Obj, winner: str, pause: int, autojump_clock: MockClock
+) -> None:
+    pods = {"early": early, "late": late}
+    async with open_fake_node(capacity={"cpu": "2"}) as (node, _):
+        node.api.add(PODS, sized("big", "1200m"))
+        for name, traits in reversed(pods.items()):
+            node.api.add(PODS, sized(name, **traits | {"cpu": "10m"}))
+        for name, traits in pods.items():
+            await trio.sleep(5)
+            spec = sized(name, **{"cpu": "1200m"} | traits)["spec"]
+            node.api.change(PODS, f"default/{name}", lambda p, spec=spec: p["spec"].update(spec))
+        await trio.sleep(pause)
+        node.api.end("default/big", 0)
+        await trio.sleep(30)
+        resized = [n for n in pods if not node.condition("PodResizePending", f"default/{n}")]
+        assert resized == [winner]
+        node.api.add(PODS, sized("p", "500m"))  # the loser's request takes no room
+        await node.until(lambda: node.condition("Ready") == "True")
+
+
 async def test_by_a_restart(autojump_clock: MockClock) -> None:
     policy = ("cpu", "RestartContainer")
     async with open_fake_node() as (node, runtime):
