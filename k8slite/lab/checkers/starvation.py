@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from attrs import evolve
 
 from k8slite.lab.checkers.loads import load_subject
+from k8slite.lab.checkers.lost_quorum import fails_without_quorum
 from k8slite.lab.journal import Health, Journal, ProcessorTime, Step
 from k8slite.lab.journal.causes import cause_of
 from k8slite.lab.journal.fault_records import NeverServed
@@ -70,6 +71,8 @@ def unless_starved(check: Check, journal: Journal) -> Check:
     elif check.result is Result.FAIL and check.violation is not None:
         is_explained = _fails_at_any_speed(check, check.violation)
         cause = None if is_explained else _cause(check, check.violation.t, journal)
+        if cause is not None and fails_without_quorum(check, check.violation, journal):
+            cause = None
     else:
         cause = None
     if cause is None:

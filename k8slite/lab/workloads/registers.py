@@ -109,6 +109,7 @@ class _Client(LoadClient):
         self._revisions: dict[str, int] = {}
         """The latest revision that was seen of each key."""
         self._watched = 0
+        self._watching = trio.CancelScope()
 
     async def prepare(self) -> None:
         connection = next(self._turns)
@@ -149,7 +150,8 @@ class _Client(LoadClient):
         for connection in itertools.cycle(self._connections):
             try:
                 try:
-                    await connection.watch(self._watched, self._record_change)
+                    with trio.CancelScope() as self._watching:
+                        await connection.watch(self._watched, self._record_change)
                 except HistoryGone:
                     self._start_watch((await self._list(connection)).revision)
             except (Failed, trio.TooSlowError):
@@ -161,7 +163,18 @@ class _Client(LoadClient):
         newest = max((revision for _, _, revision in listing.items), default=0)
         with trio.move_on_after(CATCH_UP_SECONDS):
             while self._watched < newest:
+                await self._wait_for_change()
+
+    async def _wait_for_change(self) -> None:
+        """Wait for the watch to advance, and resume it elsewhere if it may be half-open."""
+        before = self._watched
+        with trio.move_on_after(ATTEMPT_SECONDS):
+            while self._watched == before:
                 await trio.sleep(RETRY_SECONDS / 4)
+            return
+        # The store's client pings the connection of its watch, so there a stall is a bug.
+        if self._load.kind != "store":
+            self._watching.cancel()
 
     def _start_watch(self, revision: int) -> None:
         self._watched = revision

@@ -11,10 +11,10 @@ spec:
   - wait: 1s
   - pause: {target: raft-leader, for: 3s}
   - wait: 5s
-  - pause: {target: scheduler-leader, for: 8s}
-  - pause: {target: controller-manager-leader, for: 8s}
-  - wait: 10s
+  - pause: {target: scheduler-leader, for: 22s}   # with --realistic, a takeover needs up to 20s
+  - pause: {target: controller-manager-leader, for: 22s}
+  - wait: 24s
   expect:
   - writeGap: {max: 3s}
-  - failover: {of: scheduler, max: 10s}
-  - failover: {of: controller-manager, max: 10s}
+  - failover: {of: scheduler, max: 21s}
+  - failover: {of: controller-manager, max: 21s}

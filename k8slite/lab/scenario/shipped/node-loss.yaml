@@ -12,7 +12,9 @@ spec:
   - kill: {target: node-2, for: inf}   # until it is healed
   - wait: {until: {object: {ref: node/node-2, condition: Ready=Unknown}}}
   - wait: 2s
-  - wait: {until: {object: {ref: deployment/web, jsonPath: .status.readyReplicas, equals: 3}}}
+  - wait:
+      until: {object: {ref: deployment/web, jsonPath: .status.readyReplicas, equals: 3}}
+      timeout: 7m   # with --realistic, pods are evicted after 5 minutes
   - wait: 2s
   - heal: node-2
   expect:

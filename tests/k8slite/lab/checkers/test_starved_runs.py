@@ -2,7 +2,18 @@
 
 import pytest
 
-from k8slite.lab.journal import End, Health, Listing, Op, ProcessorTime, Step, WorkloadState
+from k8slite.lab.journal import (
+    End,
+    FaultEnded,
+    FaultStarted,
+    Health,
+    Listing,
+    Op,
+    ProcessorTime,
+    Step,
+    WorkloadState,
+)
+from k8slite.lab.journal.sample import MEMBERS
 from tests.k8slite.lab.journals import judged, troubles
 
 LIMITS = {
@@ -112,3 +123,35 @@ def test_a_workload_that_a_healthy_cluster_does_not_bring_back_fails():
     unready = WorkloadState(20.0, "deployment/web", "unready", "0 of 1 pods are ready")
     slow_to_heal = Health(19.9, ("apiserver-1 is not answering",))
     assert troubles(judged(*starved(stop=21), slow_to_heal, unready))["appReady"] == "fail"
+
+
+def result_of_an_outage(entry, kind, planned="4s", **aim):
+    """Judge a starved run in which the API fails during a fault from 12 to 16 s."""
+
+    def fail(op):
+        is_hit = isinstance(op, Op) and op.load == "api" and 12 <= op.t < 16
+        return op._replace(end=16.0, outcome="fail", error="503") if is_hit else op
+
+    fault = FaultStarted(12.0, 99, kind, kind, step={kind: {"for": planned}}, **aim)
+    verdict = judged(*starved(stop=21), fault, FaultEnded(16.0, 99), change=fail, expect=[entry])
+    return troubles(verdict)[next(iter(entry))]
+
+
+@pytest.mark.parametrize(
+    "entry",
+    [
+        {"writeGap": {"max": "2s"}},
+        {"errors": {"load": "api", "max": "5%"}},
+        {"latency": {"load": "api", "p99": "2s"}},
+    ],
+)
+def test_starvation_does_not_excuse_a_lost_quorum(entry):
+    assert result_of_an_outage(entry, "kill", targets=MEMBERS[:2]) == "fail"
+    assert result_of_an_outage(entry, "kill", targets=MEMBERS[:1]) == "inconclusive"
+    assert result_of_an_outage(entry, "kill", "1s", targets=MEMBERS[:2]) == "inconclusive"
+
+
+@pytest.mark.parametrize(("cuts", "result"), [(2, "inconclusive"), (3, "fail")])
+def test_a_partition_loses_the_quorum_only_if_no_majority_stays_connected(cuts, result):
+    links = [(MEMBERS[n - 1], MEMBERS[n]) for n in range(cuts)]
+    assert result_of_an_outage({"writeGap": {"max": "2s"}}, "partition", links=links) == result
