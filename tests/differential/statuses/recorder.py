@@ -57,7 +57,7 @@ async def record(api, host, address: str, titles) -> dict[str, Run]:
     """Play the stories on a new cluster, whose API servers reach `host` at `address`."""
     logs = {title: _Log() for title in titles}
     async with trio.open_nursery() as background:
-        await background.start(_keep_nodes_ready, api, host)
+        await background.start(keep_nodes_ready, api, host)
         placeholders = {
             "BACKEND": address,
             "PORT": await background.start(_serve_discovery, host, address, b"200 OK"),
@@ -96,7 +96,7 @@ async def _watch(api, word, logs, task_status):
     raise AssertionError(f"the {word} watch ended early")
 
 
-async def _keep_nodes_ready(api, host, task_status):
+async def keep_nodes_ready(api, host, task_status):
     async def heartbeat():
         ready = {"type": "Ready", "status": "True", "lastHeartbeatTime": format_time(host.now())}
         for node in NODES:

@@ -1,0 +1,1 @@
+"""Compares the objects that controllers create with those recorded from Kubernetes."""
