@@ -127,8 +127,7 @@ def new_pod(daemon_set: Obj, node_name: str) -> Obj:
     here = {"key": "metadata.name", "operator": "In", "values": [node_name]}
     node_affinity = spec.setdefault("affinity", {}).setdefault("nodeAffinity", {})
     required = node_affinity.setdefault(REQUIRED, {})
-    terms = required.get("nodeSelectorTerms") or [{}]
-    required["nodeSelectorTerms"] = [{**term, "matchFields": [here]} for term in terms]
+    required["nodeSelectorTerms"] = [{"matchFields": [here]}]
     return pod
 
 

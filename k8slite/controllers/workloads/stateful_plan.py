@@ -281,7 +281,7 @@ def _new_pod(stateful_set: Obj, number: int, templates: Mapping[str, Obj]) -> Ob
     if claimed:
         mounted = [c["name"] for c in claimed]
         rest = [v for v in spec.get("volumes") or () if v["name"] not in mounted]
-        spec["volumes"] = [*rest, *claimed]
+        spec["volumes"] = [*claimed, *rest]
     return pod
 
 
