@@ -66,9 +66,10 @@ def plan_claim(
         return _bound_claim(claim, next((v for v in volumes if name(v) == named), None))
     if named:
         return _wanted_volume(claim, next((v for v in volumes if name(v) == named), None))
-    waits = (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
-    waits = waits and SELECTED_NODE not in meta.annotations(claim)
-    volume = best_volume(claim, volumes, prebound_only=waits)
+    is_delayed = (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
+    waits = is_delayed and SELECTED_NODE not in meta.annotations(claim)
+    # Only the scheduler knows which free volumes the pod's node can reach.
+    volume = best_volume(claim, volumes, prebound_only=is_delayed)
     if volume is not None:
         return _bind(claim, volume)
     if default and not names_class(claim):  # no default class existed at its creation
