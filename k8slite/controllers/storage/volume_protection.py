@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from k8slite.api.helpers.quota import attributes_classes
 from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS, Kind
-from k8slite.api.meta import Obj, deleting, make_key, name, namespace
+from k8slite.api.meta import Obj, deleting, make_key, name, namespace, uid
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, patch_metadata
 from k8slite.controllers.context import Context, enqueue_to
@@ -78,8 +78,9 @@ async def run_claim_protection(context: Context) -> None:
     pods = context.informer(PODS, claims=claim_index)
 
     def on_pod(old: Obj | None, new: Obj | None) -> None:
-        for pod in (old,) if new is None else ():
-            for where in claim_index(pod) if pod is not None else ():
+        # After a relist, a pod that was deleted and created again looks like an update.
+        if old is not None and (new is None or uid(new) != uid(old)):
+            for where in claim_index(old):
                 queue.add(where)
 
     async def reconcile(where: str) -> None:
