@@ -152,9 +152,9 @@ def plan_expand(claim: Obj, volume: Obj | None, storage_class: Obj | None) -> li
     status = claim.get("status") or {}
     held = (status.get("capacity") or {}).get("storage")
     wanted = requested(claim)
-    if status.get("phase") != "Bound" or volume is None or held in (None, wanted):
+    if status.get("phase") != "Bound" or volume is None or held is None:
         return []
-    if not is_ours(volume):
+    if not is_ours(volume) or quantity.parse(wanted) <= quantity.parse(held):
         return []
     if not (storage_class or {}).get("allowVolumeExpansion"):
         return []
