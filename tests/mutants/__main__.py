@@ -100,11 +100,11 @@ def survivors_of(mutants, suites):
 
 
 def print_table(rows):
-    print(f"{'AREA':10} MUTANTS  CAUGHT  SURVIVED  SHARE")
+    print(f"{'AREA':11} MUTANTS  CAUGHT  SURVIVED  SHARE")
     total = ("all", sum(row[1] for row in rows), sum(row[2] for row in rows))
     for name, count, survived in [*rows, total]:
         caught = count - survived
-        print(f"{name:10} {count:7} {caught:7} {survived:9} {caught / count:6.0%}")
+        print(f"{name:11} {count:7} {caught:7} {survived:9} {caught / count:6.0%}")
 
 
 def main():
@@ -129,7 +129,8 @@ def main():
         mutants = sample(area, options.seed, options.count)
         # The safety tests are short, so that they need no time limit.
         suites = [] if options.without_safety else [Suite(area, area.safety_tests)]
-        suites.append(Suite(area, area.other_tests, options.seconds))
+        if options.seconds:
+            suites.append(Suite(area, area.other_tests, options.seconds))
         survivors = survivors_of(mutants, suites)
         for diff in survivors:
             print(diff, end="\n\n", flush=True)

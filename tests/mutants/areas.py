@@ -95,4 +95,65 @@ AREAS = {
         within("tests/k8slite/controllers", "test_garbage test_custom_garbage test_deletion_order"),
         ignored="_warn _condition*",
     ),
+    "mvcc": Area(
+        within("raftkv/mvcc", "keyindex machine paging ranges snapshot steps store txn"),
+        within("tests/safety", "test_mvcc test_permissions test_watches"),
+        "tests/raftkv/mvcc/test_*.py",
+        # These only choose how the work is split.
+        ignored="is_long _count_deleted changes_since",
+    ),
+    "permissions": Area(
+        within("raftkv/mvcc", "auth permissions"),
+        within("tests/safety", "test_permissions test_store_auth*"),
+        "tests/raftkv/mvcc/test_permissions.py",
+    ),
+    "leases": Area(
+        within("raftkv", "mvcc/leases server/leases"),
+        within("tests/safety", "test_leases"),
+        within("tests/raftkv", "*/test_lease* mvcc/test_machine"),
+    ),
+    "watches": Area(
+        within("raftkv", "mvcc/watchers server/watch_streams"),
+        within("tests/safety", "test_watches"),
+        within("tests/raftkv", "mvcc/test_watchers mvcc/test_steps server/test_watch_rounds"),
+    ),
+    "cache": Area(
+        within("k8slite/apiserver/watching", "cache entry events index subscription watch*"),
+        within("tests/safety", "test_watch_cache*"),
+        "tests/k8slite/apiserver/test_cache.py",
+    ),
+    "stateful": Area(
+        within("k8slite/controllers/workloads", "stateful*"),
+        within("tests/safety", "test_stateful"),
+        within("tests/k8slite/controllers", "test_stateful test_claim_owners"),
+        ignored="_recreation",
+    ),
+    "volumes": Area(
+        within("k8slite", "controllers/storage/*volume* api/helpers/volume_match"),
+        within("tests/safety", "test_volumes*"),
+        within("tests/k8slite/controllers", "test_volumes test_attachments"),
+        ignored="why_blocked _news",
+    ),
+    "backups": Area(
+        within("k8slite/cluster/backup", "archive contents manifest objects relocation restoring")
+        + within("k8slite/cluster/backup", "saving settings sparse trees")
+        + within("raftkv", "server/backups storage/backup"),
+        within("tests/safety", "test_backup*"),
+        "tests/k8slite/cluster/test_backup_sparse.py",
+    ),
+    "histories": Area(
+        within("k8slite/lab/checkers/histories", "history locks queues registers search sets")
+        + within("k8slite/lab/checkers/transactions", "analysis appends cycles dependencies")
+        + within("k8slite/lab/checkers/transactions", "graph levels lists unread")
+        + within("k8slite/lab/checkers", "changes linearizability"),
+        within("tests/safety", "test_histories*"),
+        within("tests/k8slite/lab/checkers", "test_*histor* transactions/test_*"),
+        ignored="shown when *describe* call_text _remarks _violation _absence",
+    ),
+    "diagnoses": Area(
+        within("k8slite/lab/checkers/diagnosis", "*"),
+        within("tests/safety", "test_diagnoses*"),
+        within("tests/k8slite/lab/checkers", "test_diagnoses test_outage_causes"),
+        ignored="text who who_was short",
+    ),
 }
