@@ -7,7 +7,7 @@ partitioned does not return with a higher term and depose a working leader.
 
 from __future__ import annotations
 
-from raftkv.raft import follower, leader
+from raftkv.raft import follower, leader, turns
 from raftkv.raft.core import Core
 from raftkv.raft.effects import Role
 from raftkv.raft.messages import (
@@ -48,7 +48,10 @@ def tick_election(core: Core) -> None:
             core.election_reason = f"leader {core.leader} was silent for an election timeout"
         elif core.role is Role.CANDIDATE:
             core.election_reason = f"the election of term {core.term} had no winner"
+        is_first_attempt = core.role is Role.FOLLOWER
         campaign(core)
+        if is_first_attempt:
+            turns.retry_in_turn(core)
 
 
 def _timeout(core: Core) -> int:
@@ -56,11 +59,12 @@ def _timeout(core: Core) -> int:
 
     Random timeouts only serve to keep candidates apart. Followers of the same leader can do that
     without the extra wait, by taking turns. The first turn comes one tick after the leader's lease
-    has ended, because the other voters ignore candidates until it has ended for them too.
+    has ended, because the other voters ignore candidates until it has ended for them too. The
+    other followers ask one tick later, so they usually give way before they have started.
     """
     if core.eager and core.role is Role.PRE_CANDIDATE:
         return EAGER_TICKS
-    if delay := follower.ticks_until_turn(core):
+    if delay := turns.first_delay(core, ticks_max=2):
         return core.config.election_ticks + delay
     return core.election_timeout
 

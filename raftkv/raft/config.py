@@ -42,8 +42,8 @@ class RaftConfig:
     promotion_lag_max: int = 1000
     """A learner that lags by more entries is not promoted to voter."""
     campaign_in_turn: bool = False
-    """When the leader goes silent, its followers campaign in an agreed order, starting at T+1,
-    instead of at random times. Further attempts are random."""
+    """When the leader goes silent, its followers campaign from T+1 on instead of at random times,
+    and an agreed order keeps them from splitting the vote. See turns.py."""
 
     def __attrs_post_init__(self) -> None:
         if self.id <= 0:

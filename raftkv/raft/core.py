@@ -46,6 +46,7 @@ class Core:
         "id",
         "idle_ticks",
         "known_commit",
+        "last_leader",
         "leader",
         "log",
         "news_held",
@@ -80,6 +81,7 @@ class Core:
         self.handed_state = self.durable = restored.hard_state  # given to the caller; on disk
         self.role = Role.FOLLOWER
         self.leader = 0
+        self.last_leader = 0  # also after its loss, while this member has a turn to succeed it
         self.known_commit = 0  # highest commit index in a leader's message; may exceed the log
         self.election_elapsed = 0  # ticks since the leader's last message, a vote, or a campaign
         self.election_reason = "this member has started and knows no leader"
@@ -148,7 +150,7 @@ class Core:
             self.vote = 0
         if self.role is Role.LEADER:
             self.reads.fail_all()
-        self.leader = 0
+        self.leader = self.last_leader = 0
         self.votes.clear()
         self.progress.clear()
         self.transferee = 0

@@ -6,6 +6,7 @@ start in candidate.py.
 
 from __future__ import annotations
 
+from raftkv.raft import turns
 from raftkv.raft.core import Core
 from raftkv.raft.effects import Role
 from raftkv.raft.membership import Configuration
@@ -27,20 +28,6 @@ __all__ = [
 
 
 FORGET_TICKS_MAX = 3
-TURN_TICKS_MIN = 2  # Members tick up to one tick apart, so this leaves one for each campaign.
-TURNS = 5
-"""Turns in one election timeout. If that is ten round trips, each campaign gets two."""
-
-
-def ticks_until_turn(core: Core) -> int:
-    """Return how long this follower lets others campaign first, or 0 if it has no turn."""
-    config, voters = core.config, core.configuration.voters
-    if not (config.campaign_in_turn and core.leader and core.id in voters):
-        return 0
-    followers = sorted(set(voters) - {core.leader})
-    turn = (followers.index(core.id) + core.term) % len(followers)
-    delay = 1 + turn * max(TURN_TICKS_MIN, config.election_ticks // TURNS)
-    return delay if delay < config.election_ticks else 0
 
 
 def become_follower(core: Core, term: int, leader: int) -> None:
@@ -63,7 +50,7 @@ def forget_leader(core: Core) -> None:
     if core.role is Role.FOLLOWER and core.leader:
         core.election_reason = f"the connection from leader {core.leader} was closed"
         if core.config.campaign_in_turn:
-            delay = ticks_until_turn(core) or core.election_timeout
+            delay = turns.first_delay(core, ticks_max=1) or core.election_timeout
         else:
             delay = core.rng.randint(1, FORGET_TICKS_MAX)
         core.leader = 0
@@ -72,7 +59,7 @@ def forget_leader(core: Core) -> None:
 
 def _heard(core: Core, leader: int) -> None:
     assert core.leader in (0, leader), f"two leaders in term {core.term}: {core.leader}, {leader}"
-    core.leader = leader
+    core.leader = core.last_leader = leader
     core.election_elapsed = 0
     core.eager = False
 

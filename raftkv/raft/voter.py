@@ -5,6 +5,7 @@ Responses are sent after the sync, so a vote is durable before the candidate lea
 
 from __future__ import annotations
 
+from raftkv.raft import turns
 from raftkv.raft.core import Core
 from raftkv.raft.messages import (
     PreVoteResponse,
@@ -28,12 +29,14 @@ def in_lease(core: Core) -> bool:
 
 
 def handle_request_pre_vote(core: Core, message: RequestPreVote) -> None:
-    """Answer without changing state. Learners answer too, as they may have been promoted."""
+    """Answer without changing term or vote. Learners answer too, as they may be voters by now."""
     free = message.term > core.term or core.vote == message.sender
     free = free or (core.vote == 0 and core.leader == 0)
     granted = free and core.log.is_up_to_date(message.last_index, message.last_term)
     term = message.term if granted else core.term
     core.after_sync.append(PreVoteResponse(message.sender, core.id, term, granted))
+    if granted:
+        turns.give_way(core, message)
 
 
 def handle_request_vote(core: Core, message: RequestVote) -> None:
