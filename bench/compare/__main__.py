@@ -9,6 +9,7 @@ figures are. With the defaults it takes about ten minutes, in which nothing else
 from __future__ import annotations
 
 import argparse
+import random
 import sys
 import tempfile
 from collections import defaultdict
@@ -39,8 +40,21 @@ def build_parser() -> argparse.ArgumentParser:
         help=",".join(NAMES),
     )
     rounds = f"runs of each side (default: 3, and 1 for {' and '.join(LONG_PARTS)})"
-    rounds += f"; for {failovers.NAME}, the number of seeds (default: {failovers.SEEDS})"
+    rounds += f"; for {failovers.NAME}, the runs of each case (default: {failovers.SEEDS})"
     add("--rounds", type=int, metavar="N", help=rounds)
+    add(
+        "--seed",
+        type=int,
+        default=random.randrange(10_000),
+        help="selects the failover cases (default: a random seed, which is printed)",
+    )
+    add(
+        "--cases",
+        type=int,
+        default=failovers.CASES,
+        metavar="N",
+        help="the number of failover cases (default: %(default)s)",
+    )
     add("--seconds", type=time_argument, default=1.0, help="length of each load (default: 1)")
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
     return parser
@@ -57,7 +71,8 @@ async def measure(options: argparse.Namespace, rows: list[dict[str, Any]]) -> di
         )
         for part in options.only:
             if part == failovers.NAME:
-                rows += await failovers.compare(trees, options.rounds or failovers.SEEDS)
+                rounds = options.rounds or failovers.SEEDS
+                rows += await failovers.compare(trees, rounds, options.seed, options.cases)
                 continue
             values: dict[Figure, tuple[list[float], list[float]]] = defaultdict(lambda: ([], []))
             rounds = options.rounds or (1 if part in LONG_PARTS else 3)
@@ -70,7 +85,7 @@ async def measure(options: argparse.Namespace, rows: list[dict[str, Any]]) -> di
 
 
 def _results(options: argparse.Namespace, rows: list[dict[str, Any]]) -> dict[str, Any]:
-    return {"commit": options.commit, "newer": options.newer, "results": rows}
+    return {"commit": options.commit, "newer": options.newer, "seed": options.seed, "results": rows}
 
 
 def main(words: list[str]) -> int:
@@ -79,6 +94,8 @@ def main(words: list[str]) -> int:
     options = parser.parse_args(words)
     if (options.rounds is not None and options.rounds < 2) or not options.seconds > 0:
         parser.error("--rounds must be 2 or more, to show the noise, and --seconds above zero")
+    if options.cases < 1:
+        parser.error("--cases must be 1 or more")
     rows: list[dict[str, Any]] = []
     return conclude(
         "compare",

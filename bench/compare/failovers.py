@@ -12,47 +12,57 @@ from typing import Any, Final
 import trio
 
 from bench.compare.ratios import BETTER, WORSE, Figure, compared
+from bench.compare.simulated_failover import Outcome
 from bench.compare.trees import Tree
 from raftkv.bench.processes import BenchFailed, last_line
 from raftkv.bench.report.spread import NOISE, margin
 
 NAME: Final = "failover"
 SEEDS: Final = 10
+CASES: Final = 24
 SCRIPT: Final = Path(__file__).with_name("simulated_failover.py")
 NEGLIGIBLE_MS: Final = 10
 
-Runs = dict[str, list[tuple[float, int, list[str]]]]
-"""For each case and seed: the outage in seconds, the split votes, and the clients' errors."""
+Runs = dict[str, list[Outcome]]
+"""The outcomes of each case, one for each round."""
 
 
-async def compare(trees: Sequence[Tree], seeds: int) -> list[dict[str, Any]]:
+async def compare(
+    trees: Sequence[Tree], seeds: int, case_seed: int = 0, cases: int = CASES
+) -> list[dict[str, Any]]:
     """Simulate every case in both trees, and return the result rows. Raises BenchFailed."""
-    return list(rows_of(*[await simulate(tree, seeds) for tree in trees]))
+    return list(rows_of(*[await simulate(tree, seeds, case_seed, cases) for tree in trees]))
 
 
-async def simulate(tree: Tree, seeds: int) -> Runs:
-    sys.stderr.write(f"{NAME}: simulating {seeds} seeds of each case\n")
+async def simulate(tree: Tree, seeds: int, case_seed: int = 0, cases: int = CASES) -> Runs:
+    sys.stderr.write(
+        f"{NAME}: simulating {cases} cases of --seed {case_seed}, {seeds} times each\n"
+    )
     command = ["env", f"PYTHONPATH={tree.directory}", sys.executable, "-P", str(SCRIPT)]
     done = await trio.run_process(
-        [*command, *map(str, range(seeds))], capture_stdout=True, capture_stderr=True, check=False
+        [*command, *map(str, (case_seed, cases, seeds))],
+        capture_stdout=True,
+        capture_stderr=True,
+        check=False,
     )
     if done.returncode:
         raise BenchFailed(f"a simulated failover has crashed: {last_line(done.stderr)}")
-    runs: Runs = json.loads(done.stdout)
-    return runs
+    return {case: [Outcome(*run) for run in runs] for case, runs in json.loads(done.stdout).items()}
 
 
 def rows_of(before: Runs, now: Runs) -> Iterator[dict[str, Any]]:
     """Compare each case. Split votes and errors get a row only if either side has some."""
     for case in before:
         sides = before[case], now[case]
-        outages = [[1000 * seconds for seconds, _, _ in side] for side in sides]
+        outages = [[1000 * run.outage_seconds for run in side] for side in sides]
         yield _row(f"{case}: outage, ms", outages, max(NEGLIGIBLE_MS, margin(*outages)))
-        splits = [[count for _, count, _ in side] for side in sides]
+        outages = [[1000 * run.watch_outage_seconds for run in side] for side in sides]
+        yield _row(f"{case}: watch outage, ms", outages, max(NEGLIGIBLE_MS, margin(*outages)))
+        splits = [[run.split_votes for run in side] for side in sides]
         if any(map(any, splits)):
             yield _row(f"{case}: split votes", splits, margin(*splits))
-        for error in sorted({each for side in sides for _, _, errors in side for each in errors}):
-            counts = [[errors.count(error) for _, _, errors in side] for side in sides]
+        for error in sorted({error for side in sides for run in side for error in run.errors}):
+            counts = [[run.errors.count(error) for run in side] for side in sides]
             # An error that clients never saw before is a regression, however rare it is.
             yield _row(f"{case}: {error}", counts, margin(*counts) if any(counts[0]) else 0)
 

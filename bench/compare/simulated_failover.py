@@ -1,4 +1,4 @@
-"""Simulates store failovers, and prints what clients saw as JSON: `python FILE SEED...`.
+"""Simulates failovers, and prints what clients saw as JSON: `python FILE SEED CASES ROUNDS`.
 
 This script runs with the `raftkv` and `netsim` of either commit. It therefore imports nothing from
 `bench`, and uses only what version 1.2 already had. All times are simulated.
@@ -9,10 +9,11 @@ from __future__ import annotations
 import contextlib
 import json
 import logging
+import random
 import sys
 from collections.abc import AsyncIterator
 from functools import partial
-from itertools import combinations
+from itertools import combinations, product
 from typing import Any, Final, NamedTuple
 
 import trio
@@ -26,6 +27,11 @@ from raftkv.server import Server, ServerConfig, open_server
 
 FIREWALL_SECONDS: Final = 30
 PATIENCE_SECONDS: Final = 60
+PING_SECONDS: Final = 10
+LEADER_FAULTS: Final = ("kill", "freeze", "handover")
+FOLLOWER_FAULTS: Final = ("", "killed", "frozen", "briefly absent")
+SNAPSHOT_ENTRIES: Final = 25
+LARGE_VALUE: Final = bytes(100_000)
 
 
 class Case(NamedTuple):
@@ -39,34 +45,65 @@ class Case(NamedTuple):
     fsync: float = 0.0
     firewall: str = ""
     """Whose idle connections are forgotten: those of the "client" or of the "members"."""
+    jitter: float = 0.0
+    follower_fault: str = ""
+    """What happens to the `followers` before the leader fails."""
+    followers: tuple[int, ...] = ()
+    slow_ping: bool = False
+    """Whether the client's last ping before the failure is delayed."""
 
     def __str__(self) -> str:
         words = f"{self.fault}, {self.size} members, RTT {1000 * self.round_trip:g} ms"
-        words += f", timeout {self.heartbeat * self.election_ticks:g} s"
+        words += f", timeout {self.election_ticks} x {1000 * self.heartbeat:g} ms"
+        words += f", jitter {1000 * self.jitter:g} ms" if self.jitter else ""
+        names = " and ".join(f"m{number}" for number in self.followers)
+        words += f", {names} {self.follower_fault}" if names else ""
+        words += ", a slow ping" if self.slow_ping else ""
         words += f", fsync {1000 * self.fsync:g} ms" if self.fsync else ""
         return words + (f", firewall at the {self.firewall}" if self.firewall else "")
 
 
-CASES: Final = [
-    case
-    for fault in ("kill", "freeze", "handover")
-    for case in (
-        Case(fault),
-        Case(fault, size=5, round_trip=0.075),
-        Case(fault, round_trip=0.15),
-        Case(fault, round_trip=0.2, heartbeat=0.025, election_ticks=120),
-        Case(fault, size=7, round_trip=0.3, election_ticks=30),
-        Case(fault, fsync=0.1),
-        Case(fault, firewall="client"),
-        Case(fault, firewall="members"),
+def draw_cases(seed: int, count: int) -> list[Case]:
+    """Draw distinct cases. Every twelve pair each leader fault with each state of the followers."""
+    rng = random.Random(seed)
+    pairs = list(product(FOLLOWER_FAULTS, LEADER_FAULTS))
+    cases: dict[Case, None] = {}
+    while len(cases) < count:
+        follower_fault, fault = pairs[len(cases) % len(pairs)]
+        cases[_draw_case(rng, fault, follower_fault)] = None
+    return list(cases)
+
+
+def _draw_case(rng: random.Random, fault: str, follower_fault: str) -> Case:
+    is_lasting = follower_fault in ("killed", "frozen")
+    size = rng.choice((5, 7) if is_lasting else (3, 3, 5, 7))
+    count = rng.randint(1, size // 2 - 1) if is_lasting else int(bool(follower_fault))
+    followers = rng.sample(range(3 if fault == "handover" else 2, size + 1), count)
+    heartbeat = rng.choice((0.05, 0.1, 0.1, 0.25))
+    election_ticks = rng.choice((10, 10, 20, 30, 50))
+    # This goes somewhat beyond the recommended tenth of the election timeout.
+    delay_max = min(0.3, 0.15 * heartbeat * election_ticks)
+    return Case(
+        fault,
+        size,
+        round_trip=rng.choice((0, 1, 1)) * round(rng.uniform(0, delay_max), 3),
+        heartbeat=heartbeat,
+        election_ticks=election_ticks,
+        fsync=rng.choice((0, 0, 1)) * round(rng.uniform(0, delay_max / 2), 3),
+        firewall=rng.choice(("client", "members")) if rng.random() < 0.2 else "",
+        jitter=rng.choice((0, 1)) * round(rng.uniform(0, delay_max / 4), 3),
+        follower_fault=follower_fault,
+        followers=tuple(sorted(followers)),
+        slow_ping=rng.random() < 0.25,
     )
-]
 
 
 class Outcome(NamedTuple):
     outage_seconds: float
     split_votes: int
     errors: list[str]
+    watch_outage_seconds: float
+    """Until a watch that was on the old leader shows the first write after the failure."""
 
 
 class _Flow(trio.abc.Stream):
@@ -132,6 +169,7 @@ async def _open_store(
             campaign_at_start=number == 1,
             tick_seconds=case.heartbeat,
             election_ticks=case.election_ticks,
+            snapshot_entries=SNAPSHOT_ENTRIES,
             yield_processor=lambda: None,
         )
         start = partial(open_server, config, host(name, "members"))
@@ -142,21 +180,22 @@ async def _open_store(
     with contextlib.ExitStack() as faults:
         for a, b in combinations(["client", *names], 2):
             if (a, b) != ("client", "m2"):
-                faults.enter_context(world.delay(a, b, case.round_trip / 2))
-                faults.enter_context(world.delay(b, a, case.round_trip / 2))
+                faults.enter_context(world.delay(a, b, case.round_trip / 2, case.jitter))
+                faults.enter_context(world.delay(b, a, case.round_trip / 2, case.jitter))
         for name in names:
             faults.enter_context(world.slow_disk(name, case.fsync))
         endpoints = [Address(name, 2379) for name in names]
         async with open_client(endpoints, client.net, rng=client.rng) as kv:
             # Watches stay with the member that answers first, which must be the one that fails.
-            with world.delay("client", "m2", case.round_trip):
+            with world.delay("client", "m2", case.round_trip + 2 * case.jitter):
                 await kv.put(b"busy", b"")
             yield servers, kv
 
 
 async def fail_over(world: netsim.World, case: Case) -> Outcome:
-    """Fail the leader after a compaction, under a writer, a quiet watch and a waiting candidate."""
+    """Fail the leader after a compaction, under a writer, two watches and a waiting candidate."""
     errors: list[str] = []
+    watch_ended_at: dict[bytes, float] = {}
 
     @contextlib.asynccontextmanager
     async def counted(who: str) -> AsyncIterator[None]:
@@ -166,34 +205,75 @@ async def fail_over(world: netsim.World, case: Case) -> Outcome:
         except (KvError, trio.TooSlowError) as error:
             errors.append(f"{who}: {type(error).__name__}")
 
-    async def watch() -> None:
-        async with counted("watch"), kv.watch(b"job/holder") as events:
+    async def watch(key: bytes) -> None:
+        async with counted("watch"), kv.watch(key) as events:
             await anext(events)
+        watch_ended_at[key] = trio.current_time()
 
     async def stand_by() -> None:
         async with counted("candidate"), open_candidacy(kv, b"job", b"", ttl=PATIENCE_SECONDS):
             pass
 
     async with _open_store(world, case) as (servers, kv), trio.open_nursery() as nursery:
+        async with counted("follower's watch"):
+            await _disturb_followers(world, kv, case)
         await kv.put(b"job/holder", b"")
-        nursery.start_soon(watch)
+        nursery.start_soon(watch, b"job/holder")
         nursery.start_soon(stand_by)
         await trio.sleep(1 + 7 * case.round_trip + (FIREWALL_SECONDS if case.firewall else 0))
+        if case.slow_ping:
+            await _delay_a_ping(world, kv)
         await trio.sleep(world.rng("phase").random())
         await kv.put(b"busy", b"")
         await kv.compact(await kv.put(b"busy", b""))
+        nursery.start_soon(watch, b"after")
         await kv.put(b"busy", b"")
         assert servers[0].is_leader
         began = trio.current_time()
         term = servers[0].term
         async with counted("write"):
             await _inject(world, kv, case.fault)
-            await kv.put(b"busy", b"")
+            await kv.put(b"after", b"")
         outage = trio.current_time() - began
         await trio.sleep(1)
         async with counted("write"):
             await kv.delete(b"job/holder")
-    return Outcome(outage, max(0, max(each.term for each in servers) - term - 1), errors)
+    split_votes = max(0, max(server.term for server in servers) - term - 1)
+    return Outcome(outage, split_votes, errors, watch_ended_at[b"after"] - began)
+
+
+async def _disturb_followers(world: netsim.World, kv: KvClient, case: Case) -> None:
+    for number in case.followers:
+        if case.follower_fault == "killed":
+            world.crash(f"m{number}", power=False)
+        elif case.follower_fault == "frozen":
+            world.pause(f"m{number}")
+        else:
+            await _miss_a_snapshot(world, kv, f"m{number}")
+
+
+async def _miss_a_snapshot(world: netsim.World, kv: KvClient, name: str) -> None:
+    """Cut off a follower during writes and compactions. Raises Compacted if that ends its watch."""
+    host = world.host("watcher")
+    others = [other for other in world.host_names() if other not in (name, "watcher")]
+    async with (
+        open_client([Address(name, 2379)], host.net, rng=host.rng) as near,
+        near.watch(b"missed") as events,
+    ):
+        with world.partition(name, others):
+            world.reset_connections(name, "m1")
+            await kv.put(b"missed", b"")
+            for _ in range(SNAPSHOT_ENTRIES):
+                await kv.compact(await kv.put(b"busy", LARGE_VALUE))
+        await anext(events)
+
+
+async def _delay_a_ping(world: netsim.World, kv: KvClient) -> None:
+    """Slow down the leader's responses for one interval between the client's pings."""
+    with world.delay("m1", "client", 0.7):
+        until = trio.current_time() + PING_SECONDS
+        while trio.current_time() < until:
+            await kv.get(b"busy")
 
 
 async def _inject(world: netsim.World, kv: KvClient, fault: str) -> None:
@@ -207,8 +287,9 @@ async def _inject(world: netsim.World, kv: KvClient, fault: str) -> None:
 
 if __name__ == "__main__":
     logging.disable(logging.CRITICAL)
-    seeds = [int(word) for word in sys.argv[1:]]
+    case_seed, case_count, rounds = map(int, sys.argv[1:])
     runs = {
-        str(case): [netsim.run(seed, fail_over, case).result for seed in seeds] for case in CASES
+        str(case): [netsim.run(seed, fail_over, case).result for seed in range(rounds)]
+        for case in draw_cases(case_seed, case_count)
     }
     json.dump(runs, sys.stdout)

@@ -46,6 +46,16 @@ def test_idle_connections_are_kept_alive_for_the_next_failover(firewall):
     assert outcome.outage_seconds < 0.5
 
 
+def test_a_briefly_absent_follower_keeps_its_watches():
+    case = Case("kill", follower_fault="briefly absent", followers=(3,))
+    assert netsim.run(0, fail_over, case).result.errors == []
+
+
+def test_one_slow_ping_does_not_keep_a_watch_with_a_frozen_leader():
+    outcome = netsim.run(0, fail_over, Case("freeze", slow_ping=True)).result
+    assert outcome.watch_outage_seconds < outcome.outage_seconds + 0.2
+
+
 def test_a_waiting_candidate_survives_a_compacted_watch(no_bookmarks):
     assert netsim.run(0, fail_over, Case("kill")).result.errors == ["watch: Compacted"]
 
@@ -130,11 +140,11 @@ def test_a_client_does_not_leave_for_a_restored_copy_during_a_long_election():
             await trio.sleep(30)  # until the members have published their incarnations
             backup = await backup_of(kv)
             assert members.leader() == "m1"
-            first_in_turn = 2 + -members.running["m1"].term % 4
-            for name in (f"m{first_in_turn}", "m1"):
+            for name in ("m2", "m1"):
                 world.crash(name, power=False)
-            copy = await restore_at(world, members, backup, "copy")
-            await kv.put(b"for the original", b"")
+            with world.slow_disk("m3", 10):  # The election needs its vote.
+                copy = await restore_at(world, members, backup, "copy")
+                await kv.put(b"for the original", b"")
             assert not copy.range(b"for the original").count
 
     netsim.run(0, scenario)
