@@ -10,7 +10,7 @@ import random
 import zlib
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, nullcontext
 from typing import Any
 
 import attrs
@@ -52,6 +52,8 @@ class Members:
     """What ends a member's process as it should."""
     lost: list[str] = attrs.field(factory=list)
     """Those whose disk is not the one they had: what they say means nothing."""
+    beside: Callable[[Server, SimHost], Any] = lambda server, host: nullcontext()
+    """Opens what else runs in each member's process."""
 
     @property
     def names(self) -> list[str]:
@@ -78,7 +80,7 @@ class Members:
         host.start(self._serve, host, self.configs[name])
 
     async def _serve(self, host: SimHost, config: ServerConfig) -> None:
-        async with open_server(config, host) as server:
+        async with open_server(config, host) as server, self.beside(server, host):
             self.running[host.name] = server
             try:
                 await trio.sleep_forever()

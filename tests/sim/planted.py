@@ -25,9 +25,13 @@ from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.watchers import WatchHub
 from raftkv.server.identities import Identities
 from raftkv.server.incarnations import Incarnations
+from raftkv.server.leases import ProposedCheckpoints
 from raftkv.server.pending import Pending
+from raftkv.server.replica import Replica
+from raftkv.server.watch_streams import WatchStreams
 from raftkv.storage import records
-from tests.sim.scenario import play
+from raftkv.wire.protocol import ALL_WATCHES, PROGRESS_PUSH
+from tests.sim import aging, scenario
 
 __all__ = ["FOUND_BY", "PLANTED", "finding", "found_by", "planted"]
 
@@ -95,12 +99,41 @@ async def _try_again(client: Router, request: tuple[Any, ...]) -> Any:
             continue
 
 
+def _overlook_proposals(checkpoints: ProposedCheckpoints, lease_id: int) -> bool:
+    return False
+
+
+def _trust_the_applied_leases(replica: Replica) -> bool:
+    return replica.is_leader
+
+
+def _overlook_future_watches(streams: WatchStreams, session: Any) -> bool:
+    if streams._is_notifying or streams._behind.keys() & session.watches.values():
+        return False
+    session.outbox.add([0, ALL_WATCHES, PROGRESS_PUSH, streams.hub.revision])
+    return True
+
+
 _notify = WatchHub.notify
 _fail_writes = Pending.fail_writes
 _restore = Machine.restore
 _progress = WatchHub.progress
 _write = Router.write
 
+OF_AGING: dict[str, Bug] = {
+    "a renewal ignores a proposed checkpoint": (
+        ProposedCheckpoints,
+        "__contains__",
+        _overlook_proposals,
+    ),
+    "a new leader uses an outdated checkpoint": (
+        Replica,
+        "_knows_all_leases",
+        _trust_the_applied_leases,
+    ),
+    "progress rewinds a watch": (WatchStreams, "_send_common_progress", _overlook_future_watches),
+}
+"""The bugs that need the story in aging.py."""
 PLANTED: dict[str, Bug] = {
     "fsync is skipped": (SimFile, "sync", _skip_fsync),
     "a watch loses an event": (WatchHub, "notify", _drop_an_event),
@@ -112,6 +145,7 @@ PLANTED: dict[str, Bug] = {
     "progress is told too early": (WatchHub, "progress", _promise_the_next),
     "a wiped member is listened to": (Incarnations, "observe", _listen_to_anybody),
     "damage is cut off as a torn tail is": (records, "_damage", _call_it_torn),
+    **OF_AGING,
 }
 BESIDES: dict[str, Bug] = {
     "a wiped member is listened to": (Identities, "own", _know_only_itself),
@@ -135,11 +169,16 @@ def _replaced(owner: Any, attribute: str, wrong: Callable[..., Any]) -> Iterator
         setattr(owner, attribute, right)
 
 
+def play(name: str, seed: int) -> None:
+    """Run the story that can detect this bug."""
+    (aging if name in OF_AGING else scenario).play(seed)
+
+
 def finding(name: str, seed: int) -> str:
     """The checker that detects the bug with this seed; empty if none does."""
     with planted(name):
         try:
-            play(seed)
+            play(name, seed)
         except BaseException as error:
             if isinstance(error, KeyboardInterrupt):
                 raise
@@ -160,11 +199,14 @@ FOUND_BY: dict[str, tuple[int, str]] = {
     # Rare. Try seeds whose plan makes the leader of three members deaf to its peers for seconds.
     "an unknown outcome is called a refusal": (3851, "RevisionViolation"),
     "renewals of leases are forgotten": (3, "LeaseViolation"),
-    "a snapshot comes without its leases": (7, "Disagreement"),
-    "the client repeats writes of unknown outcome": (4, "RevisionViolation"),
+    "a snapshot comes without its leases": (14, "Disagreement"),
+    "the client repeats writes of unknown outcome": (29, "RevisionViolation"),
     "progress is told too early": (0, "WatchViolation"),
     "a wiped member is listened to": (8, "AssertionError"),
     "damage is cut off as a torn tail is": (50, "AssertionError"),
+    "a renewal ignores a proposed checkpoint": (3, "LeaseViolation"),
+    "a new leader uses an outdated checkpoint": (22, "LeaseViolation"),
+    "progress rewinds a watch": (0, "WatchViolation"),
 }
 """The seed to try first, and what notices; an AssertionError is the core's own: entries that were
 acknowledged are gone."""

@@ -21,13 +21,14 @@ from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from tests.sim import bulk, operating, reshaping, scenario, strangers
+from tests.sim import aging, bulk, operating, reshaping, scenario, strangers
 
 __all__ = ["STORIES", "Played", "Pool", "play_one"]
 
 STORIES: dict[str, Any] = {
     "kv": scenario,
     "bulk": bulk,
+    "aging": aging,
     "reshaping": reshaping,
     "operating": operating,
     "strangers": strangers,

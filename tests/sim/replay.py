@@ -13,11 +13,12 @@ import sys
 import traceback
 from typing import Any
 
-from tests.sim import bulk, cluster_story, operating, reshaping, scenario, strangers
+from tests.sim import aging, bulk, cluster_story, operating, reshaping, scenario, strangers
 
 STORIES: dict[str, Any] = {
     "kv": scenario,
     "bulk": bulk,
+    "aging": aging,
     "reshaping": reshaping,
     "operating": operating,
     "strangers": strangers,

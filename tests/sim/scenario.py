@@ -86,6 +86,8 @@ def play(
     with pytest.MonkeyPatch.context() as patch, observed(story.agreement, story.reached, story.log):
         if stream(seed, "pieces").random() < 0.5:  # so that faults strike within a snapshot file
             shrink(patch, snapshot_piece_bytes=2_000)
+        if stream(seed, "ages").random() < 0.5:  # so that a run outlasts the time thresholds
+            shrink(patch, checkpoint_seconds=2, stale_log_seconds=2, small_log_bytes=300)
         return run(seed, story.tell, links=links, trace_to=trace_to)
 
 

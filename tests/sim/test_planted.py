@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim import scenario
-from tests.sim.planted import FOUND_BY, PLANTED, found_by
+from tests.sim.planted import FOUND_BY, PLANTED, found_by, play
 
 
 @pytest.mark.long
@@ -14,4 +13,4 @@ def test_a_planted_bug_is_found(name: str) -> None:
     _, checker = FOUND_BY[name]
     seed = found_by(name, checker)
     assert seed is not None, "look what finds it: python -m tests.sim.planted"
-    scenario.play(seed)  # Without the bug, the same seed passes.
+    play(name, seed)  # Without the bug, the same seed passes.
