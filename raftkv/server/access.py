@@ -81,7 +81,7 @@ class _Attaching:
     def __init__(self, unapplied: Iterable[Command]) -> None:
         self._unapplied = iter(unapplied)
         self._added: list[Command] = []
-        self._keys: dict[int, list[bytes]] = {}
+        self._keys: dict[int | None, list[bytes]] = {}
 
     def add(self, command: Command) -> None:
         self._added.append(command)
