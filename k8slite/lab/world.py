@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
 import trio
@@ -15,6 +16,9 @@ import trio
 from k8slite.client.client import Client
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import CommandResult
+from k8slite.lab.base.sighting import Sighting
+from k8slite.lab.journal.work_records import PodWrite
+from k8slite.lab.targets.apps import LeaderRule
 from k8slite.lab.targets.pods import PodInfo
 from raftkv.base.host import Host
 from raftkv.client import KvClient
@@ -137,5 +141,38 @@ class RunsClients(Protocol):
         """Create a launcher that runs a program in an image, or else in a host directory.
 
         Raises WorldError.
+        """
+        ...
+
+
+class PodInspector(Protocol):
+    """Observes pods without the API server, the kubelets or the network between nodes."""
+
+    @property
+    def can_exec(self) -> bool:
+        """Whether `inspect` runs `exec` rules, which it cannot do behind a CRI runtime."""
+        ...
+
+    async def inspect(self, pod: PodInfo, rule: LeaderRule) -> Sighting:
+        """Read a pod's state, and run an `http` or `exec` rule. The caller limits the time."""
+        ...
+
+    def new_writes(self) -> list[PodWrite]:
+        """Return the API writes of all pods since the last call, in seconds since 1970."""
+        ...
+
+    def logs_of(self, pod: PodInfo) -> Path:
+        """Return the directory with a pod's log files, in the CRI format."""
+        ...
+
+
+@runtime_checkable
+class InspectsPods(Protocol):
+    """A world whose pods may be real processes."""
+
+    async def pod_inspector(self, *, needs_writes: bool) -> PodInspector | None:
+        """Start observing pods, unless they are fake. Raises WorldError.
+
+        With `needs_writes`, API servers are restarted if they cannot begin to audit otherwise.
         """
         ...

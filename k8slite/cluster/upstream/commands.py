@@ -1,4 +1,4 @@
-"""The flags of the upstream programs (pure).
+"""The flags of the upstream programs.
 
 They follow kubeadm's, and leave failure detection at its defaults. `pki` is a directory that
 `credentials.py` has filled.
@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
+from k8slite.cluster import pod_audit
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.options.flags import flag_of
 from k8slite.cluster.spec import ADMISSION_PLUGINS, APISERVER_FILES, ClusterSpec, Component, Place
@@ -143,3 +144,7 @@ def _server_flags(
         yield AUTHORIZATION
     if spec.audit_policy_file:
         yield f"--audit-log-path={layout.logs}/{server.name}-audit.log"
+    elif pod_audit.switch_file(layout).exists():
+        yield f"--audit-policy-file={pod_audit.POLICY}"
+        yield f"--audit-log-path={pod_audit.log_of(server.name, layout, spec)}"
+        yield "--audit-log-maxbackup=1"

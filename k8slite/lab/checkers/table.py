@@ -10,6 +10,7 @@ from k8slite.lab.base.table import Table
 from k8slite.lab.checkers.application.leader import ApplicationLeader
 from k8slite.lab.checkers.application.ready import ApplicationReady
 from k8slite.lab.checkers.application.serving import Serving
+from k8slite.lab.checkers.application.work import LeaderWork
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.command import CommandProbe
 from k8slite.lab.checkers.conditions.http import HttpProbe
@@ -61,6 +62,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         Healthy,
         ApplicationReady,
         ApplicationLeader,
+        LeaderWork,
         Serving,
         *HISTORY_CHECKERS.values(),
         AppendHistory,

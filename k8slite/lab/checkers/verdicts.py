@@ -11,6 +11,7 @@ from attrs import evolve
 
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import error_text, place_of
+from k8slite.lab.checkers.application.leader_causes import exited_without_lease
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.crashes import crashes
@@ -85,7 +86,11 @@ def _judge(journal: Journal) -> Verdict:
         checks.append(_unjudged("checks", "nothing was checked"))
     checks = [_in_context(journal, check) for check in _named_apart(checks)]
     quoted = {e.pod for e in journal.derived(crashes) if any(e.text in c.text for c in checks)}
-    restarts = (each for each in journal.derived(unrequested_restarts) if each.pod not in quoted)
+    restarts = (
+        restart
+        for restart in journal.derived(unrequested_restarts)
+        if restart.pod not in quoted and not exited_without_lease(journal, restart.pod, restart.t)
+    )
     caveats += [each.text for each in causes_of(restarts)]
     caveats += _unchecked(journal, saw_data) if run.always and began else ()
     if limit := run.about.get(MACHINE_LIMIT):

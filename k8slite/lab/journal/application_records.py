@@ -15,9 +15,9 @@ class AppState(NamedTuple):
     leaders: Sequence[str] = ()
     """The pods that say that they lead."""
     unknown: Sequence[str] = ()
-    """The pods that could not be asked, for example because they are paused."""
+    """The pods that may be running, but did not answer."""
     earliest: float | None = None
-    """The last time at which a pod that has begun to lead certainly did not lead yet."""
+    """For a pod that has begun to lead or stopped answering, the earliest time of that change."""
     settled: bool = False
     """Whether the runner has just waited for one leader after healing, with success."""
 

@@ -20,7 +20,14 @@ from k8slite.lab.journal import (
     RoleChanged,
 )
 from k8slite.lab.journal.contents import MOMENT_SECONDS
-from k8slite.lab.journal.leaders import first_write, states_of, successions
+from k8slite.lab.journal.leaders import (
+    first_write,
+    leases_of,
+    node_of,
+    states_of,
+    takeovers,
+    unobserved,
+)
 from k8slite.lab.journal.verdict import Failover
 
 __all__ = ["STOPS", "failovers"]
@@ -49,6 +56,13 @@ class _Loss(NamedTuple):
     stalled: float
     """From when the leader was seen not to work; infinity if nothing shows that."""
     members: int = 3
+    node: str = ""
+    """The node of a leader that is a pod."""
+
+    def is_hit_by(self, span: FaultSpan) -> bool:
+        targets = {target.removeprefix("pod/") for target in span.fault.targets}
+        # The pods of a node keep running while it restarts.
+        return self.leader in targets or (self.node in targets and span.fault.kind != "restart")
 
 
 def failovers(journal: Journal) -> list[Failover]:
@@ -119,10 +133,7 @@ def _cause(journal: Journal, loss: _Loss) -> FaultSpan | None:
     """
     begun = [fault for fault in journal.faults if fault.start <= loss.won]
     aimed: list[FaultSpan] = [
-        fault
-        for fault in begun
-        if loss.leader in (target.removeprefix("pod/") for target in fault.fault.targets)
-        and fault.end >= loss.since
+        fault for fault in begun if loss.is_hit_by(fault) and fault.end >= loss.since
     ]
     cause: FaultSpan | None = next(
         (f for f in reversed(aimed) if f.once or f.end >= loss.active), None
@@ -142,11 +153,19 @@ def _cause(journal: Journal, loss: _Loss) -> FaultSpan | None:
 
 def _stops(fault: FaultSpan, loss: _Loss) -> bool:
     """Whether a leader cannot lead under this fault: it does not run, or is in a minority."""
-    kind = fault.fault.kind
-    options = fault.fault.step.get(fault.fault.kind, {})
-    isolates = kind == "partition" and {"peers", "groups", "shape", "direction"}.isdisjoint(options)
-    is_minority = 2 * len(fault.fault.targets) < max(loss.members, 3)
-    return kind in (*STOPS, "restart") or (isolates and is_minority)
+    return fault.fault.kind in (*STOPS, "restart") or isolates(fault, loss.members)
+
+
+def isolates(span: FaultSpan, members: int) -> bool:
+    """Whether a fault cuts a minority of so many members off from everything else."""
+    options = span.fault.step.get(span.fault.kind, {})
+    is_total = span.fault.kind == "partition" and {
+        "peers",
+        "groups",
+        "shape",
+        "direction",
+    }.isdisjoint(options)
+    return is_total and 2 * len(span.fault.targets) < max(members, 3)
 
 
 def _until_write(writes: Sequence[Op], committed: float, following: float) -> float | None:
@@ -159,14 +178,15 @@ def _until_write(writes: Sequence[Op], committed: float, following: float) -> fl
 def _of_leases(journal: Journal) -> Iterator[Failover]:
     holders: dict[str, LeaseHeld] = {}
     released: dict[str, float] = {}
-    for new in journal.of(LeaseHeld):
+    of_apps = leases_of(journal).values()  # their failovers are listed under the application
+    for new in (held for held in journal.of(LeaseHeld) if held.lease not in of_apps):
         if not new.holder:
             released[new.lease] = new.t
             continue
         old = holders.get(new.lease)
         holders[new.lease] = new
         vacant = released.pop(new.lease, None)
-        if old is None or (old.component or old.holder) == (new.component or new.holder):
+        if old is None or old.holder == new.holder:
             continue  # nobody took over
         sought = [
             each
@@ -199,17 +219,21 @@ def _of_applications(journal: Journal) -> Iterator[Failover]:
         loads = (each.load for each in journal.of(LoadStarted) if each.app == app)
         ops = (op for load in loads for op in journal.ops.get(load, ()))
         writes = sorted((op for op in ops if op.kind != "get" and not op.rejected), key=_DUE)
-        for old, new in successions(states):
+        for old, new in takeovers(states):
             lost = min(old.end, new.earliest)
             served = [op.sent for op in writes if op.outcome == "ok" and op.end < lost]
             stalled = min(_stalled(writes, max(served)) if served else math.inf, old.end)
             members = max(len(state.pods) for state in states)
-            loss = _Loss(old.pod, old.start, new.start, lost - LINGER_SECONDS, stalled, members)
+            node = node_of(journal, old.pod, lost)
+            active = lost - LINGER_SECONDS
+            loss = _Loss(old.pod, old.start, new.start, active, stalled, members, node)
             cause = _cause(journal, loss)
-            start = lost if cause is None else max(cause.start, old.start)
-            # A leader may work on under a delay, for example. If cut off, it only seems to.
-            if cause and not (cause.fault.kind == "partition" or _stops(cause, loss)):
-                start = max([start, *served])
+            start = _start_of(cause, loss, lost, old.end, served)
+            # While the same pod was silent, it may still have led.
+            silences = unobserved(states, journal.duration) if start == lost else ()
+            silent = sum(
+                b - start for pod, a, b in silences if pod == old.pod == new.pod and a <= start < b
+            )
             earliest = max(start, new.earliest)
             written = first_write(journal, app, old, new, start)
             led = new.start if written is None else min(new.start, written)
@@ -230,5 +254,21 @@ def _of_applications(journal: Journal) -> Iterator[Failover]:
                 first_commit=None,
                 recovery=recovery,
                 unserved=unserved,
-                uncertainty=led - earliest if written is None else 0.0,
+                uncertainty=led - earliest + silent if written is None else 0.0,
             )
+
+
+def _start_of(
+    cause: FaultSpan | None, loss: _Loss, lost: float, ended: float, served: Sequence[float]
+) -> float:
+    """Decide when an application's failover began.
+
+    Its leader may have been replaced at `lost`, and was seen to be gone at `ended`.
+    """
+    if cause is None:
+        return lost
+    start = min(max(cause.start, loss.since), ended)
+    if loss.is_hit_by(cause) and (cause.fault.kind == "partition" or _stops(cause, loss)):
+        return start  # a leader that is cut off only seems to lead
+    # Under other faults, such as a delay or a rolling update, the leader works on for a while.
+    return max(start, *served) if served else max(start, lost)

@@ -7,7 +7,8 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from k8slite.lab.journal import AppState, Call, ClientStarted, Journal, LoadStarted
+from k8slite.lab.journal import AppState, Call, ClientStarted, Journal, LoadStarted, Readiness
+from k8slite.lab.journal.work_records import WorkWatched
 
 __all__ = ["Tenure", "first_write", "leaders_of", "states_of", "successions", "time_with"]
 
@@ -30,10 +31,53 @@ def states_of(journal: Journal) -> dict[str, list[AppState]]:
     return found
 
 
+def leases_of(journal: Journal) -> dict[str, str]:
+    """The Lease, as NAMESPACE/NAME, of each application with a `lease` rule."""
+    found = {}
+    states = states_of(journal)
+    for app in journal.run.scenario.get("spec", {}).get("apps", ()):
+        pods = [pod for state in states.get(app["name"], ()) for pod in state.pods]
+        if pods and (name := app.get("leader", {}).get("lease")):
+            found[app["name"]] = name if "/" in name else f"{pods[0].partition('/')[0]}/{name}"
+    return found | {seen.app: seen.lease for seen in journal.of(WorkWatched) if seen.lease}
+
+
 def is_elected_by_lease(journal: Journal, app: str) -> bool:
     """Whether the leader was read from a Lease, which has one holder however many pods act."""
-    apps = journal.run.scenario.get("spec", {}).get("apps", ())
-    return any(each["name"] == app and "lease" in each.get("leader", ()) for each in apps)
+    return app in leases_of(journal)
+
+
+def node_of(journal: Journal, pod: str, t: float) -> str:
+    """The node on which a pod was at this time, or ""."""
+    seen = (e for e in reversed(journal.of(Readiness)) if (e.kind, e.name) == ("pod", pod))
+    return next((record.place for record in seen if record.t <= t), "")
+
+
+def unobserved(states: Sequence[AppState], end: float) -> Iterator[tuple[str, float, float]]:
+    """Yield each pod that did not answer, with the start and the end of its silence."""
+    since: dict[str, float] = {}
+    for state in states:
+        for pod in [pod for pod in since if pod not in state.unknown]:
+            yield pod, since.pop(pod), state.t
+        for pod in state.unknown:
+            since.setdefault(pod, state.t if state.earliest is None else state.earliest)
+    yield from ((pod, start, end) for pod, start in since.items())
+
+
+def vacancies(states: Sequence[AppState], end: float) -> Iterator[tuple[str, float, float]]:
+    """Yield each time in which no pod was seen to lead: the last leader, the start and the end."""
+    leader = ""
+    start = None
+    for state in states:
+        if state.leaders:
+            if start is not None:
+                yield leader, start, state.t
+            leader = state.leaders[-1]
+            start = None
+        elif leader and start is None:
+            start = state.t if state.earliest is None else state.earliest
+    if start is not None:
+        yield leader, start, end
 
 
 def time_with(states: Sequence[AppState], end: float, *, several: bool) -> float:
@@ -78,6 +122,16 @@ def leaders_of(states: Sequence[AppState]) -> list[Tenure]:
 def successions(states: Sequence[AppState]) -> Iterator[tuple[Tenure, Tenure]]:
     """Each leader with the other pod that took over."""
     return ((old, new) for old, new in pairwise(leaders_of(states)) if old.pod != new.pod)
+
+
+def takeovers(states: Sequence[AppState]) -> Iterator[tuple[Tenure, Tenure]]:
+    """Each leader with the next one, which may be the same pod after a time without a leader."""
+    former = set()
+    for old, new in pairwise(leaders_of(states)):
+        # A former leader that wakes up beside its successor has not taken over.
+        if not (new.pod in former and old.end == math.inf):
+            yield old, new
+        former.add(old.pod)
 
 
 def first_write(journal: Journal, app: str, old: Tenure, new: Tenure, after: float) -> float | None:

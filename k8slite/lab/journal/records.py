@@ -61,6 +61,7 @@ from k8slite.lab.journal.service_records import (
     ServiceEndpoints,
     Unschedulable,
 )
+from k8slite.lab.journal.work_records import InFlight, PodProcess, PodWrite, WorkLogged, WorkWatched
 
 VERSION: Final = 1
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
@@ -444,4 +445,9 @@ Record = (
     | ContainerRestarted
     | Unschedulable
     | DrainBlocked
+    | PodWrite
+    | WorkLogged
+    | PodProcess
+    | InFlight
+    | WorkWatched
 )

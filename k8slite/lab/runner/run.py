@@ -125,6 +125,7 @@ async def _experiment(
         _open_objects(world, keep) as objects,
         open_observers(world, journal, scenario.checkers, directory) as observers,
     ):
+        await observers.prepare(apps)
         await _wait_healthy(world, observers)
         async with open_first_start(scenario, steps, nemesis, observers, journal) as start:
             if start.may_be_hit:  # it then decides when to give up

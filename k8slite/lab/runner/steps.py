@@ -53,6 +53,8 @@ def describe_step(step: s.Step) -> str:
             return f"wait until {app} has failed over"
         case s.WaitUntil(until=s.Serving(app)):
             return f"wait until {app} serves"
+        case s.WaitUntil(until=s.Working(app)):
+            return f"wait until {app} works"
         case s.WaitUntil(until=s.Ended(name)):
             return f"wait until {name} has ended"
         case s.Maintenance():
@@ -216,6 +218,8 @@ class _Steps:
                         break
                 elif isinstance(step.until, s.Serving):
                     holds, seen = self.apps[step.until.app].serves()
+                elif isinstance(step.until, s.Working):
+                    holds, seen = self.apps[step.until.app].works()
                 elif isinstance(step.until, s.Ended):
                     holds = self._has_ended(step.until.name)
                     seen = "it has not ended"

@@ -10,7 +10,7 @@ from k8slite.grammar.fields import Invalid, at, unknown
 from k8slite.lab import checkers as judging
 from k8slite.lab.checkers.limits.failover import FailoverTime
 from k8slite.lab.checkers.limits.restarts import Restarts
-from k8slite.lab.checkers.limits.two_leaders import ONE_HOLDER, TwoLeaders
+from k8slite.lab.checkers.limits.two_leaders import TwoLeaders
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.steps import (
@@ -21,6 +21,7 @@ from k8slite.lab.scenario.steps import (
     Maintenance,
     Serving,
     WaitUntil,
+    Working,
     walk,
 )
 from k8slite.lab.scenario.values import Scenario
@@ -86,9 +87,9 @@ def _check_apps(scenario: Scenario) -> None:
 
     earlier: dict[str, Inject] = {}
     for path, step in walk(scenario.steps, "steps"):
-        if isinstance(step, WaitUntil) and isinstance(step.until, FailedOver | Serving):
+        if isinstance(step, WaitUntil) and isinstance(step.until, FailedOver | Serving | Working):
             with at(*path, "wait", "until", step.until.kind):
-                check(step.until.app, isinstance(step.until, FailedOver))
+                check(step.until.app, not isinstance(step.until, Serving))
         targets = step.fault.targets() if isinstance(step, Inject) else []
         if isinstance(step, Maintenance):
             targets = list(parts_of(step.target))
@@ -113,8 +114,6 @@ def _check_apps(scenario: Scenario) -> None:
         if isinstance(entry, TwoLeaders):
             with at("expect", index, entry.kind, "of"):
                 check(entry.of, True)
-                if (rule := apps[entry.of].leader) and rule.lease:
-                    raise Invalid(ONE_HOLDER)
 
 
 def _check_hit(name: str, earlier: Mapping[str, Inject]) -> None:

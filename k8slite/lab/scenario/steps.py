@@ -102,6 +102,14 @@ class Serving:
 
 
 @attrs.frozen
+class Working:
+    """All pods of an application run, one leads, and only that pod does the leader's work."""
+
+    kind: ClassVar = "working"
+    app: str
+
+
+@attrs.frozen
 class Ended:
     """The fault or the task with this name is over."""
 
@@ -113,8 +121,9 @@ class Ended:
 class WaitUntil:
     """Wait for a condition. The experiment fails if it does not come true in time."""
 
-    until: Condition | FailedOver | Serving | Ended | str = option(
-        None, "`healthy`, `failover: APP`, `serving: APP`, `ended: NAME`, or as in `expect`"
+    until: Condition | FailedOver | Serving | Working | Ended | str = option(
+        None,
+        "`healthy`, `failover`, `serving` or `working: APP`, `ended: NAME`, or as in `expect`",
     )
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
     required: bool = option(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import Any, Final
 
@@ -9,6 +10,7 @@ import attrs
 
 from k8slite.api.selectors import parse_labels
 from k8slite.grammar.fields import (
+    BOOLEAN,
     NAME,
     POSITIVE_DURATION,
     TEXT,
@@ -39,11 +41,19 @@ __all__ = [
 RESERVED: Final = ("raft", "scheduler", "controller-manager")
 """The names of the cluster's own leaders in `failover`."""
 SELECTIONS: Final = ("app", "leader", "follower", "followers")
-OF_LEADER: Final = SELECTIONS[1:]
+OF_LEADER: Final = (*SELECTIONS[1:], "leader-node")
 """The selections that need a rule for finding the leader."""
-OTHER_SELECTIONS: Final = ("any", "minority", "majority", "hit", "node-of", "zone-of")
+OTHER_SELECTIONS: Final = (
+    "any",
+    "minority",
+    "majority",
+    "hit",
+    "node-of",
+    "zone-of",
+    "leader-node",
+)
 """A minority includes the leader, and a majority leaves it out. `hit` names a step instead of an
-application, and stands for the pods that it has hit. The last two stand for nodes."""
+application, and stands for the pods that it has hit. The last three stand for nodes."""
 RANKED: Final = "ranked"
 """The selection of all pods of an application: the leader first, and the others shuffled."""
 _WAYS: Final = ("exec", "label", "lease", "http")
@@ -58,10 +68,12 @@ class LeaderRule:
     exec: Command = option(COMMAND, "a command that exits with 0 in a pod that leads", "")
     container: str = option(TEXT, "where the command runs (default: the first container)", "")
     label: str = option(TEXT, "a label selector, such as role=primary", "")
-    lease: str = option(_LEASE, "a Lease whose holder's identity begins with the pod's name", "")
+    lease: str = option(_LEASE, "a Lease that the leader holds and renews", "")
     http: str = option(_PORT_AND_PATH, "PORT/PATH, where a pod that leads answers 2xx", "")
     contains: str = option(TEXT, "text that the output or the body must have as well", "")
     every: float = option(POSITIVE_DURATION, "how often each pod is asked (default: 500ms)", 0.5)
+    logs: str = option(TEXT, "a regular expression for log lines that show the leader's work", "")
+    busy: bool = option(BOOLEAN, "whether the leader always has work, so that idling fails", False)
 
     def __attrs_post_init__(self) -> None:
         if sum(bool(getattr(self, way)) for way in _WAYS) != 1:
@@ -72,6 +84,15 @@ class LeaderRule:
             raise Invalid("applies only to exec and http", "contains")
         with at("label"):
             parse_labels(self.label)
+        try:
+            re.compile(self.logs)
+        except re.error as error:
+            raise Invalid(f"is not a regular expression: {error}", "logs") from None
+
+    @property
+    def watches_work(self) -> bool:
+        """Whether the pods' work is checked. The other rules ask the pods themselves."""
+        return bool(self.lease or self.logs or self.busy)
 
 
 def _read_pods(value: Any) -> str:
@@ -112,6 +133,12 @@ class App:
     @property
     def namespace(self) -> str:
         return self.selection.namespaces[0]
+
+    @property
+    def lease(self) -> str:
+        """The Lease of its leader rule as NAMESPACE/NAME, or "" if it has another rule."""
+        name = self.leader.lease if self.leader else ""
+        return name if "/" in name or not name else f"{self.namespace}/{name}"
 
     def among(self, pods: Iterable[PodInfo]) -> list[PodInfo]:
         """Select the application's pods that have not terminated, sorted by name."""

@@ -44,6 +44,7 @@ In a scenario that declares an application in `apps`, a TARGET can also be:
   leader:redis, followers:redis      pods by role; also follower:redis, any:redis and app:redis
   minority:redis, majority:redis     a minority with the leader, or a majority without it
   node-of:redis, zone-of:redis       a node that runs its pods, or all nodes of such a zone
+  leader-node:redis                  the node that runs its leader
   hit:cut                            the pods affected by the step named `cut`
 """
 

@@ -89,7 +89,8 @@ class ProcessBackend:
             "stop_signal": stop_signal_of(config, image.config),
         }
 
-    def exec(self, directory: Path, command: tuple[str, ...], *, tty: bool = False) -> Exec:
+    @staticmethod
+    def exec(directory: Path, command: tuple[str, ...], *, tty: bool = False) -> Exec:
         spec = read_json(directory / "shim.json")
         env = {"TERM": "xterm", **spec["env"]} if tty else spec["env"]
         return Exec(command, env, spec["cwd"], container=str(directory))

@@ -6,11 +6,20 @@ from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
+from k8slite.lab.checkers.application.leader_causes import why_no_leader
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import crash_in_app
 from k8slite.lab.checkers.limits.limit import Outage
+from k8slite.lab.checkers.limits.two_leaders import blind_times
+from k8slite.lab.checkers.windows import merged
 from k8slite.lab.journal import AppState, Journal
-from k8slite.lab.journal.leaders import is_elected_by_lease, states_of, successions, time_with
+from k8slite.lab.journal.leaders import (
+    is_elected_by_lease,
+    states_of,
+    successions,
+    time_with,
+    vacancies,
+)
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
 
 
@@ -39,7 +48,7 @@ class ApplicationLeader(Checker):
     def _check(self, journal: Journal, states: Sequence[AppState], together: float) -> Check:
         last = states[-1]
         healed = journal.phase("recovery")
-        if last.unknown and not last.leaders:  # an answer may be late as the run ends
+        if last.unknown and len(last.leaders) < 2:  # an answer may be late as the run ends
             last = next((state for state in reversed(states) if state.settled), last)
         measured = [
             Measurement("changes", len(list(successions(states)))),
@@ -48,9 +57,14 @@ class ApplicationLeader(Checker):
         ]
         if is_elected_by_lease(journal, last.app):
             del measured[1]
+        if blind := sum(stop - start for start, stop in merged(blind_times(journal, states))):
+            measured.append(Measurement("unobserved", blind, "seconds"))
         names = " and ".join(pod.partition("/")[2] for pod in last.leaders)
         if len(last.leaders) == 1:
-            return self.conclude(f"{names} is the leader of {last.app} at the end", (), measured)
+            silent = " and ".join(last.unknown)
+            doubt = silent and f"{names} leads, but {silent} did not say whether it leads too"
+            claim = f"{names} is the leader of {last.app} at the end"
+            return self.conclude(claim, (), measured, doubt)
         if not last.leaders and any(outage.is_permanent for outage in Outage.entries(journal)):
             return self.skip("the scenario expects an outage until the end")
         if healed is None or not journal.completed or (last.unknown and not last.leaders):
@@ -66,4 +80,8 @@ class ApplicationLeader(Checker):
         cause = None
         if not names and (crash := crash_in_app(journal, last.app)):
             text, cause = f"{text}; {crash.text}", Cause.BROKEN
-        return self.conclude("", [Violation(last.t, text, cause=cause)], measured)
+        causes = []
+        if not names and cause is None:
+            _, start, end = list(vacancies(states, journal.duration))[-1]
+            causes = why_no_leader(journal, last.app, start, end)
+        return self.conclude("", [Violation(last.t, text, cause=cause, diagnoses=causes)], measured)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.journal import FaultStarted, Journal, LeaseHeld, LeaseWrite
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
+from k8slite.lab.journal.work_records import WorkWatched
 
 EARLY_SECONDS: Final = 1.0
 """By how much a Lease may seem to be taken early: some clients write their times in seconds."""
@@ -25,7 +26,11 @@ class Leases(Checker):
         holders: dict[str, list[LeaseHeld]] = {}
         for held in sorted(journal.of(LeaseHeld), key=lambda held: held.revision):
             holders.setdefault(held.lease, []).append(held)
-        found = [*_late_writes(journal, holders), *_early_takeovers(journal)]
+        of_apps = {watched.lease for watched in journal.of(WorkWatched)}  # see `work/APP`
+        found = [
+            *_late_writes(journal, holders),
+            *early_takeovers(journal, holders.keys() - of_apps),
+        ]
         if foreign_programs(journal) and not found:
             return self.skip("not run: kube-apiserver does not report which Lease holder wrote")
         measured = [
@@ -33,7 +38,9 @@ class Leases(Checker):
             Measurement("overlaps", len(found), limit=0),
         ]
         doubt = "" if holders else "no Lease was seen"
-        return self.conclude("no two holders of a Lease acted at once", found, measured, doubt)
+        return self.conclude(
+            "no two holders of a control plane Lease acted at once", found, measured, doubt
+        )
 
 
 def _late_writes(journal: Journal, holders: dict[str, list[LeaseHeld]]) -> Iterator[Violation]:
@@ -59,10 +66,10 @@ def _skews(fault: FaultStarted) -> bool:
     return fault.kind == "skew" or manifest.get("manifest", manifest).get("kind") == "TimeChaos"
 
 
-def _early_takeovers(journal: Journal) -> Iterator[Violation]:
+def early_takeovers(journal: Journal, leases: Collection[str]) -> Iterator[Violation]:
     """Find Leases that were taken over before they expired, ignoring any after a clock skew."""
     skewed = [span.start for span in journal.faults if _skews(span.fault)]
-    for held in journal.of(LeaseHeld):
+    for held in (held for held in journal.of(LeaseHeld) if held.lease in leases):
         if held.early > EARLY_SECONDS and not any(start <= held.t for start in skewed):
             text = f"{held.holder} took {held.lease} {seconds(held.early)} before it expired"
             yield Violation(held.t, text)

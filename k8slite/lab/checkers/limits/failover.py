@@ -3,21 +3,40 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Final
+from itertools import pairwise
+from typing import Final, NamedTuple
 
 from attrs import evolve, frozen
 
 from k8slite.grammar.fields import POSITIVE_DURATION, TEXT, option
-from k8slite.lab.checkers.windows import Expectation, intervals, window_text
+from k8slite.lab.checkers.application.leader_causes import why_no_leader
+from k8slite.lab.checkers.windows import Expectation, Interval, intervals, window_text, without
 from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, RoleChanged
-from k8slite.lab.journal.failovers import STOPS, failovers
-from k8slite.lab.journal.leaders import leaders_of, states_of
+from k8slite.lab.journal.component_records import LeaseExpiry
+from k8slite.lab.journal.failovers import STOPS, failovers, isolates
+from k8slite.lab.journal.leaders import (
+    leaders_of,
+    leases_of,
+    node_of,
+    states_of,
+    unobserved,
+    vacancies,
+)
 from k8slite.lab.journal.verdict import Check, Failover, Measurement, Subject, Violation, seconds
 
 LEASES: Final = {
     "scheduler": "kube-system/kube-scheduler",
     "controller-manager": "kube-system/kube-controller-manager",
 }
+
+
+class _Late(NamedTuple):
+    """A time without a leader that exceeds the limit, or may have unless it `is_certain`."""
+
+    start: float
+    end: float
+    text: str
+    is_certain: bool = True
 
 
 @frozen(kw_only=True)
@@ -40,14 +59,23 @@ class FailoverTime(Expectation):
 
     def check_among(self, journal: Journal, known: Iterable[Failover]) -> Check:
         """Check the `known` failovers that this entry applies to."""
-        role = LEASES.get(self.of, self.of)
+        apps = {lease: app for app, lease in leases_of(journal).items()}
+        role = LEASES.get(self.of) or apps.get(self.of, self.of)
+        is_ours = role == "raft" or role in LEASES.values()
         parts = intervals(journal, self.window)
         all_ = [each for each in known if each.role == role]
         seen = [f for f in all_ if any(a <= f.start < b for a, b in parts)]
         faults = [f for f in journal.faults if any(a <= f.start < b for a, b in parts)]
         slow = [f for f in seen if f.total - f.uncertainty > self.longest]
-        found = [Violation(f.start + self.longest, _sentence(f)) for f in slow]
-        found = found or list(self._without_successor(journal, role, faults))
+        gaps = [] if is_ours else list(self._vacancies(journal, role, parts))
+        # These overlap, so the most informative description is taken.
+        late = (
+            [_Late(f.start, f.start + f.total, _sentence(f)) for f in slow if f.old != f.new]
+            or list(self._without_successor(journal, role, faults, is_ours))
+            or [_Late(f.start, f.start + f.total, _sentence(f)) for f in slow]
+            or [gap for gap in gaps if gap.is_certain]
+        )
+        found = [self._violation(journal, role, gap) for gap in late]
         doubt = "" if seen else f"{self.of} had no failover{window_text(self.window)}"
         if role == "raft" and seen and seen[-1] is all_[-1] and seen[-1].first_commit is None:
             doubt = f"{seen[-1].new} won an election, but was not seen to commit"
@@ -60,6 +88,7 @@ class FailoverTime(Expectation):
             served = next((f for f in all_ if f.start >= each.start and f.ended), each)
             if not each.ended and served.start + served.total - each.start > self.longest:
                 doubt = _sentence(each)
+        doubt = (doubt if seen else "") or next((gap.text for gap in gaps), doubt)
         measured = []
         if slowest := max(seen, key=lambda each: each.total, default=None):
             measured.append(
@@ -69,12 +98,41 @@ class FailoverTime(Expectation):
             )
         claim = f"each new leader of {self.of} took over in time"
         check = self.conclude(claim, found, measured, doubt)
-        is_ours = role == "raft" or role in LEASES.values()
         return check if is_ours else evolve(check, subject=Subject.APPLICATION)
 
+    def _violation(self, journal: Journal, role: str, late: _Late) -> Violation:
+        causes = why_no_leader(journal, role, late.start, late.end)
+        return Violation(late.start + self.longest, late.text, diagnoses=causes)
+
+    def _vacancies(self, journal: Journal, role: str, parts: list[Interval]) -> Iterator[_Late]:
+        """Find the times without a known leader that exceed the limit, whatever caused them."""
+        states = states_of(journal).get(role, [])
+        found = list(vacancies(states, journal.duration))
+        expiries = [expiry for expiry in journal.of(LeaseExpiry) if expiry.lease == role]
+        for expiry, renewal in pairwise([*expiries, LeaseExpiry(journal.duration, role, False)]):
+            if expiry.expired:
+                found.append((f"the holder of {role}", expiry.t, renewal.t))
+        blind = [Interval(a, b) for _, a, b in unobserved(states, journal.duration)]
+        blind += [Interval(tenure.earliest, tenure.start) for tenure in leaders_of(states)]
+        # Writes that succeeded prove a leader that was slow to say so.
+        served = [
+            f for f in journal.derived(failovers) if f.role == role and f.recovery is not None
+        ]
+        for leader, start, end in found:
+            if end - start <= self.longest or not any(a <= start < b for a, b in parts):
+                continue
+            if any(start <= f.start + f.total <= end for f in served):
+                continue
+            lasted = seconds(end - start)
+            if any(b - a > self.longest for a, b in without([Interval(start, end)], blind)):
+                yield _Late(start, end, f"nobody took over from {leader} within {lasted}")
+            else:
+                text = f"no leader was seen for {lasted}, but not all pods could be observed"
+                yield _Late(start, end, text, is_certain=False)
+
     def _without_successor(
-        self, journal: Journal, role: str, faults: list[FaultSpan]
-    ) -> Iterator[Violation]:
+        self, journal: Journal, role: str, faults: list[FaultSpan], is_ours: bool
+    ) -> Iterator[_Late]:
         """Find leaders that were down for longer than the limit without being replaced."""
         terms = [(e.t, e.component or e.holder) for e in journal.of(LeaseHeld) if e.lease == role]
         if role == "raft":
@@ -85,7 +143,10 @@ class FailoverTime(Expectation):
         for span in faults:
             start, stop = span.in_force or (span.start, span.end)
             leader = next((name for t, name in reversed(terms) if t <= span.start), "")
-            stopped = span.fault.kind in STOPS and leader in span.fault.aims
+            targets = {target.removeprefix("pod/") for target in span.fault.targets}
+            is_hit = bool({leader, node_of(journal, leader, span.start)} & targets)
+            is_cut_off = not is_ours and isolates(span, members=3)
+            stopped = is_hit and (span.fault.kind in STOPS or is_cut_off)
             if stopped:  # a kill that follows a pause continues its time
                 first, last = stopped_since.get(leader, (start, stop))
                 start, stop = (first, max(last, stop)) if start <= last else (start, stop)
@@ -93,11 +154,13 @@ class FailoverTime(Expectation):
             replaced = any(name and span.start < t <= span.end for t, name in terms)
             if stopped and not replaced and stop - start > self.longest:
                 text = f"nobody took over from {leader} within {seconds(stop - start)}"
-                yield Violation(start + self.longest, text)
+                yield _Late(start, stop, text)
 
 
 def _sentence(failover: Failover) -> str:
     text = f"{failover.new} took over from {failover.old}"
+    if failover.new == failover.old:
+        text = f"nobody took over from {failover.old}, which led again"
     if not failover.ended:
         return f"{text}, but no write had succeeded after {seconds(failover.total)}"
     if failover.detection is None and failover.recovery is not None:

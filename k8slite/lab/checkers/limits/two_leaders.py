@@ -2,20 +2,32 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
+
 from attrs import frozen
 
 from k8slite.grammar.fields import DURATION, NAME, option
-from k8slite.lab.checkers.windows import Expectation, intervals, window_text
-from k8slite.lab.journal import Journal
-from k8slite.lab.journal.leaders import is_elected_by_lease, states_of
+from k8slite.lab.checkers.application.work import violation_of
+from k8slite.lab.checkers.windows import (
+    Expectation,
+    Interval,
+    intervals,
+    merged,
+    window_text,
+    without,
+)
+from k8slite.lab.journal import AppState, Journal
+from k8slite.lab.journal.failovers import STOPS
+from k8slite.lab.journal.leaders import is_elected_by_lease, node_of, states_of, unobserved
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
+from k8slite.lab.journal.work import work_of
 
-ONE_HOLDER = "a Lease never shows two holders: find the leader with exec, http or label"
+ONE_HOLDER = "a Lease has one holder, and no work was seen: give the leader work, or set `logs`"
 
 
 @frozen(kw_only=True)
 class TwoLeaders(Expectation):
-    """Limits the total time in which two or more pods claim to be the leader."""
+    """Limits the total time in which two or more pods claim to lead, or do the leader's work."""
 
     kind = "twoLeaders"
     longest: float = option(DURATION, "the maximum total overlap", key="max")
@@ -29,22 +41,52 @@ class TwoLeaders(Expectation):
         states = states_of(journal).get(self.of, [])
         parts = intervals(journal, self.window)
         where = f"{self.of}{window_text(self.window)}"
-        if is_elected_by_lease(journal, self.of):
-            return self.conclude("", doubt=ONE_HOLDER)
         if not any(a < journal.duration for a, _ in parts) or not any(e.leaders for e in states):
             return self.conclude("", doubt=f"no leader of {where} was seen")
-        ends = [*(each.t for each in states[1:]), journal.duration]
-        overlaps = [
-            (max(state.t, start), min(end, stop), state.leaders)
-            for state, end in zip(states, ends, strict=True)
-            for start, stop in parts
-            if len(state.leaders) > 1 and state.t < stop and end > start
+        work = journal.derived(work_of).get(self.of)
+        ends = [*(state.t for state in states[1:]), journal.duration]
+        spans = [
+            (s.t, end, s.leaders) for s, end in zip(states, ends, strict=True) if len(s.leaders) > 1
         ]
-        total = sum(stop - start for start, stop, _ in overlaps)
+        late_work = work.overlaps if work else []
+        spans += [(late.start, late.end, (late.pod, late.leader.pod)) for late in late_work]
+        overlaps = sorted((part, pods) for a, b, pods in spans for part in _within(a, b, parts))
+        seen = [part for part, _ in overlaps]
+        total = _length(seen)
         found = []
         if total > self.longest:
-            details = [f"{a:.2f}s to {b:.2f}s: {' and '.join(pods)}" for a, b, pods in overlaps[:5]]
+            details = [
+                f"{a:.2f}s to {b:.2f}s: {' and '.join(pods)}" for (a, b), pods in overlaps[:5]
+            ]
             text = f"{self.of} had two leaders for {seconds(total)}{window_text(self.window)}"
-            found.append(Violation(overlaps[0][0], text, details, cause=Cause.TWO_HOLDERS))
+            first = next((late for late in late_work if late.end > seen[0].start), None)
+            causes = violation_of(first, work).diagnoses if work and first else ()
+            found.append(
+                Violation(seen[0].start, text, details, cause=Cause.TWO_HOLDERS, diagnoses=causes)
+            )
         measured = [Measurement("two at once", total, "seconds", self.longest)]
-        return self.conclude(f"the leaders of {where} did not overlap for long", found, measured)
+        blind = [part for a, b in blind_times(journal, states) for part in _within(a, b, parts)]
+        doubt = ""
+        if _length([*seen, *blind]) > self.longest:
+            doubt = f"a running pod of {where} could not be observed for {seconds(_length(blind))}"
+        if is_elected_by_lease(journal, self.of) and not (work and work.was_seen):
+            doubt = ONE_HOLDER
+        return self.conclude(
+            f"the leaders of {where} did not overlap for long", found, measured, doubt
+        )
+
+
+def blind_times(journal: Journal, states: Sequence[AppState]) -> Iterator[Interval]:
+    """Yield the times in which a pod did not answer, although no fault had stopped it."""
+    for pod, start, end in unobserved(states, journal.duration):
+        names = {pod, node_of(journal, pod, start)}
+        stops = (s for s in journal.faults if s.fault.kind in STOPS and names & s.fault.aims)
+        yield from without([Interval(start, end)], (Interval(s.start, s.end) for s in stops))
+
+
+def _within(start: float, end: float, parts: Sequence[Interval]) -> list[Interval]:
+    return merged(Interval(max(start, a), min(end, b)) for a, b in parts)
+
+
+def _length(parts: Sequence[Interval]) -> float:
+    return sum(stop - start for start, stop in merged(parts))

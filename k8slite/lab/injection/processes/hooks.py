@@ -7,20 +7,26 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 import attrs
 import trio
 
+from k8slite.cluster import pod_audit
 from k8slite.cluster.context import Context, Hooks
 from k8slite.cluster.messages import Json, Request
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.lab.injection.processes.faulty_net import FaultyNet
+from k8slite.lab.injection.processes.inspection.requests import ReviewAudit
 from k8slite.lab.injection.processes.pods.channel import wait_for_faults
 from raftkv.base.host import Net
 
 if TYPE_CHECKING:
     from k8slite.api.meta import Obj
+    from k8slite.apiserver.audit.log import AuditLog
+    from k8slite.apiserver.core import Core
+    from k8slite.apiserver.pipeline import Pipeline
     from k8slite.apiserver.server import Intercept
     from k8slite.kubelet.kubelet import Kubelet
     from k8slite.kubelet.stats.summary import MachineState
@@ -72,7 +78,9 @@ def with_faults(context: Context, nursery: trio.Nursery) -> Context:
 class _FaultHooks(Hooks):
     def __init__(self, context: Context, host: FaultyHost, net: FaultyNet) -> None:
         self._context, self._host, self._net = context, host, net
+        self._api: Core | None = None
         self.routes = {
+            ReviewAudit: lambda _: self._review_audit(),
             SetFaults: self._set_faults,
             ResetConnections: lambda request: net.reset(request.peers),
             ReadCounters: lambda _: Counters(
@@ -87,9 +95,32 @@ class _FaultHooks(Hooks):
         self._net.set_links(faults.links)
 
     def api_interceptor(self) -> Intercept:
-        from k8slite.lab.injection.api.hook import intercept
+        from k8slite.lab.injection.api.hook import FaultHook, intercept
 
-        return intercept
+        def attach(core: Core, pipeline: Pipeline) -> FaultHook:
+            self._api = core
+            self._review_audit()
+            return intercept(core, pipeline)
+
+        return attach
+
+    def _review_audit(self) -> None:
+        if self._api is not None and not self._context.spec.audit_policy_file:
+            is_on = pod_audit.switch_file(self._context.layout).exists()
+            self._api.audit = self._pod_audit if is_on else None
+
+    @cached_property
+    def _pod_audit(self) -> AuditLog:
+        """The log of pods' writes. It stays open, because running requests may still use it."""
+        from k8slite.apiserver.audit.files import LogFile
+        from k8slite.apiserver.audit.log import AuditLog
+        from k8slite.apiserver.audit.policy import read_policy
+        from k8slite.apiserver.config import Rotation
+
+        context = self._context
+        path = pod_audit.log_of(context.component.name, context.layout, context.spec)
+        policy = read_policy(pod_audit.POLICY.read_text())
+        return AuditLog(policy, LogFile(str(path), Rotation(backups=1)), self._host)
 
     def after_measuring(self, state: MachineState) -> MachineState:
         if state.file_system is None or not self._host.finds_disk_full():

@@ -20,6 +20,7 @@ from k8slite.lab.injection.processes.active import Active, Mechanism, Supervisor
 from k8slite.lab.injection.processes.addresses import hosts_of
 from k8slite.lab.injection.processes.api import ApiFaults
 from k8slite.lab.injection.processes.delegates import OnPods
+from k8slite.lab.injection.processes.inspection.service import InspectionService
 from k8slite.lab.injection.processes.lost_disk import LostDisks
 from k8slite.lab.injection.processes.node_power import NodePower
 from k8slite.lab.injection.processes.process_faults import ProcessFaults
@@ -40,6 +41,7 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
         self._settings = Settings(cluster, nursery)
         self.processes = ProcessFaults(cluster, self._settings, nursery)
         self.pods = OnPods(cluster, nursery)
+        self.inspection = InspectionService(cluster, nursery)
         self._node_power = NodePower(cluster, self.pods.delegate, self.processes)
         self._lost_disks = LostDisks(cluster, nursery)
         self._api = ApiFaults(lambda: targets.api_client(cluster), nursery)
@@ -70,7 +72,7 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
                 return self.pods
             case _ if active.resolved.on_pods and not active.injection.components:
                 return self.pods
-            case effects.Killed(power=True):
+            case effects.Killed(power=True) if active.resolved.hit.nodes:
                 return self._node_power
             case effects.Killed() | effects.Paused() | effects.ShutDown():
                 return self.processes

@@ -13,6 +13,7 @@ import trio
 from k8slite.cluster.context import Context, Jobs
 from k8slite.cluster.messages import Request
 from k8slite.cluster.spec import Component
+from k8slite.lab.injection.processes.inspection.requests import RunPodInspector
 from k8slite.lab.injection.processes.pods.channel import RunPodInjector, stopped_processes
 
 __all__ = ["JOBS", "SetSwitchRules", "SignalNodePods"]
@@ -75,8 +76,15 @@ def _run_pod_injector(context: Context, job: RunPodInjector) -> None:
     trio.run(run_injector, context)
 
 
+def _run_pod_inspector(context: Context, job: RunPodInspector) -> None:
+    from k8slite.lab.injection.processes.inspection.inspector import run_inspector
+
+    trio.run(run_inspector, context)
+
+
 JOBS: Final[Jobs] = {
     SetSwitchRules: _set_switch_rules,
     SignalNodePods: _signal_node_pods,
     RunPodInjector: _run_pod_injector,
+    RunPodInspector: _run_pod_inspector,
 }

@@ -12,6 +12,7 @@ from k8slite.lab.injection import requests as r
 from k8slite.lab.injection.handlers import Handlers
 from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.injection.processes.injector import FaultInjector
+from k8slite.lab.injection.processes.inspection.requests import ObservePods
 from k8slite.lab.injection.processes.process_faults import summary_of
 from k8slite.lab.injection.processes.takeover import takeovers
 from k8slite.lab.targets.notation import Role, parse_target
@@ -33,6 +34,7 @@ class Requests(Handlers):
     def _routes(self) -> control.Routes:
         return {
             **super()._routes(),
+            ObservePods: self._injector.inspection.connect,
             r.DeleteMachine: self._machine,
             r.RestoreMachine: self._machine,
         }

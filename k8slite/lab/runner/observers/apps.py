@@ -3,21 +3,40 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import random
+import re
+import time
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 import attrs
 import trio
 
 from k8slite.api import meta
+from k8slite.api.meta import Obj
 from k8slite.client.client import Client
-from k8slite.lab.journal import AppState, FaultStarted, JournalWriter, Note
+from k8slite.lab.base.sighting import Sighting
+from k8slite.lab.checkers.application.work import why_unsettled
+from k8slite.lab.journal import (
+    AppState,
+    FaultEnded,
+    FaultStarted,
+    Journal,
+    JournalWriter,
+    Note,
+    Record,
+)
+from k8slite.lab.journal.failovers import STOPS
 from k8slite.lab.journal.verdict import Cause
+from k8slite.lab.journal.work import work_of
+from k8slite.lab.journal.work_records import InFlight, PodProcess, PodWrite, WorkWatched
 from k8slite.lab.runner.observers.leadership import Answer, Questioner
+from k8slite.lab.runner.observers.lease_holders import LeaseHolders
 from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.runner.observers.service import ServiceObserver
+from k8slite.lab.runner.observers.work import WorkObserver
 from k8slite.lab.targets.apps import RANKED, App, AppPods, LeaderRule
 from k8slite.lab.targets.notation import Target, parse_target
 from k8slite.lab.targets.pods import PodInfo, Pods
@@ -36,6 +55,8 @@ FOLLOWERS_SECONDS: Final = 0.3
 """How long a step waits for the answers of the pods that did not lead so far."""
 NOTE_SECONDS: Final = 10.0
 SILENT_SECONDS: Final = 3.0
+JUDGE_SECONDS: Final = 0.5
+"""The pause between two judgements of the pods' work, each of which reads all its records."""
 SILENT: Final = Answer(None, "no answer")
 NOT_ASKED: Final = Answer(False, "it has not been polled yet")
 
@@ -52,12 +73,33 @@ class _Member:
     """When the question was sent that `answer` belongs to."""
     wanted: trio.Event = attrs.Factory(trio.Event)
     """Set to have the pod asked before its next turn."""
+    sighting: Sighting = attrs.Factory(lambda: Sighting("stopped"))
+    has_claim: bool = False
+    """Whether it said yes the last time that it could answer. It may be silent or frozen now."""
+    is_listed: bool = True
+    """Whether the API still has it. A pod that was deleted by force may go on running."""
+
+    @property
+    def is_target(self) -> bool:
+        return self.is_listed and self.pod.is_active
 
 
 class AppObserver:
-    """Writes an `AppState` for each change, as long as `run` runs."""
+    """Writes an `AppState` for each change, as long as `run` runs.
 
-    def __init__(self, app: App, client: Client, journal: JournalWriter, pods: PodObserver) -> None:
+    `work` exists where pods are real. `leases` is the live mapping of the `ObjectObserver`.
+    """
+
+    def __init__(
+        self,
+        app: App,
+        client: Client,
+        journal: JournalWriter,
+        pods: PodObserver,
+        *,
+        work: WorkObserver | None = None,
+        leases: Mapping[str, tuple[Obj, float]] | None = None,
+    ) -> None:
         self.app = app
         self.service = ServiceObserver(app.name)
         self._client, self._journal, self._pods = client, journal, pods
@@ -68,6 +110,17 @@ class AppObserver:
         self._leader: _Member | None = None
         self._former_leaders: deque[tuple[_Member, float]] = deque(maxlen=FORMER_LEADERS_MAX)
         """Recent leaders, each with the time at which it was seen to stop leading."""
+        self._hit_at = math.inf
+        """When a fault last hit the leader."""
+        self._stops: dict[int, set[str]] = {}
+        """The targets of the active faults under which nothing runs."""
+        self._work = work
+        self._leases = leases
+        self._holders = LeaseHolders(app.lease)
+        self._watched: WorkWatched | None = None
+        self.work_records: list[Record] = []
+        """The run's records of the types in `journal.work.RECORDS`, if somebody collects them."""
+        self._judged = -math.inf, ""
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         async with trio.open_nursery() as nursery:
@@ -76,45 +129,120 @@ class AppObserver:
                 for pod in self.app.among(PodInfo.of(self._pods.pods.values())):
                     member = known.get(pod.uid) or self._add(pod, nursery)
                     member.pod, self._members[pod.uid] = pod, member
+                self._keep_deleted(known)
                 self._record()
                 task_status.started()
                 task_status = trio.TASK_STATUS_IGNORED
                 await trio.sleep(2 * POLL_SECONDS)
+
+    def _keep_deleted(self, known: Mapping[str, _Member]) -> None:
+        """Go on asking the pods that have left the API, until their containers have stopped."""
+        for uid, member in known.items() if self._work else ():
+            listed = self._pods.pods.get(member.pod.key)
+            if member.sighting.state != "stopped" and not (listed and meta.uid(listed) == uid):
+                member.is_listed = False
+                self._members[uid] = member
 
     def _add(self, pod: PodInfo, nursery: trio.Nursery) -> _Member:
         self._pods.include(pod.key)
         member = _Member(pod, denied=self._journal.now())
         if self.app.leader:
             nursery.start_soon(self._keep_asking, member, self.app.leader)
+            if self._work and self.app.leader.logs:
+                nursery.start_soon(self._follow_logs, member, self._work, self.app.leader.logs)
         return member
 
+    async def _follow_logs(self, member: _Member, work: WorkObserver, pattern: str) -> None:
+        def exists() -> bool:
+            return member.pod.uid in self._members
+
+        while exists() and not member.pod.node:
+            await trio.sleep(POLL_SECONDS)
+        await work.follow_logs(self.app.name, member.pod, pattern, exists)
+
     async def _keep_asking(self, member: _Member, rule: LeaderRule) -> None:
-        async with contextlib.aclosing(Questioner(rule, self._client)) as questioner:
+        inspector = self._work.inspector if self._work else None
+        by_lease = None if self._leases is None else self._by_lease
+        questioner = Questioner(rule, self._client, inspector=inspector, by_lease=by_lease)
+        async with contextlib.aclosing(questioner):
             while member.pod.uid in self._members:
                 asked = self._journal.now()
                 member.wanted = trio.Event()
                 async with open_background() as nursery:
-                    nursery.start_soon(self._doubt_later, member)
+                    nursery.start_soon(self._doubt_later, member, asked)
                     answer = await questioner.ask(member.pod)
+                if not inspector and self._is_stopped(member.pod):
+                    answer = Answer(False, "a fault has stopped it")
+                self._note_sighting(member, questioner.sighting)
+                self._note_watched(rule)
                 await self._take(member, answer, asked)
                 with trio.move_on_after(min(stretched(rule.every), 2 * rule.every)):
                     await member.wanted.wait()
 
-    async def _doubt_later(self, member: _Member) -> None:
+    def _is_stopped(self, pod: PodInfo) -> bool:
+        return any({pod.key, pod.node} & targets for targets in self._stops.values())
+
+    def _by_lease(self, pod: PodInfo, sighting: Sighting) -> Answer:
+        if self._work:
+            self._work.record_writes()
+        if self._leases and self._holders.key in self._leases:
+            self._holders.saw_lease(*self._leases[self._holders.key])
+        started = self._time_of(min(sighting.starts)) if sighting.starts else -math.inf
+        reason = self._holders.why_not(pod, started, self._journal.now())
+        return Answer(not reason, reason or "it holds the Lease")
+
+    def _time_of(self, boot_time: float) -> float:
+        return self._journal.now() - (time.clock_gettime(time.CLOCK_BOOTTIME) - boot_time)
+
+    def _note_watched(self, rule: LeaderRule) -> None:
+        watched = WorkWatched(
+            0.0, self.app.name, self._holders.key, self._holders.duration, rule.busy
+        )
+        if rule.watches_work and watched != self._watched:
+            self._watched = watched
+            self._journal.write(watched._replace(t=self._journal.now()))
+
+    def _note_sighting(self, member: _Member, sighting: Sighting) -> None:
+        """Record what has happened to a pod's processes since the last question."""
+        before, member.sighting = member.sighting, sighting
+        pod = member.pod.key
+        now = self._journal.now()
+        if new := set(sighting.starts) - set(before.starts):
+            self._journal.write(PodProcess(max(0.0, self._time_of(max(new))), pod, "started"))
+            if member.has_claim and new == set(sighting.starts):  # it was down between two polls
+                member.answer = Answer(False, "it has restarted")
+                member.has_claim = False
+                member.denied = member.asked
+                self._record()
+        elif (before.state, sighting.state) == ("frozen", "running"):
+            self._journal.write(PodProcess(now, pod, "resumed"))
+        if self._work and sighting.state != before.state and sighting.state != "running":
+            self._journal.write(PodProcess(now, pod, sighting.state))
+
+    async def _doubt_later(self, member: _Member, asked: float) -> None:
         await trio.sleep(stretched(SILENT_SECONDS))
         member.answer = SILENT
-        self._record()
+        self._record(asked)
 
     async def _take(self, member: _Member, answer: Answer, asked: float) -> None:
         if answer.leads and not member.answer.leads:
-            if member.since <= member.denied:  # it was not merely silent
+            if not member.has_claim:
                 member.since = self._journal.now()
+            self._note_in_flight(member)
             # Two count as leading at once only if the first still says so after the second.
             await self._renew(self._leaders())
-        member.answer, member.asked = answer, asked
-        self._record(member.denied if answer.leads else None)
+        member.answer = answer
+        member.asked = asked
+        self._record({True: member.denied, None: asked, False: None}[answer.leads])
         if answer.leads is False:
             member.denied = asked
+        if answer.leads is not None and member.sighting.state != "frozen":
+            member.has_claim = answer.leads
+
+    def _note_in_flight(self, leader: _Member) -> None:
+        for member in self._members.values():
+            if member is not leader and (count := member.sighting.unacknowledged):
+                self._journal.write(InFlight(self._journal.now(), member.pod.key, count))
 
     async def _renew(self, members: Iterable[_Member]) -> None:
         """Query these pods now, and wait until each has answered or is considered silent."""
@@ -151,12 +279,28 @@ class AppObserver:
             self._recorded = state[1:]
             self._journal.write(state._replace(earliest=earliest))
 
+    def saw_record(self, record: Record) -> None:
+        self.service.saw_record(record)
+        if isinstance(record, FaultStarted):
+            self.saw_fault(record)
+            if record.kind in STOPS:
+                self._stops[record.id] = record.aims
+        elif isinstance(record, FaultEnded):
+            self._stops.pop(record.id, None)
+            self._judged = -math.inf, ""
+        elif isinstance(record, PodWrite) and record.renews(self._holders.key):
+            self._holders.saw_renewal(record)
+            for member in self._members.values():
+                if member.pod.key == record.pod and not member.answer.leads:
+                    member.wanted.set()
+
     def saw_fault(self, fault: FaultStarted) -> None:
         """Note which leader a fault has hit. It may be gone by the time that the record comes."""
         former = [leader for leader, until in self._former_leaders if until >= fault.t]
         for leader in (*former, *self._leaders()[-1:]):
             if {leader.pod.key, leader.pod.node} & fault.aims:
                 self._deposed = leader
+                self._hit_at = fault.t
                 return
 
     @property
@@ -174,10 +318,36 @@ class AppObserver:
             problem = f"{unready[0]} is not ready" if unready else self.problem()
         return not problem, problem
 
+    def works(self) -> tuple[bool, str]:
+        """Whether all pods run, one leads, and the work is back to normal; and why not."""
+        down = [m.pod.name for m in self._members.values() if m.sighting.state != "running"]
+        problem = f"{down[0]} is not running" if down else self.problem() or self._doubt()
+        return not problem, problem
+
+    def _doubt(self) -> str:
+        """Say what must still be observed of an application that has one leader, or return ""."""
+        for member in self._members.values():
+            if member.answer.leads is None:
+                return f"{member.pod.name} does not say whether it leads: {member.answer.seen}"
+        now = self._journal.now()
+        if self._watched and now > self._judged[0] + JUDGE_SECONDS:
+            work = work_of(Journal([*self.work_records, Note(now, "")])).get(self.app.name)
+            self._judged = now, why_unsettled(work) if work else ""
+        return self._judged[1]
+
+    def _shares_identity(self) -> bool:
+        """Whether several pods hold the Lease, which no amount of waiting will change."""
+        return bool(self._holders.key) and len(self._leaders()) > 1
+
     def has_failed_over(self) -> tuple[bool, str]:
-        """Return whether another pod has replaced the leader that was hit, and a description."""
+        """Return whether the leader that was hit has a successor, and a description.
+
+        The same pod can win again, but a label that it has kept through a restart proves nothing.
+        """
         leaders = self._leaders()
         is_new = bool(leaders) and leaders[-1] is not self._deposed
+        if leaders and self.app.leader and not self.app.leader.label:
+            is_new |= leaders[-1].since > self._hit_at
         return is_new, self.problem() or f"{leaders[-1].pod.name} still leads"
 
     def problem(self) -> str:
@@ -192,12 +362,17 @@ class AppObserver:
         count = f"{len(leaders)} pods of {name} lead" if leaders else f"no pod of {name} leads"
         return f"{count} ({'; '.join(answers)})"
 
-    async def settle(self, seconds: float) -> str:
-        """Wait `seconds`, but at least ten, for the `problem` to end. Returns it if it stays."""
+    async def settle(self, seconds: float, *, fully: bool = False) -> str:
+        """Wait `seconds`, but at least ten, for the `problem` to end. Returns it if it stays.
+
+        `fully`: also wait until every pod answers, and its work can be judged.
+        """
         note_at = trio.current_time() + NOTE_SECONDS
         with trio.move_on_after(max(seconds, NOTE_SECONDS)):
             await self._renew(self._members.values())
-            while problem := self.problem():
+            while problem := self.problem() or (self._doubt() if fully else ""):
+                if self._shares_identity():
+                    break
                 if trio.current_time() > note_at:
                     note_at += NOTE_SECONDS
                     self._journal.write(Note(self._journal.now(), f"waiting: {problem}"))
@@ -212,7 +387,7 @@ class AppObserver:
 
     async def recover(self, seconds: float) -> None:
         """Wait until the healed application has no `problem`, and record its state."""
-        if not await self.settle(seconds):
+        if not await self.settle(seconds, fully=True):
             self._journal.write(self._state()._replace(settled=True))
 
     async def wait_for_leader(self) -> None:
@@ -223,7 +398,7 @@ class AppObserver:
             with trio.move_on_after(stretched(FOLLOWERS_SECONDS)):
                 await self._renew(self._members.values())
             await self._renew(each for each in self._leaders() if each.asked < began)
-            while self.app.leader and not self._leaders():
+            while self.app.leader and not any(m.is_listed for m in self._leaders()):
                 await trio.sleep(POLL_SECONDS)
 
     def resolve(self, target: AppPods) -> Target:
@@ -231,18 +406,24 @@ class AppObserver:
         if target.which == "app":
             return self.app.selection
         if target.which == RANKED:
-            pods = [each.pod.key for each in self._members.values() if each.pod.is_active]
+            pods = [each.pod.key for each in self._members.values() if each.is_target]
             random.Random(target.seed).shuffle(pods)
             leaders = [each.pod.key for each in self._leaders()[-1:]]
             return Pods(names=tuple(sorted(pods, key=lambda pod: pod not in leaders)))
         if not self._leaders():
             raise CannotInject(f"there is no {target}: {self.problem()}")
         leader = self._leaders()[-1].pod
+        if target.which == "leader-node":
+            return nodes_target([leader.node])
         if target.which == "leader":
             return Pods(names=(leader.key,))
-        others = (m.pod for m in self._members.values() if m.pod != leader and m.pod.is_active)
+        others = (m.pod for m in self._members.values() if m.pod != leader and m.is_target)
         if not (names := tuple(pod.key for pod in others)):
             raise CannotInject(f"there is no {target}: {leader.name} is the only pod")
         if target.which == "follower":
             return Pods(names=names, count=1)
         return parse_target([f"pod:{name}" for name in names])
+
+
+def nodes_target(nodes: Iterable[str]) -> Target:
+    return parse_target([n if re.fullmatch(r"node-\d+", n) else f"host:{n}" for n in nodes])

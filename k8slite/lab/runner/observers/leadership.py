@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-import re
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import trio
 
+from k8slite.api import meta
 from k8slite.api.kinds import LEASES, PODS
 from k8slite.api.selectors import parse_labels
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.base.sighting import ANSWER_SECONDS, ENDED, LOOP, OUTPUT_MAX, Sighting
 from k8slite.lab.runner.observers.pods import containers_of
 from k8slite.lab.targets.apps import LeaderRule
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import is_identity_of
+from k8slite.lab.world import PodInspector
 from raftkv.base.http.client import ConnectionLost, encode_request
 
 if TYPE_CHECKING:
@@ -23,12 +26,7 @@ if TYPE_CHECKING:
 
 __all__ = ["Answer", "Questioner"]
 
-ANSWER_SECONDS: Final = 30.0
-"""How long a pod may take to answer. Connecting anew would slow a busy machine further."""
 SEEN_MAX: Final = 200
-OUTPUT_MAX: Final = 64 * 1024
-LOOP: Final = 'while read -r _; do (eval "$1") </dev/null 2>&1; echo "k8slite-exit-code $?"; done'
-ENDED: Final = re.compile(rb"k8slite-exit-code ([0-9]+)\n")
 
 
 class Answer(NamedTuple):
@@ -39,31 +37,72 @@ class Answer(NamedTuple):
 
 
 class Questioner:
-    """Checks whether one pod is the leader. Use it from a single task, and close it afterwards."""
+    """Checks whether one pod is the leader. Use it from a single task, and close it afterwards.
 
-    def __init__(self, rule: LeaderRule, client: Client) -> None:
-        self._rule, self._client = rule, client
+    Without an `inspector`, as for simulated pods, it has to trust the pod's status and use the API.
+    `by_lease` answers a `lease` rule for a running pod, instead of the identity in the Lease.
+    """
+
+    def __init__(
+        self,
+        rule: LeaderRule,
+        client: Client,
+        *,
+        inspector: PodInspector | None = None,
+        by_lease: Callable[[PodInfo, Sighting], Answer] | None = None,
+    ) -> None:
+        self._rule = rule
+        self._client = client
+        self._inspector = inspector
+        self._by_lease = by_lease
         self._shell: Execution | None = None
+        self.sighting = Sighting("stopped")
+        """The state of the pod at the last question."""
 
     async def ask(self, pod: PodInfo) -> Answer:
-        rule = self._rule
-        # A label or a Lease can outlast the program that has set it.
-        if not any("running" in each.get("state", {}) for each in containers_of(pod.obj)):
-            return Answer(False, "no container runs")
-        if rule.label:
-            labels = ",".join(f"{key}={value}" for key, value in pod.labels.items())
-            return Answer(parse_labels(rule.label).matches(pod.labels), f"its labels are {labels}")
         with trio.move_on_after(ANSWER_SECONDS):
+            self.sighting = await self._inspect(pod)
+            # A label or a Lease can outlast the program that has set it.
+            if self.sighting.state == "stopped":
+                return Answer(False, "no container runs")
+            if self.sighting.state == "frozen":
+                return Answer(False, "it is frozen")
             try:
-                if rule.exec:
-                    return await self._by_command(pod)
-                return await (_by_lease if rule.lease else _by_http)(rule, pod, self._client)
+                return await self._ask_running(pod, self.sighting)
             except REQUEST_ERRORS as error:
                 return Answer(None, str(error))
         return Answer(None, "no answer")
 
+    async def _inspect(self, pod: PodInfo) -> Sighting:
+        if self._inspector:
+            return await self._inspector.inspect(pod, self._rule)
+        runs = any("running" in status.get("state", {}) for status in containers_of(pod.obj))
+        return Sighting("running" if runs else "stopped")
+
+    async def _ask_running(self, pod: PodInfo, sighting: Sighting) -> Answer:
+        rule = self._rule
+        if rule.label:
+            return await self._by_label(pod)
+        if rule.lease and self._by_lease:
+            return self._by_lease(pod, sighting)
+        if rule.lease:
+            return await _by_identity(rule, pod, self._client)
+        if self._inspector and (rule.http or self._inspector.can_exec):
+            return _judged(rule, sighting.succeeded, sighting.result, sighting.output)
+        return await (self._by_command(pod) if rule.exec else _by_http(rule, pod, self._client))
+
+    async def _by_label(self, pod: PodInfo) -> Answer:
+        labels = pod.labels
+        if self._inspector:
+            # While the API is down, a program that steps down cannot remove its label.
+            named = f"metadata.name={pod.name}"
+            listed = (await self._client.list(PODS, pod.namespace, fields=named)).items
+            labels = next((meta.labels(obj) for obj in listed if meta.uid(obj) == pod.uid), {})
+        text = ",".join(f"{key}={value}" for key, value in labels.items())
+        return Answer(parse_labels(self._rule.label).matches(labels), f"its labels are {text}")
+
     async def _by_command(self, pod: PodInfo) -> Answer:
-        """Run the leader check in a pod, reusing one shell because starting an exec is costly."""
+        """Run an `exec` rule through the API server and the kubelet."""
         from k8slite.client.execution import Execution  # with WebSockets, which few runs need
 
         rule, shell, self._shell = self._rule, self._shell, None
@@ -96,7 +135,7 @@ class Questioner:
 
 
 async def _by_http(rule: LeaderRule, pod: PodInfo, client: Client) -> Answer:
-    """Ask a pod by HTTP, from its own network, so that no partition stops the request."""
+    """Run an `http` rule through the API server's pod proxy."""
     port, _, path = rule.http.partition("/")
     target = f"{PODS.path(pod.namespace, pod.name)}:{port}/proxy/{path}"
     # `Client.raw` would repeat the request after 503, which is the usual answer of a follower.
@@ -115,7 +154,7 @@ async def _by_http(rule: LeaderRule, pod: PodInfo, client: Client) -> Answer:
     return answer._replace(leads=None) if is_from_api and "refused" not in body else answer
 
 
-async def _by_lease(rule: LeaderRule, pod: PodInfo, client: Client) -> Answer:
+async def _by_identity(rule: LeaderRule, pod: PodInfo, client: Client) -> Answer:
     namespace, _, name = rule.lease.rpartition("/")
     try:
         lease = await client.get(LEASES, name, namespace or pod.namespace)
@@ -127,6 +166,6 @@ async def _by_lease(rule: LeaderRule, pod: PodInfo, client: Client) -> Answer:
     return Answer(is_identity_of(holder, pod.name), f"the Lease's holder is {holder!r}")
 
 
-def _judged(rule: LeaderRule, is_ok: bool, result: str, text: str) -> Answer:
+def _judged(rule: LeaderRule, is_ok: bool | None, result: str, text: str) -> Answer:
     seen = ": ".join(filter(None, [result, " ".join(text.split())[:SEEN_MAX]]))
     return Answer(is_ok and rule.contains in text, seen)

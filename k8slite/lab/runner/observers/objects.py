@@ -52,6 +52,8 @@ class ObjectObserver:
         self._expiries: dict[str, float] = {}
         """When each held Lease runs out, unless it is in `_expired` already."""
         self._expired: set[str] = set()
+        self.leases: dict[str, tuple[Obj, float]] = {}
+        """The `spec` of each Lease, which is empty once it is deleted, and when it was written."""
         self._skipping: dict[Kind, bool] = {}
         """Whether the changes that are being handled come from a list, which skips some."""
         self.availability = AvailabilityObserver(journal, pods)
@@ -168,6 +170,7 @@ class ObjectObserver:
             if is_new and spec.get("renewTime"):
                 t = self._pods.time_of(spec["renewTime"])
             self._expiries[key] = t + spec["leaseDurationSeconds"]
+        self.leases[key] = ({} if deleted else spec), min(t, self._journal.now())
 
     def _lease(self, old: Obj | None, lease: Obj, deleted: bool) -> None:
         if deleted or old is None or old.get("spec") != lease.get("spec"):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import math
-import re
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, Final
@@ -22,22 +21,23 @@ from k8slite.lab.checkers.limits.recovery import Recovery
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.journal import (
     AppState,
-    FaultStarted,
     Health,
     JournalWriter,
     PodEvent,
     Probe,
     Readiness,
     Record,
+    work,
 )
 from k8slite.lab.runner.observers.application import ApplicationObserver
-from k8slite.lab.runner.observers.apps import AppObserver
+from k8slite.lab.runner.observers.apps import AppObserver, nodes_target
 from k8slite.lab.runner.observers.components import Components, members_behind
 from k8slite.lab.runner.observers.looking import why_impossible
 from k8slite.lab.runner.observers.objects import ObjectObserver
 from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.runner.observers.probes import Prober
 from k8slite.lab.runner.observers.realism import RealismObserver
+from k8slite.lab.runner.observers.work import WorkObserver
 from k8slite.lab.scenario.steps import (
     Action,
     Apply,
@@ -50,8 +50,8 @@ from k8slite.lab.scenario.steps import (
 )
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.apps import App, AppPods
-from k8slite.lab.targets.notation import Target, parse_target
-from k8slite.lab.world import CannotInject, Report, World, WorldError
+from k8slite.lab.targets.notation import Target
+from k8slite.lab.world import CannotInject, InspectsPods, Report, World, WorldError
 from raftkv.base.nursery import open_background
 from raftkv.base.starvation import stretched
 
@@ -94,6 +94,8 @@ class Observers:
         self._realism = RealismObserver(client, journal, self._pods)
         self._objects = ObjectObserver(client, journal, self._pods)
         self.apps: dict[str, AppObserver] = {}
+        self._work: WorkObserver | None = None
+        self._work_records: list[Record] | None = None
         self._asking = trio.Lock()
         self._recovering = math.inf
         self._changed = 0.0
@@ -109,6 +111,20 @@ class Observers:
                 return
             await trio.sleep(stretched(STATUS_SECONDS / 2))
 
+    async def prepare(self, apps: Sequence[App]) -> None:
+        """Begin to record the work of pods, before the setup creates them. Raises WorldError."""
+        if any(app.leader and app.leader.watches_work for app in apps):
+            self._work_records = []
+        await self._inspect_pods(apps)
+
+    async def _inspect_pods(self, apps: Sequence[App]) -> None:
+        world = self._world
+        if self._work or not any(app.leader for app in apps) or not isinstance(world, InspectsPods):
+            return
+        if inspector := await world.pod_inspector(needs_writes=self._work_records is not None):
+            self._work = WorkObserver(inspector, self._journal, world.host)
+            self._nursery.start_soon(self._work.follow_writes)
+
     async def follow(self, apps: Sequence[App], seconds: float | None = None) -> None:
         """Record the pods and leaders of applications from now on.
 
@@ -117,9 +133,16 @@ class Observers:
         """
         if apps:
             await self._objects.synced[PODS].wait()
+        await self._inspect_pods(apps)
+        leases = self._objects.leases
         for app in apps:
-            self.apps[app.name] = AppObserver(app, self._client, self._journal, self._pods)
-            await self._nursery.start(self.apps[app.name].run)
+            observer = AppObserver(
+                app, self._client, self._journal, self._pods, work=self._work, leases=leases
+            )
+            if self._work_records is not None:
+                observer.work_records = self._work_records
+            self.apps[app.name] = observer
+            await self._nursery.start(observer.run)
         if seconds is not None:
             for observer in self.apps.values():
                 await observer.begin(seconds)
@@ -142,7 +165,7 @@ class Observers:
             return app.resolve(target)
         if not (nodes := self._objects.availability.nodes_to_hit(app.pods, whole_zone=is_zone)):
             raise CannotInject(f"there is no {target}: none of its pods is on a node")
-        return parse_target([n if re.fullmatch(r"node-\d+", n) else f"host:{n}" for n in nodes])
+        return nodes_target(nodes)
 
     async def begin(self, scenario: Scenario | None = None) -> None:
         """Record the state before the first step, and go on probing the conditions.
@@ -247,9 +270,9 @@ class Observers:
         self._realism.saw_record(record)
         self._objects.availability.saw_record(record)
         for app in self.apps.values():
-            app.service.saw_record(record)
-            if isinstance(record, FaultStarted):
-                app.saw_fault(record)
+            app.saw_record(record)
+        if self._work_records is not None and isinstance(record, work.RECORDS):
+            self._work_records.append(record)
 
     async def _compare_checksums(self) -> None:
         with trio.move_on_after(SETTLE_SECONDS):

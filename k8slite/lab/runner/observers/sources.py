@@ -24,7 +24,7 @@ LOGGERS: Final = ("k8slite", "raftkv")
 READ_BYTES: Final = 4 * 1024 * 1024
 
 
-class _Tail:
+class Tail:
     """Follows a growing file across log rotation."""
 
     def __init__(self, path: Path, *, from_end: bool) -> None:
@@ -55,17 +55,41 @@ class _Tail:
         os.close(self._fd)
 
 
+class Tails:
+    """Follows all files in a directory that match a pattern, including files that appear later."""
+
+    def __init__(self, directory: Path, pattern: str, *, from_end: bool) -> None:
+        self._directory = directory
+        self._pattern = pattern
+        self._tails: dict[Path, Tail] = {}
+        self._find(from_end=from_end)
+
+    def _find(self, *, from_end: bool) -> None:
+        with contextlib.suppress(OSError):
+            for path in set(self._directory.glob(self._pattern)) - self._tails.keys():
+                self._tails[path] = Tail(path, from_end=from_end)
+
+    def lines(self) -> list[bytes]:
+        """The lines that were completed since the last call."""
+        self._find(from_end=False)
+        return [line for tail in self._tails.values() for line in tail.lines()]
+
+    def close(self) -> None:
+        while self._tails:
+            self._tails.popitem()[1].close()
+
+
 @contextlib.contextmanager
 def file_reports(logs: Path) -> Iterator[Callable[[], list[Report]]]:
     """Create a function that returns the cluster's new log entries since its last call."""
-    tails: dict[str, _Tail] = {}
+    tails: dict[str, Tail] = {}
 
     def find(*, from_end: bool) -> None:
         with contextlib.suppress(OSError):
             for name in sorted(os.listdir(logs)):
                 wanted = name.endswith((SUFFIX, ".log")) and not name.endswith("-audit.log")
                 if wanted and name not in tails:
-                    tails[name] = _Tail(logs / name, from_end=from_end)
+                    tails[name] = Tail(logs / name, from_end=from_end)
 
     def collect() -> list[Report]:
         find(from_end=False)

@@ -9,7 +9,7 @@ import signal
 from collections.abc import Callable, Iterator
 
 from k8slite.cloud import disks
-from k8slite.cluster import control
+from k8slite.cluster import control, pod_audit
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host.capabilities import UnsupportedOption, why_no_user
 from k8slite.cluster.janitor import delete_now, deleted_if_killed
@@ -148,11 +148,11 @@ def switch_disks_on(layout: Layout) -> None:
 
 @contextlib.contextmanager
 def open_new_cluster(
-    spec: ClusterSpec, keep: bool, tell: Callable[[str], None]
+    spec: ClusterSpec, keep: bool, tell: Callable[[str], None], *, audits_pods: bool = False
 ) -> Iterator[Layout]:
     """Start a cluster. Unless it is kept, it is deleted however this process ends.
 
-    Raises WorldError.
+    `audits_pods` spares kube-apiserver a later restart for that purpose. Raises WorldError.
     """
     layout = find(spec.name)
 
@@ -164,6 +164,9 @@ def open_new_cluster(
         with deleted_if_killed(spec.name, layout), contextlib.ExitStack() as deletion:
             started = start.start(spec.name, layout, spec)
             deletion.callback(_delete, started)
+            if audits_pods:
+                with contextlib.suppress(OSError):
+                    pod_audit.switch_file(layout).touch()
             try:
                 for notice in started.wait_ready(tell_if_slow):
                     tell(f"note: {notice}")

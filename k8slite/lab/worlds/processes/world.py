@@ -37,6 +37,7 @@ from k8slite.lab.world import (
     WorldError,
 )
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
+from k8slite.lab.worlds.processes.inspecting import ProcessInspector
 from k8slite.lab.worlds.processes.node_sockets import NodeSockets, open_node_sockets
 from k8slite.lab.worlds.processes.source_ports import connect_from_fresh_port
 from k8slite.lab.worlds.services import service_address
@@ -172,6 +173,15 @@ class ProcessWorld:
         from k8slite.lab.worlds.processes.client_places import open_launcher
 
         return await open_launcher(self.layout, self._environment(), command, image, directory)
+
+    async def pod_inspector(self, *, needs_writes: bool) -> ProcessInspector | None:
+        if self.spec.runtime == "fake":
+            return None
+        inspector = await trio.to_thread.run_sync(
+            lambda: ProcessInspector(self.layout, self.spec, inspects=True, restarts=needs_writes)
+        )
+        self._stack.callback(inspector.close)
+        return inspector
 
     async def reach_service(self, namespace: str, name: str, port: str) -> Connect:
         key = namespace, name, port

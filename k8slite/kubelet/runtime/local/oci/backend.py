@@ -219,7 +219,8 @@ class OciBackend:
             "delete": [*base, "delete", "--force", name],
         }
 
-    def exec(self, directory: Path, command: tuple[str, ...], *, tty: bool = False) -> Exec:
+    @staticmethod
+    def exec(directory: Path, command: tuple[str, ...], *, tty: bool = False) -> Exec:
         stem = directory / f"exec-{os.urandom(6).hex()}"
         pid_file, log = f"{stem}.pid", f"{stem}.log"
         spec = read_json(directory / "shim.json")

@@ -1,0 +1,66 @@
+"""Journal records about what the pods of a leader-elected application did. Pure."""
+
+from __future__ import annotations
+
+from typing import Final, Literal, NamedTuple
+
+LEASES: Final = "leases.coordination.k8s.io"
+
+
+class PodWrite(NamedTuple):
+    """An API server received a write from a pod at `t`, and answered it at `end`."""
+
+    t: float
+    end: float
+    pod: str
+    verb: str
+    resource: str
+    """Such as `configmaps` or `deployments.apps/status`."""
+    name: str
+    """NAMESPACE/NAME. Either part may be empty: audit events lack generated names."""
+    status: int = 200
+
+    @property
+    def succeeded(self) -> bool:
+        return 200 <= self.status < 300
+
+    def renews(self, lease: str) -> bool:
+        """Whether it acquired, renewed or released this Lease."""
+        is_written = self.succeeded and self.verb in ("create", "update", "patch")
+        return is_written and (self.resource, self.name) == (LEASES, lease)
+
+
+class WorkLogged(NamedTuple):
+    """A pod logged a line that matches the `logs` pattern of its application's leader rule."""
+
+    t: float
+    app: str
+    pod: str
+
+
+class PodProcess(NamedTuple):
+    """A container of a pod has started, or all of them have frozen, resumed or stopped."""
+
+    t: float
+    pod: str
+    event: Literal["started", "frozen", "resumed", "stopped"]
+
+
+class InFlight(NamedTuple):
+    """When another pod began to lead, so many of this pod's connections had undelivered data."""
+
+    t: float
+    pod: str
+    connections: int
+
+
+class WorkWatched(NamedTuple):
+    """The work of an application's pods is being recorded, or its Lease has a new duration."""
+
+    t: float
+    app: str
+    lease: str = ""
+    """The Lease of its leader rule, as NAMESPACE/NAME."""
+    duration: float = 0.0
+    busy: bool = False
+    """Whether the scenario says that the leader always has work."""

@@ -1,0 +1,132 @@
+"""Observes the pods of a real cluster through its audit logs and its pod inspector."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from pathlib import Path
+from typing import Final
+
+import attrs
+import orjson
+import trio
+
+from k8slite.api import meta
+from k8slite.api.meta import Obj
+from k8slite.cluster import control, pod_audit
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.requests import Restart
+from k8slite.cluster.spec import ClusterSpec
+from k8slite.kubelet.paths import Paths
+from k8slite.lab.base.sighting import Sighting
+from k8slite.lab.injection.processes.inspection.requests import (
+    InspectPod,
+    ObservePods,
+    inspector_socket,
+)
+from k8slite.lab.injection.processes.remote import ASK_SECONDS
+from k8slite.lab.journal.work_records import PodWrite
+from k8slite.lab.runner.observers.pods import containers_of
+from k8slite.lab.runner.observers.sources import Tails
+from k8slite.lab.targets.apps import LeaderRule
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.world import WorldError
+
+POD_NAME: Final = "authentication.kubernetes.io/pod-name"
+WRITES: Final = ("create", "update", "patch", "delete", "deletecollection")
+RETRY_SECONDS: Final = 0.05
+LOGGING_SECONDS: Final = 0.5
+"""How much later than its timestamp an audit event may reach its file."""
+
+
+class ProcessInspector:
+    """The `PodInspector` of a real cluster. Creating it blocks, and raises WorldError.
+
+    Without `inspects`, only `new_writes` works. With `restarts`, it restarts any API server that
+    cannot begin to audit otherwise.
+    """
+
+    def __init__(
+        self, layout: Layout, spec: ClusterSpec, *, inspects: bool, restarts: bool
+    ) -> None:
+        self.can_exec = spec.runtime != "cri"
+        self._layout = layout
+        try:
+            self._line = control.Line(layout.socket, ObservePods(inspects))
+            for server in self._line.answer.unaudited if restarts else ():
+                control.ask(layout.socket, Restart(server), seconds=ASK_SECONDS)
+        except (control.NotRunning, control.Refused, OSError) as error:
+            raise WorldError(f"the pods of {spec.name!r} cannot be observed: {error}") from error
+        directory = pod_audit.directory_of(layout, spec)
+        self._read_at = time.time()
+        self._audit = Tails(directory, f"*{pod_audit.SUFFIX}", from_end=True)
+
+    def close(self) -> None:
+        self._audit.close()
+        self._line.close()
+
+    def new_writes(self) -> list[PodWrite]:
+        earliest = self._read_at - LOGGING_SECONDS
+        self._read_at = time.time()
+        found = []
+        for write in filter(None, map(write_in, self._audit.lines())):
+            # A fault may skew an API server's clock, but we know when its line has appeared.
+            skew = write.end - min(max(write.end, earliest), time.time())
+            found.append(write._replace(t=write.t - skew, end=write.end - skew))
+        return sorted(found, key=lambda write: write.end)
+
+    def logs_of(self, pod: PodInfo) -> Path:
+        return Paths(self._layout.node(pod.node)).pod_logs(pod.namespace, pod.name, pod.uid)
+
+    async def inspect(self, pod: PodInfo, rule: LeaderRule) -> Sighting:
+        if not pod.node:
+            return Sighting("stopped")
+        request = InspectPod(_located(pod), http=rule.http)
+        if rule.exec and self.can_exec:
+            container = rule.container or pod.obj["spec"]["containers"][0]["name"]
+            if isinstance(rule.exec, str):
+                request = attrs.evolve(request, container=container, script=rule.exec)
+            else:
+                request = attrs.evolve(request, container=container, command=tuple(rule.exec))
+        while True:
+            with contextlib.suppress(control.NotRunning, control.Refused):  # it may be starting
+                return await control.request(inspector_socket(self._layout), request)
+            await trio.sleep(RETRY_SECONDS)
+
+
+def _located(pod: PodInfo) -> Obj:
+    """Reduce a pod to the fields that locate its containers, since requests must be small."""
+    names = [{"name": container["name"]} for container in pod.obj["spec"]["containers"]]
+    statuses = [
+        {"name": status["name"], "containerID": status["containerID"], "state": {"running": {}}}
+        for status in containers_of(pod.obj)
+        if "containerID" in status
+    ]
+    return {
+        "metadata": {"namespace": pod.namespace, "name": pod.name, "uid": pod.uid},
+        "spec": {"nodeName": pod.node, "containers": names},
+        "status": {"podIP": pod.ip, "containerStatuses": statuses},
+    }
+
+
+def write_in(line: bytes) -> PodWrite | None:
+    """Parse an audit event. Returns None unless it is a completed write with a pod's token."""
+    try:
+        event = orjson.loads(line)
+        is_write = event["verb"] in WRITES and "dryRun=" not in event["requestURI"]
+        if not is_write or event["stage"] != "ResponseComplete":
+            return None
+        user = event["user"]
+        target = event["objectRef"]
+        resource = ".".join(filter(None, [target["resource"], target.get("apiGroup")]))
+        return PodWrite(
+            t=meta.parse_time(event["requestReceivedTimestamp"]),
+            end=meta.parse_time(event["stageTimestamp"]),
+            pod=f"{user['username'].split(':')[2]}/{user['extra'][POD_NAME][0]}",
+            verb=event["verb"],
+            resource="/".join(filter(None, [resource, target.get("subresource")])),
+            name=f"{target.get('namespace', '')}/{target.get('name', '')}",
+            status=event["responseStatus"]["code"],
+        )
+    except (ValueError, LookupError):  # another kind of user, or a line that a kill has cut off
+        return None
