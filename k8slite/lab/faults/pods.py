@@ -59,7 +59,8 @@ def traces_calls(fault: Fault) -> bool:
 def _needs_of(fault: Fault) -> Need:
     """Return what a fault requires of pods. A node's power loss also affects its pods."""
     effect = _effect_on_pods(fault.effect)
-    is_power_loss = isinstance(effect, Killed) and effect.power
+    roles = {t.role if isinstance(t, Named | Role) else "" for t in fault.targets()}
+    is_power_loss = isinstance(effect, Killed) and effect.power and roles != {"control-plane"}
     if effect is not None and (fault.aims_at_pods or hits_pods(fault) or is_power_loss):
         return traits_of(effect).needs
     return Need.NOTHING

@@ -21,7 +21,7 @@ __all__ = ["NO_SHUTDOWN", "ONLY_SIMULATED", "Kill", "Pause", "PowerLoss", "Resta
 NO_SHUTDOWN: Final = "simulated pods run no programs that could shut down gracefully: use kill"
 ONLY_SIMULATED: Final = (
     "power-loss of {} needs a simulated cluster (`k8slite chaos run --simulate`): use kill, or aim "
-    "at pods or nodes"
+    "at pods, nodes or control planes"
 )
 
 
@@ -101,8 +101,8 @@ class Restart(TargetedFault):
 class PowerLoss(TriggeredFault):
     """Simulate a power loss: kill the target and discard its unsynced writes.
 
-    For pods and nodes this affects the pods' volumes, and requires root. The control plane can lose
-    power only in a simulation. The default duration is the same as for kill.
+    For pods and nodes this affects the pods' volumes, and requires root. A control plane goes
+    silent, but loses writes only in a simulation. The default duration is the same as for kill.
     """
 
     kind = "power-loss"
@@ -128,7 +128,8 @@ class PowerLoss(TriggeredFault):
                 return "`keep` is for the volumes of real pods: leave it out in a simulation"
             return NO_VOLUMES if self.aims_at_pods and not self._aims_at_leases else ""
         for each in self.targets():
-            if isinstance(each, Zone) or (isinstance(each, Named | Role) and each.role != "node"):
+            is_part = isinstance(each, Named | Role) and each.role not in ("node", "control-plane")
+            if is_part or isinstance(each, Zone):
                 return ONLY_SIMULATED.format(each)
         return ""
 

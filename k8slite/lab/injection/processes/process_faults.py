@@ -17,9 +17,11 @@ import trio
 from k8slite.cluster import control
 from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess, how_ended
+from k8slite.cluster.spec import CONTROL_ROLES
 from k8slite.lab.faults.effects import Killed, Paused, ShutDown
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
+from k8slite.lab.injection.processes.addresses import is_node
 from k8slite.lab.injection.processes.jobs import SignalNodePods
 from k8slite.lab.injection.processes.settings import Settings
 from k8slite.lab.injection.processes.takeover import wait_for_successor
@@ -54,12 +56,19 @@ class ProcessFaults(Mechanism):
 
     @asynccontextmanager
     async def silenced(self, nodes: Collection[str]) -> AsyncIterator[None]:
-        """Cut these nodes off before the block kills them. Call `settle` afterwards.
+        """Stop these hosts and cut them off before the block kills them. Call `settle` afterwards.
 
         The kernel closes the sockets of a killed process, but a dead machine sends no FIN or RST.
+        Its programs are frozen first, or they would commit work that their peers never receive.
         """
         self._dying.append(nodes)
         try:
+            for host in nodes:
+                if not is_node(host):
+                    self._cluster.pause(self._cluster.children[host])
+                elif host not in self._paused_nodes:
+                    self._paused_nodes.add(host)
+                    await self._signal_pods(host, "pause")
             if nodes:
                 await self._silence()
             yield
@@ -67,15 +76,33 @@ class ProcessFaults(Mechanism):
             self._dying.remove(nodes)
 
     async def begin(self, active: Active) -> None:
-        is_kill = isinstance(active.fault.effect, Killed)
-        async with self.silenced(active.hit.nodes if is_kill else ()):
+        active.done = [summary_of(child) for child in active.held.values()]
+        async with self.silenced(self._powered_off(active)):
             await self._strike(active)
         await self.settle()
         self._nursery.start_soon(self._follow, active)
 
+    def _powered_off(self, active: Active) -> list[str]:
+        """List the hosts on the machines that a fault keeps down as a whole.
+
+        A default cluster hides control plane failures, so a mere kill closes its connections.
+        """
+        effect = active.fault.effect
+        if not isinstance(effect, Killed):
+            return []
+        back = {p.node for p in active.resolved.hit.processes if p.name not in active.held}
+        hosts = [node for node in active.hit.nodes if node not in back]
+        if effect.power or not self._cluster.timings.protections.shared_endpoint:
+            components = [child.component for child in self._cluster.children.values()]
+            planes = [component for component in components if component.role in CONTROL_ROLES]
+            running = {
+                component.number for component in planes if component.name not in active.held
+            }
+            hosts += [component.name for component in planes if component.number not in running]
+        return hosts
+
     async def _strike(self, active: Active) -> None:
         held = active.held
-        active.done = [summary_of(child) for child in held.values()]
         processes = {name: child.process for name, child in held.items() if child.process}
         self._active.append(active)
         if isinstance(active.fault.effect, Paused):
@@ -157,7 +184,7 @@ class ProcessFaults(Mechanism):
         paused = {
             n for a in self._active if isinstance(a.fault.effect, Paused) for n in a.hit.nodes
         }
-        for node in sorted(self._paused_nodes - paused):
+        for node in sorted(self._paused_nodes - paused.union(*self._dying)):
             self._paused_nodes.discard(node)
             await self._signal_pods(node, "resume")
         await self._silence()
@@ -165,9 +192,7 @@ class ProcessFaults(Mechanism):
     async def _silence(self) -> None:
         off = (self._deleted_nodes & self._cluster.deleted).union(*self._dying)
         for active in self._active:
-            if isinstance(active.fault.effect, Killed):
-                back = {p.node for p in active.resolved.hit.processes if p.name not in active.held}
-                off |= set(active.hit.nodes) - back
+            off.update(self._powered_off(active))
         await self._settings.silence(off)
 
     async def delete_machine(self, node: str, components: list[SupervisedProcess]) -> None:
@@ -204,6 +229,7 @@ class ProcessFaults(Mechanism):
                 await child.wait_ended()  # the kernel may need some time
             for node in nodes:
                 await self._signal_pods(node, "kill")
+                self._paused_nodes.discard(node)
             return
         if running := [child.name for child in components if child.alive]:
             raise control.Refused(

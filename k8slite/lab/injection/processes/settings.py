@@ -23,7 +23,7 @@ from k8slite.lab.faults.kinds.network import Partition
 from k8slite.lab.faults.states import clock_offset, disk_state
 from k8slite.lab.faults.values import Resolved
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
-from k8slite.lab.injection.processes.addresses import hosts_of
+from k8slite.lab.injection.processes.addresses import hosts_of, is_node
 from k8slite.lab.injection.processes.faulty_net import UNKNOWN_PEER, can_filter
 from k8slite.lab.injection.processes.hooks import ReadCounters, ResetConnections, SetFaults
 from k8slite.lab.injection.processes.jobs import SetSwitchRules
@@ -86,7 +86,7 @@ class Settings(Mechanism):
         return Evidence(count > 0, text, {name: count} | dict(active.counters))
 
     async def silence(self, nodes: Collection[str]) -> None:
-        """Cut off these nodes, which are off: their networks would otherwise still forward packets.
+        """Cut off these hosts, which are off: their kernel would otherwise still answer packets.
 
         A failure is only logged.
         """
@@ -111,9 +111,12 @@ class Settings(Mechanism):
             wanted = list(self._wanted)
             resolved = {each.id: attrs.evolve(each.resolved, hit=each.hit) for each in wanted}
             active = list(resolved.values())
+            # The switch silences nodes, but components also reach each other without it.
+            if components := [host for host in self._silent if not is_node(host)]:
+                active.append(_isolation(components))
             if cluster.spec.bridged:
                 rules = switch_rules(
-                    resolved | self._silence_as_fault(), cluster.spec, cluster.place
+                    resolved | {0: _isolation(self._silent)}, cluster.spec, cluster.place
                 )
                 if rules != self._rules:
                     await self._run_switch(rules)
@@ -133,11 +136,6 @@ class Settings(Mechanism):
             child.set_dead_until(None)  # without waiting for its restart delay
         await child.configure(told)
         await self._count_at(child)
-
-    def _silence_as_fault(self) -> dict[int, Resolved]:
-        ends = [((node,), OTHERS) for node in sorted(self._silent)]
-        flows = tuple(flow for a, b in ends for flow in (Flow(a, b), Flow(b, a)))
-        return {0: Resolved(Partition(), flows=flows)}
 
     def _message_for(self, child: SupervisedProcess, active: list[Resolved]) -> SetFaults:
         """The settings that the active faults give a process."""
@@ -242,6 +240,13 @@ class Settings(Mechanism):
             yield from (f"lost {link}" for link in links)
             if senders:
                 yield from (f"dropped {peer}" for peer in (*senders, UNKNOWN_PEER))
+
+
+def _isolation(hosts: Collection[str]) -> Resolved:
+    ends = [((host,), OTHERS) for host in sorted(hosts)]
+    return Resolved(
+        Partition(), flows=tuple(flow for a, b in ends for flow in (Flow(a, b), Flow(b, a)))
+    )
 
 
 def _observe_once(active: Active, counter: str, event: str) -> None:

@@ -272,8 +272,10 @@ def _check(resolved: Resolved, cluster: SupervisorView) -> Resolved:
     if isinstance(effect, DiskPreparation | FileChange | Pressure | Traced):
         raise NoTarget(f"{resolved.fault.kind} hits only pods, not {hit.names[0]}")
     if isinstance(effect, Killed) and effect.power:  # a Lease may have led to a component
-        for process in (each for each in hit.processes if each.node not in hit.nodes):
-            raise NoTarget(ONLY_SIMULATED.format(process.name))
+        planes = {process.control_plane for process in hit.processes if process.role == "apiserver"}
+        for process in hit.processes:
+            if process.node not in hit.nodes and process.control_plane not in planes:
+                raise NoTarget(ONLY_SIMULATED.format(process.name))
     if isinstance(effect, DiskState) and cluster.spec.runtime == "fake":
         without = set(hit.nodes)
         why = f"{hit.names[0]} has no disk of its own with --runtime fake: use a store member"
@@ -291,7 +293,12 @@ def _check(resolved: Resolved, cluster: SupervisorView) -> Resolved:
 
 def limits_of(resolved: Resolved, spec: ClusterSpec) -> list[str]:
     """Messages for the user about differences from real machines."""
-    return [*_spared_control_planes(resolved, spec), *_limits_on_nodes(resolved, spec)]
+    notes = [*_spared_control_planes(resolved, spec), *_limits_on_nodes(resolved, spec)]
+    effect = resolved.fault.effect
+    has_member = any(process.role == "raftkv" for process in resolved.hit.processes)
+    if isinstance(effect, Killed) and effect.power and has_member:
+        notes.append("the store member keeps its unsynced writes: only a simulation discards them")
+    return notes
 
 
 def _spared_control_planes(resolved: Resolved, spec: ClusterSpec) -> list[str]:
