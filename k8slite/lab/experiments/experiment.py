@@ -161,15 +161,14 @@ class Experiment:
         async def main(world: ProcessWorld) -> None:
             journal = JournalWriter(file, trio.current_time)
             journal.listeners += listeners
-            # The objects of a new cluster go with it, and a series removes those of its runs.
-            keep = self.keep or self.is_new or not series.is_single
             async with open_background() as nursery:
                 if ending_signals():
                     await nursery.start(_cancel_at_signal, nursery.cancel_scope)
                 nursery.start_soon(observe_starvation, journal, holder(world.layout.lock))
                 options: dict[str, Any] = {"command": self.command, "about": about}
                 options["timings"] = world.spec.timings
-                await run(self.scenario, world, journal, seed=self.seed, keep=keep, **options)
+                # The series removes the run's objects, or the whole cluster.
+                await run(self.scenario, world, journal, seed=self.seed, keep=True, **options)
 
         about = _about(spec)
         if programs := distribution_of(spec).programs():

@@ -1,7 +1,8 @@
 """Determines which cluster objects a run created, and which others it modified (pure).
 
 An object is the run's if it is new and belongs to nothing that is somebody else's. In a cluster
-that others use too, a new object without an owner also needs a tie to the scenario.
+that others use too, a new object without an owner also needs a tie to the scenario: one of its
+commands or pods has created it.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import attrs
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
+from k8slite.lab.journal.work_records import PodWrite
 from k8slite.lab.objects.requests import label_of
 
 __all__ = ["Footprint", "Inventory", "Ref", "claim_patterns", "first_change", "ref_of"]
@@ -60,6 +62,11 @@ class Footprint:
     commands: Sequence[tuple[float, float]] = ()
     """From when to when the scenario's commands ran, in seconds since 1970."""
     _found: dict[Ref, bool] = attrs.Factory(dict)
+    creations: Sequence[PodWrite] | None = None
+    """The writes by which pods created objects, in seconds since 1970. With None, every program
+    in the scenario's namespaces is taken to be the scenario's."""
+    keeps_retained: bool = False
+    """Whether to leave the volumes whose reclaim policy is Retain."""
 
     def objects_in(self, now: Inventory) -> list[Obj]:
         """The objects that the run has brought about."""
@@ -77,9 +84,33 @@ class Footprint:
             known = [o for o in owners[ref] if o in now or o in self._found or o in self.before]
             if self._is_named(ref) or is_ours(Ref("Namespace", "", ref.namespace)):
                 return True
-            return all(map(is_ours, known)) if known else self._has_tie(now[ref])
+            if self.keeps_retained and _is_retained(now[ref]):
+                return False
+            if known:
+                return all(map(is_ours, known))
+            if creator := self._creator_of(now[ref]):
+                return any(map(is_ours, _pod_or_controller(creator, now)))
+            return self._has_tie(now[ref])
 
         return [obj for ref, obj in now.items() if is_ours(ref)]
+
+    def unexplained(self, now: Inventory) -> list[Obj]:
+        """The new objects that the run may have caused, although nothing proves it."""
+        guess = attrs.evolve(self, found={}, creations=None)
+        return [obj for obj in guess.objects_in(now) if not self._creator_of(obj)]
+
+    def _creator_of(self, obj: Obj) -> str:
+        """Return the pod that was seen to create this object, or ""."""
+        ref = ref_of(obj)
+        created = meta.parse_time(obj["metadata"]["creationTimestamp"])
+        for write in self.creations or ():
+            namespace, _, name = write.name.partition("/")
+            plural, _, group = write.resource.partition(".")
+            is_named = (name, group) == (ref.name, ref.group) and ref.namespace in ("", namespace)
+            is_kind = plural.startswith(ref.kind.lower()[:-1]) and "/" not in write.resource
+            if is_named and is_kind and int(write.t) <= created <= write.end:
+                return write.pod
+        return ""
 
     def inherited_claims(self, now: Inventory) -> list[Obj]:
         """The claims that were there before, and to which workloads of the scenario write."""
@@ -107,9 +138,28 @@ class Footprint:
         prefixes = ((m["kind"], m["metadata"].get("generateName")) for m in self.manifests)
         if (prefix := obj["metadata"].get("generateName")) and (obj["kind"], prefix) in prefixes:
             return True
+        if self.creations is not None:
+            return False
         near = {*self.namespaces, *(meta.namespace(each) or "default" for each in self.manifests)}
         managers = (each.get("manager", "") for each in obj["metadata"].get("managedFields", ()))
         return meta.namespace(obj) in near and not any(e.startswith(BY_HAND) for e in managers)
+
+
+def _is_retained(obj: Obj) -> bool:
+    is_volume = obj["kind"] == "PersistentVolume"
+    return bool(is_volume and obj["spec"].get("persistentVolumeReclaimPolicy") == "Retain")
+
+
+def _pod_or_controller(pod: str, now: Inventory) -> Iterator[Ref]:
+    """Yield a pod and, if it is gone, the controllers from whose name its name can come."""
+    namespace, _, name = pod.partition("/")
+    yield Ref("Pod", namespace, name)
+    if Ref("Pod", namespace, name) not in now:
+        stem = name.rpartition("-")[0]
+        yield from (
+            Ref(f"{kind}Set", namespace, stem, "apps") for kind in ("Replica", "Stateful", "Daemon")
+        )
+        yield Ref("Job", namespace, stem, "batch")
 
 
 def _owners(now: Inventory, *, writers_only: bool = False) -> dict[Ref, list[Ref]]:

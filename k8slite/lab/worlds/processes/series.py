@@ -28,6 +28,7 @@ from k8slite.lab.scenario.steps import Apply, Maintenance, Manifests, Run, walk
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes import clusters
+from k8slite.lab.worlds.processes.inspecting import ProcessInspector
 from k8slite.lab.worlds.processes.world import ProcessWorld, open_process_world
 from raftkv.base.starvation import Meter, stretched, stretching, times_of
 
@@ -37,6 +38,8 @@ Tell = Callable[[str], None]
 
 REMOVE_SECONDS: Final = 30.0
 HEALTHY_SECONDS: Final = 10.0
+CREATED: Final = 201
+NAMED_MAX: Final = 5
 RUNS_PER_CLUSTER_MAX: Final = 100
 """The most runs on one cluster, so that its logs and the images of variants do not pile up."""
 
@@ -57,6 +60,7 @@ class _Cluster:
     """The parameters of the last run."""
     inherited: list[Obj] = attrs.Factory(list)
     """The user's claims, to which the last run has written."""
+    tell: Tell = attrs.field(default=lambda text: None)
 
 
 class Series:
@@ -67,7 +71,7 @@ class Series:
                 outcome = experiment.run(report, series=series)
 
     `disks`: put the volumes of all runs on disks, so that runs with and without faults of disks
-    can share a cluster. `is_single`: it has only one run, which deletes its manifests by itself.
+    can share a cluster. `is_single`: it has only one run, whose commands' objects stay.
     """
 
     def __init__(self, *, disks: bool = False, is_single: bool = False) -> None:
@@ -89,7 +93,9 @@ class Series:
         cluster, self._cluster = self._cluster, None
         with self._stack:
             if cluster and not cluster.is_ours and (problem := _clear(cluster)):
-                raise WorldError(_not_removed(cluster, problem))
+                if not self.is_single:
+                    raise WorldError(_not_removed(cluster, problem))
+                cluster.tell(f"note: {_not_removed(cluster, problem)}")
 
     def cluster_for(self, scenario: Scenario) -> str:
         """Return the name of our running cluster if the scenario can reuse it, or else ""."""
@@ -116,14 +122,20 @@ class Series:
             cluster.has_disks = True
         pods = clusters.hits_pods_in(scenario)
         with _as_patient_as(cluster), open_process_world(cluster.layout, pods=pods) as world:
-            if not (self.is_single or keep):
+            footprint = _footprint(scenario, cluster, world)
+            if self.is_single:
+                footprint = attrs.evolve(footprint, commands=(), keeps_retained=True)
+            has_nothing = self.is_single and (cluster.is_ours or not footprint.manifests)
+            if not (has_nothing or keep):
                 if not (cluster.is_ours and cluster.runs):
                     cluster.before = trio.run(_inventory, world)
-                cluster.footprint = _footprint(scenario, cluster, world)
+                cluster.footprint = footprint
+            cluster.tell = tell
             cluster.runs, cluster.parameters = cluster.runs + 1, scenario.parameters
             for claim in cluster.inherited:
                 tell(f"note: {label_of(claim)} was there before, and keeps the last run's data")
-            yield world
+            with _noting_creations(cluster):
+                yield world
 
     def _own(self, scenario: Scenario, spec: ClusterSpec, keep: bool, tell: Tell) -> _Cluster:
         cluster = self._cluster
@@ -132,7 +144,9 @@ class Series:
                 return cluster
             tell(f"starting a new cluster, since after the last run {problem}")
         self.close()
-        layout = self._stack.enter_context(clusters.open_new_cluster(spec, keep, tell))
+        audits = any(app.leader and app.leader.watches_work for app in scenario.apps)
+        opening = clusters.open_new_cluster(spec, keep, tell, audits_pods=audits)
+        layout = self._stack.enter_context(opening)
         self._cluster = _Cluster(layout, layout.read()[0], True, scenario)
         return self._cluster
 
@@ -151,6 +165,22 @@ class Series:
                 "leave out --name"
             )
         return cluster
+
+
+@contextlib.contextmanager
+def _noting_creations(cluster: _Cluster) -> Iterator[None]:
+    """Tell the footprint in a user's cluster which pod created which object during the block."""
+    footprint = cluster.footprint
+    if footprint is None or cluster.is_ours:
+        yield
+        return
+    footprint.creations = []
+    audit = ProcessInspector(cluster.layout, cluster.spec, inspects=False, restarts=False)
+    with contextlib.closing(audit):
+        try:
+            yield
+        finally:
+            footprint.creations = [write for write in audit.new_writes() if write.status == CREATED]
 
 
 def _not_removed(cluster: _Cluster, problem: str) -> str:
@@ -218,6 +248,9 @@ async def _clear_world(cluster: _Cluster, footprint: Footprint, world: ProcessWo
     if limit.cancelled_caught:
         return remover.problem
     cluster.footprint = None
+    if not cluster.is_ours and (left := footprint.unexplained(now)):
+        names = ", ".join(map(label_of, left[:NAMED_MAX])) + (", ..." if left[NAMED_MAX:] else "")
+        cluster.tell(f"note: kept {names}, which appeared during the run and may affect the next")
     return (first_change(cluster.before, now) or await _damage(world)) if cluster.is_ours else ""
 
 
