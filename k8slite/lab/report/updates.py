@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any, Final
 
@@ -12,6 +12,7 @@ from k8slite.lab.journal.causes import up_to_date
 from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.journal.verdict import Failover, Verdict
+from k8slite.lab.journal.work import bursts_of, work_of
 from k8slite.lab.report.calls import Lanes
 from k8slite.lab.report.requests import Requests
 
@@ -74,6 +75,7 @@ def whole_run(journal: Journal, verdict: Verdict) -> dict[str, Any]:
     proofs = lanes.mark(journal, verdict.checks)
     return {
         "proofs": proofs,
+        "work": list(_work(journal)),
         "fresh": True,
         "start": 0,
         "end": journal.duration,
@@ -82,6 +84,21 @@ def whole_run(journal: Journal, verdict: Verdict) -> dict[str, Any]:
         "violations": sorted(check.violation.t for check in verdict.checks if check.violation),
         "failovers": failovers_json(verdict.failovers),
     }
+
+
+def _work(journal: Journal) -> Iterator[dict[str, Any]]:
+    """Yield when each pod renewed the Lease, worked as the leader, and worked beside one."""
+    for app, work in journal.derived(work_of).items():
+        for pod in sorted(work.pods):
+            overlaps = [late for late in work.overlaps if late.pod == pod]
+            times = {
+                "renewals": [write.t for write in work.renewals if write.pod == pod],
+                "acts": bursts_of(act for act in work.acts if act.pod == pod),
+                "late": bursts_of(act for late in overlaps for act in late.acts),
+            }
+            spans = [[late.start, late.end, late.leader.pod] for late in overlaps]
+            rounded = {name: [round(t, 3) for t in some] for name, some in times.items()}
+            yield {"app": app, "pod": pod, "overlaps": spans, **rounded}
 
 
 def _samples(samples: Sequence[Member]) -> Iterable[Member]:

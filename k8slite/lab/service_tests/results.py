@@ -1,11 +1,11 @@
-"""Shows the results of the service tests as a table, as JSON and as a page."""
+"""Shows the results of a suite as a table, as JSON and as a page."""
 
 from __future__ import annotations
 
 import itertools
 import textwrap
-from collections.abc import Sequence
-from typing import Any, Final
+from collections.abc import Mapping, Sequence
+from typing import Any, ClassVar, Final
 
 import attrs
 
@@ -28,6 +28,12 @@ TEXT_WIDTH_MIN: Final = 40
 class Row:
     """The result of one test."""
 
+    subject: ClassVar[str] = "service"
+    """The JSON key for what the suite tests."""
+    questions: ClassVar[Mapping[str, str]] = QUESTIONS
+    columns: ClassVar[tuple[str, ...]] = ()
+    """The headings of the `figures`."""
+
     test: ServiceTest
     verdict: Verdict
     result: Result
@@ -38,6 +44,15 @@ class Row:
     def not_run(cls, test: ServiceTest, result: Result, why: str) -> Row:
         check = Check("run", result, why, group="run", subject=Subject.RUN)
         return cls(test, Verdict(test.name, [check]), result)
+
+    @classmethod
+    def caveat_of(cls, passed: Sequence[Row]) -> str:
+        """Say what these passed tests do not show, for the suite's last line."""
+        return ""
+
+    @property
+    def figures(self) -> list[str]:
+        return []
 
     @property
     def finding(self) -> str:
@@ -76,7 +91,7 @@ class Row:
     def to_json(self) -> dict[str, Any]:
         return {
             "name": self.test.name,
-            "question": QUESTIONS[self.test.kind],
+            "question": self.questions[self.test.kind],
             "result": self.result.value,
             "reason": self.finding,
             "diagnoses": [each.to_json() for each in self.diagnoses],
@@ -87,12 +102,13 @@ class Row:
 
 @attrs.frozen
 class Results:
-    """The results of all tests of a Service."""
+    """The results of all tests of a Service or a Lease."""
 
     service: str
     command: str
     rows: Sequence[Row]
     is_interrupted: bool = False
+    kind: type[Row] = Row
 
     @property
     def result(self) -> Result:
@@ -112,11 +128,12 @@ class Results:
         text = f"{len(passed)} of {len(self.rows) - skipped} tests passed"
         text += f" ({skipped} skipped)" if skipped else ""
         caveat = leniency_caveat(each for row in passed for each in row.verdict.leniencies)
-        return f"{text}, but {caveat}" if caveat else text
+        caveats = "; ".join(filter(None, [self.kind.caveat_of(passed), caveat]))
+        return f"{text}, but {caveats}" if caveats else text
 
     def to_json(self) -> dict[str, Any]:
         return {
-            "service": self.service,
+            self.kind.subject: self.service,
             "result": self.result.value,
             "exitCode": self.exit_code,
             "headline": self.headline,
@@ -128,6 +145,7 @@ class Results:
     def as_text(self, width: int) -> str:
         """Format the table and the last line, wrapping the findings to fit `width`."""
         used = max(len(row.test.name) + len("   inconclusive   ") for row in self.rows)
+        used += sum(len(heading) + 3 for heading in self.kind.columns)
         wrapper = textwrap.TextWrapper(
             max(TEXT_WIDTH_MIN, width - used), subsequent_indent="  ", break_on_hyphens=False
         )
@@ -138,24 +156,28 @@ class Results:
                 texts += [f"cause: {each.text}", each.fix and f"fix: {each.fix}"]
             texts += [f"note: {each}" for each in row.notes]
             lines = [line for text in texts for line in wrapper.wrap(printable(text))]
-            cells += itertools.zip_longest([row.test.name], [row.result.value], lines, fillvalue="")
-        shown = format_table(("TEST", "RESULT", "FINDING"), cells, colours={1: COLOURS})
+            first = ([cell] for cell in (row.test.name, row.result.value, *row.figures))
+            cells += itertools.zip_longest(*first, lines, fillvalue="")
+        headings = ("TEST", "RESULT", *map(str.upper, self.kind.columns), "FINDING")
+        shown = format_table(headings, cells, colours={1: COLOURS})
         word = colour(self.result.upper(), COLOURS[self.result])
         return f"{shown}\n{word} {self.service}: {self.headline}"
 
     def as_page(self) -> str:
         def cells(row: Row) -> list[Child]:
             name = tag("strong", row.test.name)
-            question = tag("div", QUESTIONS[row.test.kind], class_="muted")
+            question = tag("div", row.questions[row.test.kind], class_="muted")
             return [
                 [tag("a", name, href=row.report) if row.report else name, question],
                 badge(row.result.value),
+                *row.figures,
                 [row.finding, *(tag("div", each, class_="muted") for each in row.notes)],
                 [tag("div", each.text) for each in row.diagnoses],
                 [tag("div", each.fix) for each in row.diagnoses],
             ]
 
-        listed = table(("Test", "Result", "Finding", "Cause", "Usual fix"), map(cells, self.rows))
+        headings = ("Test", "Result", *self.kind.columns, "Finding", "Cause", "Usual fix")
+        listed = table(headings, map(cells, self.rows))
         return page(
             f"{self.result.value}: {self.service}",
             banner(self.result.value, self.service, tag("strong", f"{self.headline}.")),

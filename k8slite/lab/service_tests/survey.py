@@ -1,4 +1,4 @@
-"""Reads what is behind a Service, waits until it serves, and undoes the rollout of its pods."""
+"""Reads what is behind a Service, and waits until it serves."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import attrs
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import KIND, NODES, PODS, SERVICES, Kind
+from k8slite.api.kinds import NODES, PODS, SERVICES
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
@@ -18,11 +18,10 @@ from k8slite.cluster.timings import Timings
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.service_records import STATUS
-from k8slite.lab.objects.replacement import RESTARTED_AT, NotReplaceable, Replacer
-from k8slite.lab.objects.states import why_not_ready, why_not_started
+from k8slite.lab.objects.states import why_not_started
 from k8slite.lab.runner.observers.availability import ZONE
-from k8slite.lab.service_tests.scenarios import APP, Backends, Deployed
-from k8slite.lab.targets.apps import App
+from k8slite.lab.service_tests.rollback import Rollback
+from k8slite.lab.service_tests.scenarios import Backends, Deployed
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.workloads.http import HttpLoad
@@ -32,10 +31,8 @@ from k8slite.lab.world import World, WorldError
 
 POLL_SECONDS: Final = 0.5
 READY_SECONDS: Final = 60.0
-RESTORE_SECONDS: Final = 120.0
 ATTEMPTS: Final = 6
 """How often the Service may reject a request before the request is taken to be wrong."""
-REPLICA_SETS: Final = KIND["replicasets.apps"]
 
 
 @attrs.define
@@ -45,8 +42,7 @@ class Survey:
     load: HttpLoad
     dependencies: Sequence[str]
     timings: Timings
-    _workloads: list[tuple[Kind, Obj]] = attrs.Factory(list)
-    _replica_sets: set[str] = attrs.Factory(set)
+    rollback: Rollback = attrs.Factory(Rollback)
 
     @property
     def _service(self) -> str:
@@ -70,6 +66,9 @@ class Survey:
                     await trio.sleep(POLL_SECONDS)
                 raise Invalid(f"{problem} before any fault: set --path, --header or --status")
         raise NotReady(f"{self._service} does not work before the fault: {problem}")
+
+    async def reset(self, world: World) -> None:
+        """Do nothing: `wait_until_serving` notices a Service that a test has left broken."""
 
     async def _try_requests(self, world: World) -> str:
         async with open_clients([self.load], world, JournalWriter(None, trio.current_time)) as made:
@@ -106,66 +105,16 @@ class Survey:
                     dependencies=others,
                     zones={meta.name(each): meta.labels(each).get(ZONE, "") for each in nodes},
                     timings=self.timings,
-                    why_no_rollout=await self._note_workloads(own, client),
+                    why_no_rollout=await self.rollback.remember(own, client),
                 )
         except REQUEST_ERRORS as error:
             raise WorldError(f"the Service {self._service} cannot be read: {error}") from error
-
-    async def _note_workloads(self, own: Backends, client: Client) -> str:
-        """Remember the workloads that a rollout changes. Returns why there can be none, or ""."""
-        replacer = Replacer(App(name=APP, pods=own.selection), client, lambda pod: None)
-        try:
-            names = dict.fromkeys([await replacer.workload_of(pod) for pod in own.pods])
-        except NotReplaceable as error:
-            return str(error)
-        self._workloads = [(k, await client.get(k, name, own.namespace)) for k, name in names]
-        self._replica_sets = set(
-            map(meta.uid, (await client.list(REPLICA_SETS, own.namespace)).items)
-        )
-        return ""
-
-    async def undo_rollout(self, world: World) -> None:
-        """Return the workloads to their first pod templates. Raises WorldError."""
-        async with world.open_api(2) as client:
-            with trio.move_on_after(RESTORE_SECONDS):
-                while True:
-                    with contextlib.suppress(*REQUEST_ERRORS):
-                        done = [await self._undo(*each, client) for each in self._workloads]
-                        if all(done):
-                            return
-                    await trio.sleep(POLL_SECONDS)
-        raise WorldError(
-            f"the pods of {self._service} have not rolled back yet: see `kubectl get pods`"
-        )
-
-    async def _undo(self, kind: Kind, first: Obj, client: Client) -> bool:
-        """Take the next step of one workload's rollback, and return whether it is complete."""
-        place = meta.name(first), meta.namespace(first)
-        now = await client.get(kind, *place)
-        if _stamp(now) != _stamp(first):
-            template = {"metadata": {"annotations": {RESTARTED_AT: _stamp(first)}}}
-            await client.patch(kind, *place, {"spec": {"template": template}})
-            return False
-        status = now.get("status", {})
-        if why_not_ready(now) or status.get("updatedReplicas") != status.get("replicas"):
-            return False
-        for each in (await client.list(REPLICA_SETS, place[1])).items:
-            owners = [owner["uid"] for owner in each["metadata"].get("ownerReferences", ())]
-            is_new = meta.uid(first) in owners and meta.uid(each) not in self._replica_sets
-            if is_new and _stamp(each) != _stamp(first):
-                await client.delete(REPLICA_SETS, meta.name(each), place[1])
-        return True
 
 
 def _is_usable(node: Obj, own: Backends) -> bool:
     """Whether the Service's pods run on a node, or no taint keeps pods away from it."""
     effects = {each["effect"] for each in node["spec"].get("taints") or ()} - {"PreferNoSchedule"}
     return not effects or any(pod.node == meta.name(node) for pod in own.pods)
-
-
-def _stamp(workload: Obj) -> str | None:
-    notes: dict[str, str] = workload["spec"]["template"]["metadata"].get("annotations") or {}
-    return notes.get(RESTARTED_AT)
 
 
 def _why_unready(own: Backends, *others: Backends) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
-from k8slite.lab.checkers.application.leader_causes import why_no_leader
+from k8slite.lab.checkers.application.leader_causes import unreleased_lease, why_no_leader
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import crash_in_app
 from k8slite.lab.checkers.limits.limit import Outage
@@ -20,7 +20,8 @@ from k8slite.lab.journal.leaders import (
     time_with,
     vacancies,
 )
-from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
+from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Violation, seconds
+from k8slite.lab.journal.work import work_of
 
 
 class ApplicationLeader(Checker):
@@ -43,6 +44,8 @@ class ApplicationLeader(Checker):
                 if together and len(states[-1].leaders) < 2:
                     caveat = f"{app} had two leaders at once for {seconds(together)}"
                     check = evolve(check, caveat=caveat)
+                elif check.result is Result.PASS:
+                    check = evolve(check, caveat=next(_slow_handovers(journal, app), ""))
                 yield evolve(check, name=f"leader/{app}")
 
     def _check(self, journal: Journal, states: Sequence[AppState], together: float) -> Check:
@@ -85,3 +88,9 @@ class ApplicationLeader(Checker):
             _, start, end = list(vacancies(states, journal.duration))[-1]
             causes = why_no_leader(journal, last.app, start, end)
         return self.conclude("", [Violation(last.t, text, cause=cause, diagnoses=causes)], measured)
+
+
+def _slow_handovers(journal: Journal, app: str) -> Iterator[str]:
+    if work := journal.derived(work_of).get(app):
+        for _, start, end in vacancies(work.states, journal.duration):
+            yield from (cause.text for cause in unreleased_lease(work, start, end))

@@ -215,12 +215,48 @@ class TitleRow extends Row {
   }
 }
 
+/** Ticks for a pod's Lease renewals, and below them for its work. Late work is red. */
+class WorkRow extends Row {
+  constructor(work) {
+    const hint = "Lease renewals (top) and work (bottom). Red work was done while another pod led.";
+    super("↳ renewals, work", { height: 22, hint });
+    this.layers = [
+      { times: work.renewals, y: 1, height: 5, colour: "series-1", words: "renews the Lease" },
+      { times: work.acts, y: 8, height: 11, colour: "accent", words: "works" },
+      { times: work.late, y: 8, height: 11, colour: "fail", words: "another pod leads" },
+    ];
+  }
+
+  draw(paint) {
+    for (const { times, y, height, colour } of this.layers) {
+      for (const t of times) paint.box(Math.round(paint.x(t)), this.top + y, 2, height, colour);
+    }
+  }
+
+  describe(paint, x) {
+    const near = this.layers.filter(({ times }) => times.some((t) => Math.abs(paint.x(t) - x) < 4));
+    return near.length ? [moment(paint.time(x)), ...near.map(({ words }) => words)] : null;
+  }
+}
+
+function workRows(run, app, pod) {
+  return run.work
+    .filter((work) => work.app === app && work.pod === pod)
+    .filter((work) => work.renewals.length || work.acts.length)
+    .map((work) => new WorkRow(work));
+}
+
 function twoLeadersRows(run, app) {
   const bars = [];
   for (const [{ t, leaders }, until] of run.apps.get(app)?.between(0, run.end, run.end) ?? []) {
     if (leaders.length < 2) continue;
     if (bars.at(-1)?.to === t) bars.at(-1).to = until;
     else bars.push({ from: t, to: until, names: leaders.map(podName).join(" and ") });
+  }
+  for (const { pod, overlaps } of run.work.filter((work) => work.app === app)) {
+    for (const [from, to, leader] of overlaps) {
+      bars.push({ from, to, names: `${podName(pod)} and ${podName(leader)}` });
+    }
   }
   const looks = bars.map(({ from, to, names }) => {
     const lasts = duration(to - from);
@@ -268,7 +304,7 @@ export function applicationRows(run, app) {
   const rows = pods
     .slice(0, APP_PODS_MAX)
     .sort(byName)
-    .map((pod) => new PodRow(run, app, pod));
+    .flatMap((pod) => [new PodRow(run, app, pod), ...workRows(run, app, pod)]);
   return [
     [new TitleRow(run, app), ...rows],
     [...failoverRows(run, app), ...twoLeadersRows(run, app)],

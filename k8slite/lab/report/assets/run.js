@@ -57,6 +57,8 @@ export class Run {
   violations = [];
   failovers = [];
   proofs = [];
+  /** What the pods of leader-elected applications did. Only a finished run has it. */
+  work = [];
   loads = new Map();
   /** The calls of applications' clients, as `report/calls.py` names them. */
   lanes = new Map();
@@ -79,6 +81,7 @@ export class Run {
     this.loads = loads;
     this.lanes = lanes;
     this.proofs = proofs;
+    this.work = update.work ?? [];
     this.start = start;
     this.end = end;
     this.violations = violations;

@@ -1,0 +1,88 @@
+"""`k8slite chaos leader`: run the ready-made tests on a controller's leader election."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any, Final
+
+from k8slite.cli import chaos_suites
+from k8slite.cli.common import add_command
+from k8slite.cli.output import UsageError
+
+TESTS: Final = ("crash", "node", "freeze", "partition", "rollout", "control-plane")
+NODES: Final = 3
+DESCRIPTION: Final = """\
+Test a controller that elects its leader with a Lease, and name the cause of each failure. Use -f
+to deploy it into a temporary realistic cluster, or --name to test it in a running cluster.
+
+  crash, node     Does a pod take over in time when the leader or its node dies?
+  freeze          Does the former leader stop after it wakes up, and can it lead again?
+  partition       Cut off from the API, does it stop before its successor starts?
+  rollout         Does an update finish, and how long does nobody lead?
+  control-plane   Does work resume after the store's leader dies, and after an API outage?
+
+A pod's work is its API writes, and its log lines that match --work-log.
+"""
+EPILOG: Final = f"""\
+examples:
+  k8slite chaos leader default/my-operator -f config/default --report out
+  k8slite chaos leader default/my-operator -f k8s --work 'kubectl create -f sample.yaml'
+  k8slite chaos leader jobs/mailer --name local --work-log 'sent mail' --only partition
+
+{chaos_suites.EXIT_CODES}
+"""
+
+
+def add_commands(actions: Any) -> None:
+    words = "test a controller's leader election, without a scenario"
+    parser = add_command(actions, "leader", words, _run, DESCRIPTION)
+    parser.epilog = EPILOG
+    add = parser.add_argument
+    add("lease", metavar="NAMESPACE/LEASE", help="the Lease that the controller's leader holds")
+    chaos_suites.add_cluster_flags(parser, TESTS, NODES)
+    words = "run this every second, to give the controller new work each time"
+    add("--work", metavar="COMMAND", help=words)
+    words = "a regular expression for log lines that show work outside the API"
+    add("--work-log", metavar="PATTERN", help=words)
+    words = "the longest time without a leader (default: twice the Lease's duration)"
+    add("--max-failover", metavar="TIME", help=words)
+    words = "how long a frozen leader may work on after waking (default: the Lease's duration)"
+    add("--max-overlap", metavar="TIME", help=words)
+    chaos_suites.add_output_flags(parser)
+
+
+def _run(arguments: argparse.Namespace) -> int:
+    chaos_suites.check_flags(arguments, "controller")
+    from k8slite.grammar.fields import DURATION, POSITIVE_DURATION, Invalid, Type, record
+    from k8slite.lab.leader_tests.scenarios import Options
+    from k8slite.lab.leader_tests.suite import LeaderSuite
+    from k8slite.lab.targets.apps import LeaderRule
+
+    def read(flag: str, kind: Type, value: object) -> Any:
+        try:
+            return None if value is None else kind.read(value)
+        except Invalid as error:
+            raise UsageError(f"{flag}: {error.message}") from None
+
+    lease = arguments.lease if "/" in arguments.lease else f"default/{arguments.lease}"
+    read("the Lease", record(LeaderRule), {"lease": lease})
+    if arguments.work_log is not None:
+        read("--work-log", record(LeaderRule), {"lease": lease, "logs": arguments.work_log})
+    options = Options(
+        work=arguments.work or "",
+        logs=arguments.work_log or "",
+        max_failover=read("--max-failover", POSITIVE_DURATION, arguments.max_failover),
+        max_overlap=read("--max-overlap", DURATION, arguments.max_overlap),
+    )
+    flags = chaos_suites.repeated_flags(
+        arguments, ("work", "work_log", "max_failover", "max_overlap")
+    )
+    # Only one test needs a store that can fail over, and further control planes cost CPU time.
+    planes = 3 if any("control-plane" in tests for tests in arguments.only or [TESTS]) else 1
+    suite = LeaderSuite(
+        lease=lease,
+        options=options,
+        words=["k8slite", "chaos", "leader", arguments.lease, *flags],
+        **chaos_suites.suite_fields(arguments, TESTS, nodes=NODES, control_planes=planes),
+    )
+    return chaos_suites.run_suite(suite)

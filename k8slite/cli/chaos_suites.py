@@ -1,0 +1,143 @@
+"""The flags and the error handling that `k8slite chaos service` and `chaos leader` share."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from k8slite.cli.chaos_run import whole_number
+from k8slite.cli.output import UsageError, print_json
+
+if TYPE_CHECKING:
+    from k8slite.lab.service_tests.base import BaseSuite
+
+EXIT_CODES: Final = (
+    "exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error"
+)
+TEMPORARY: Final = ("filename", "setup", "nodes", "zones", "upstream")
+"""The flags that describe the temporary cluster."""
+
+
+def add_cluster_flags(parser: argparse.ArgumentParser, tests: Sequence[str], nodes: int) -> None:
+    """Add the flags that say where to test, and which of the `tests` to run."""
+
+    def test_names(text: str) -> list[str]:
+        from k8slite.grammar.fields import unknown
+
+        for name in (names := text.split(",")):
+            if name not in tests:
+                raise argparse.ArgumentTypeError(unknown("test", name, tests))
+        return names
+
+    add = parser.add_argument
+    words = "deploy this manifest, directory or kustomization; repeatable"
+    add("-f", "--filename", metavar="PATH", action="append", help=words)
+    words = "run this first in the temporary cluster, such as `helm install`; repeatable"
+    add("--setup", metavar="COMMAND", action="append", help=words)
+    words = f"nodes of the temporary cluster (default: {nodes})"
+    add("--nodes", metavar="N", type=whole_number, help=words)
+    words = "zones of the temporary cluster (default: 3)"
+    add("--zones", metavar="N", type=whole_number, help=words)
+    words = "use the real etcd and Kubernetes control plane from the PATH"
+    add("--upstream", action="store_true", help=words)
+    add("--name", metavar="CLUSTER", help="test in this running cluster instead")
+    words = "run only these tests"
+    add("--only", metavar="TEST", type=test_names, nargs="+", action="extend", help=words)
+
+
+def add_output_flags(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_argument
+    words = "write report.html and junit.xml to this directory, and a subdirectory for each test"
+    add("--report", metavar="DIR", type=Path, help=words)
+    words = "write each test as a scenario file instead of running it"
+    add("--save", metavar="DIR", type=Path, help=words)
+    add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
+
+
+def check_flags(arguments: argparse.Namespace, noun: str) -> None:
+    """Raise UsageError if the shared flags contradict each other. `noun` is what is tested."""
+    given = [f"--{flag}" for flag in TEMPORARY if getattr(arguments, flag)]
+    if arguments.name and given:
+        raise UsageError(
+            f"{given[0]} is for a temporary cluster, and cannot be combined with --name"
+        )
+    if not (arguments.name or arguments.filename or arguments.setup):
+        raise UsageError(f"give the {noun}'s manifests with -f, or its running cluster with --name")
+    if arguments.save and (arguments.report or arguments.output == "json"):
+        raise UsageError("--save runs no test, so it cannot be combined with --report or -o json")
+    for flag in ("report", "save"):
+        if (path := getattr(arguments, flag)) and path.is_file():
+            raise UsageError(f"--{flag} {path}: this is a file, not a directory")
+
+
+def repeated_flags(arguments: argparse.Namespace, own: Iterable[str]) -> Iterator[str]:
+    """Rebuild the shared flags and a command's `own`, except those for tests and outputs."""
+    for key in (*TEMPORARY, "name", *own):
+        flag = f"--{key.replace('_', '-')}"
+        given = getattr(arguments, key)
+        for value in given if isinstance(given, list) else [given]:
+            if value is True:
+                yield flag
+            elif value is not None and value is not False:
+                yield from (flag, ": ".join(value) if isinstance(value, tuple) else str(value))
+
+
+def suite_fields(
+    arguments: argparse.Namespace, tests: Sequence[str], *, nodes: int, control_planes: int
+) -> dict[str, Any]:
+    """Translate the shared flags into the fields of a `BaseSuite`."""
+    nodes = arguments.nodes or max(nodes, arguments.zones or 0)
+    return {
+        "kinds": [
+            test for test in tests if any(test in some for some in arguments.only or [tests])
+        ],
+        "name": arguments.name or "",
+        "cluster": {
+            "upstream" if arguments.upstream else "realistic": True,
+            "controlPlanes": control_planes,
+            "nodes": nodes,
+            "zones": arguments.zones or min(3, nodes),
+        },
+        "commands": arguments.setup or (),
+        "files": arguments.filename or (),
+        "report": arguments.report,
+        "save": arguments.save,
+        "as_json": arguments.output == "json",
+    }
+
+
+def run_suite(suite: BaseSuite) -> int:
+    """Run a suite, and return the exit code. Raises UsageError."""
+    from k8slite.grammar.fields import Invalid
+    from k8slite.lab.experiments.batch import UsageProblem, as_usage_problem
+    from k8slite.lab.experiments.experiment import problem_of
+    from k8slite.lab.journal.verdict import Result
+    from raftkv.base.own_files import ForeignFile
+
+    passwords = suite.passwords
+    try:
+        with as_usage_problem(passwords):
+            return suite.run()
+    except (Invalid, UsageProblem, ForeignFile) as error:
+        raise UsageError(
+            passwords.hide(error.message if isinstance(error, Invalid) else str(error))
+        ) from None
+    except BrokenPipeError:
+        raise
+    except Exception as error:
+        problem = passwords.hide(problem_of(error))
+        code = Result.ERROR.exit_code
+    print(f"error: {problem}", file=sys.stderr)
+    if suite.as_json:
+        print_json(
+            {
+                suite.row.subject: suite.title,
+                "result": "error",
+                "exitCode": code,
+                "headline": problem,
+            }
+        )
+    return code

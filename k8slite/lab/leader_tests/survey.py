@@ -1,0 +1,181 @@
+"""Finds the pods that compete for a Lease, and waits until they all run."""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Final
+
+import attrs
+import trio
+
+from k8slite.api import meta
+from k8slite.api.kinds import LEASES, PODS, by_gvk
+from k8slite.api.meta import Obj
+from k8slite.api.status import NOT_FOUND, ignoring
+from k8slite.client.client import Client
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.cluster.spec import ClusterSpec
+from k8slite.grammar.fields import Invalid, unknown
+from k8slite.lab.experiments.progress import say
+from k8slite.lab.journal.work import DEFAULT_LEASE_SECONDS
+from k8slite.lab.journal.work_records import LEASES as LEASE_RESOURCE
+from k8slite.lab.journal.work_records import PodWrite
+from k8slite.lab.leader_tests.scenarios import Controller
+from k8slite.lab.objects.states import why_not_started
+from k8slite.lab.service_tests.rollback import Rollback
+from k8slite.lab.service_tests.scenarios import Backends
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.resolution import is_identity_of
+from k8slite.lab.targets.system_pods import why_no_target
+from k8slite.lab.workloads import NotReady
+from k8slite.lab.world import InspectsPods, World
+
+POLL_SECONDS: Final = 0.5
+NOTE_SECONDS: Final = 15.0
+READY_SECONDS: Final = 120.0
+STANDBY_SECONDS: Final = 20.0
+"""How long a running pod may be unready, before it counts as a standby that never gets ready."""
+OTHER_RENEWALS_MAX: Final = 15
+"""If pods renew other Leases so often while ours does not exist, its name is probably wrong."""
+OPERATORS: Final = {
+    "In": "{} in ({})",
+    "NotIn": "{} notin ({})",
+    "Exists": "{}",
+    "DoesNotExist": "!{}",
+}
+
+
+@attrs.define
+class Survey:
+    """Looks at the controller behind a Lease. Call `find` first."""
+
+    _lease: str
+    _spec: ClusterSpec
+    rollback: Rollback = attrs.Factory(Rollback)
+    _replicas: Backends = attrs.Factory(lambda: Backends(""))
+    _wanted: int = 1
+
+    async def find(self, world: World) -> Controller:
+        """Wait until a pod holds the Lease and its replicas run. Raises NotReady and Invalid."""
+        assert isinstance(world, InspectsPods)
+        inspector = await world.pod_inspector(needs_writes=True)
+        if inspector is None:
+            raise Invalid("this cluster's pods are fake, so no controller can run in them")
+        writes: list[PodWrite] = []
+        problem = "the API does not answer"
+        note_at = trio.current_time() + NOTE_SECONDS
+        async with world.open_api(2) as client:
+            with trio.move_on_after(READY_SECONDS):
+                while True:
+                    writes += [w for w in inspector.new_writes() if w.resource == LEASE_RESOURCE]
+                    try:
+                        return await self._read(client, world, writes)
+                    except (NotReady, *REQUEST_ERRORS) as error:
+                        problem = str(error)
+                    if trio.current_time() > note_at:
+                        note_at += NOTE_SECONDS
+                        say(f"waiting: {problem}")
+                    await trio.sleep(POLL_SECONDS)
+        raise NotReady(f"the controller does not work before the fault: {problem}")
+
+    async def _read(self, client: Client, world: World, writes: list[PodWrite]) -> Controller:
+        leases = {meta.key(lease): lease for lease in (await client.list(LEASES)).items}
+        pods = PodInfo.of(pod for pod in (await client.list(PODS)).items if not why_no_target(pod))
+        starting = (f"; {pod.name}: {why}" for pod in pods if (why := why_not_started(pod.obj)))
+        hint = next(starting, "")
+        if self._lease not in leases:
+            others = [write.name for write in writes if write.succeeded]
+            if len(others) > OTHER_RENEWALS_MAX and not hint:
+                raise Invalid(unknown("Lease", self._lease, dict.fromkeys(others)))
+            hint = hint or ": check its name, and look for denied requests in the pods' logs"
+            raise NotReady(f"there is no Lease {self._lease}{hint}")
+        spec = leases[self._lease].get("spec") or {}
+        identity = spec.get("holderIdentity") or ""
+        renewers = [write.pod for write in writes if write.renews(self._lease)][-1:]
+        holders = [pod for pod in pods if pod.key in renewers]
+        holders = holders or [pod for pod in pods if is_identity_of(identity, pod.name)]
+        if not (identity and holders):
+            raise NotReady(f"no pod renews {self._lease}, whose holder is {identity!r}{hint}")
+        await self._note_workload(max(holders, key=lambda pod: len(pod.name)), client)
+        await self._check_replicas(client, world)
+        return Controller(
+            replicas=self._replicas,
+            lease=self._lease,
+            lease_seconds=spec.get("leaseDurationSeconds") or DEFAULT_LEASE_SECONDS,
+            nodes=self._spec.nodes,
+            control_planes=self._spec.control_planes,
+            why_no_rollout=await self.rollback.remember(self._replicas, client),
+        )
+
+    async def _note_workload(self, holder: PodInfo, client: Client) -> None:
+        """Note how to select the holder's replicas: by its workload, or else by its labels."""
+        workload = holder.obj
+        while owner := _workload_above(workload):
+            kind = by_gvk(owner["apiVersion"], owner["kind"])
+            assert kind is not None
+            workload = await client.get(kind, owner["name"], holder.namespace)
+        selector = _selector_text(
+            workload["spec"].get("selector") or {"matchLabels": holder.labels}
+        )
+        if not selector:
+            raise Invalid(
+                f"{holder.key} holds the Lease, but has no labels that select its replicas"
+            )
+        self._replicas = Backends(meta.key(workload), selector)
+        scheduled = workload.get("status", {}).get("desiredNumberScheduled", 1)
+        self._wanted = workload["spec"].get("replicas", scheduled)
+
+    async def _check_replicas(self, client: Client, world: World) -> None:
+        """Read the replicas. Raises NotReady unless they all run."""
+        listed = await client.list(PODS, self._replicas.namespace, labels=self._replicas.selector)
+        pods = [pod for pod in PodInfo.of(listed.items) if not pod.has_ended]
+        self._replicas = attrs.evolve(self._replicas, pods=pods)
+        if len(pods) < self._wanted:
+            raise NotReady(f"{self._replicas.service} has {len(pods)} of {self._wanted} pods")
+        for pod in pods:
+            statuses = pod.obj["status"].get("containerStatuses") or ()
+            running = [status["state"].get("running") for status in statuses]
+            if not (pod.running and running and all(running)):
+                raise NotReady(
+                    f"{pod.name} is not running ({why_not_started(pod.obj) or 'see its log'})"
+                )
+            age = world.host.now() - max(meta.parse_time(state["startedAt"]) for state in running)
+            if age < STANDBY_SECONDS and not meta.condition_is(pod.obj, "Ready"):
+                raise NotReady(f"{pod.name} is not ready")
+
+    async def wait_until_serving(self, world: World) -> None:
+        problem = "the API does not answer"
+        async with world.open_api(2) as client:
+            with trio.move_on_after(READY_SECONDS):
+                while True:
+                    try:
+                        return await self._check_replicas(client, world)
+                    except (NotReady, *REQUEST_ERRORS) as error:
+                        problem = str(error)
+                    await trio.sleep(POLL_SECONDS)
+        raise NotReady(f"the controller does not work before the fault: {problem}")
+
+    async def reset(self, world: World) -> None:
+        """Replace all replicas, since a broken former leader would pass for a busy standby."""
+        async with world.open_api(2) as client:
+            with contextlib.suppress(NotReady):
+                await self._check_replicas(client, world)
+            for pod in self._replicas.pods:
+                if not _workload_above(pod.obj):
+                    raise NotReady(f"{pod.name} may be broken, and no workload would replace it")
+                with ignoring(NOT_FOUND):
+                    await client.delete(PODS, pod.name, pod.namespace, grace_period_seconds=1)
+
+
+def _workload_above(obj: Obj) -> Obj | None:
+    owners: list[Obj] = obj["metadata"].get("ownerReferences") or []
+    return next((o for o in owners if o.get("controller") and o["apiVersion"] == "apps/v1"), None)
+
+
+def _selector_text(selector: Obj) -> str:
+    terms = [f"{key}={value}" for key, value in (selector.get("matchLabels") or {}).items()]
+    for term in selector.get("matchExpressions") or ():
+        terms.append(
+            OPERATORS[term["operator"]].format(term["key"], ",".join(term.get("values") or ()))
+        )
+    return ",".join(terms)
