@@ -33,9 +33,10 @@ INCONCLUSIVE_SHARE_MAX = 0.05
 def build_image(cluster):
     program = str(Path(__file__).with_name("elector.py"))
     words = ("image", "build-python", "elector:1", program, "--program", "sh", "--name", cluster)
-    subprocess.run(
-        module_command("k8slite.cli.main", *words), check=True, stdout=subprocess.DEVNULL
+    built = subprocess.run(
+        module_command("k8slite.cli.main", *words), capture_output=True, text=True
     )
+    assert built.returncode == 0, built.stderr
 
 
 def run_case(case, cluster, directory):

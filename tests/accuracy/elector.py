@@ -4,7 +4,7 @@ It uses only the standard library. $VARIANT selects the behavior, and $RULE how 
 Each line of its record in /truth has a time and one of these words:
 
     won       it has acquired the Lease
-    renewed   it has acquired or renewed the Lease
+    renewed   it has acquired or renewed the Lease, or is about to release it
     leading   it believes that it leads, which it notes ten times a second
     worked    it has done a piece of the leader's work
 """
@@ -149,6 +149,7 @@ def shut_down():
     if VARIANT != "releases-early":
         set_leading(False)
     if VARIANT in ("releases-early", "rejoins") and (lease := call("GET", LEASE)):
+        note("renewed")
         write_lease(lease, "")
     time.sleep(SHUTDOWN_SECONDS if VARIANT == "releases-early" else 0)
     os._exit(0)

@@ -1,6 +1,7 @@
 """Which objects of a cluster count as those of a run."""
 
 from k8slite.api import meta
+from k8slite.lab.journal.work_records import PodWrite
 from k8slite.lab.objects.ownership import Footprint, first_change, ref_of
 from k8slite.lab.objects.states import condition_state
 
@@ -75,3 +76,19 @@ def test_a_condition_about_generation_0_is_outdated():
     status = {"observedGeneration": 2, "conditions": [ready]}
     holds, seen = condition_state({"metadata": {"generation": 2}, "status": status}, "Ready")
     assert (holds, seen) == (False, "Ready is about generation 0, and the object has 2")
+
+
+def test_an_object_is_the_runs_only_if_one_of_its_pods_was_seen_to_create_it():
+    ours, users = database("ours"), database("users")
+    creators = {"state": "ours-0", "of-a-deleted-pod": "ours-1", "theirs": "users-0"}
+    made = [obj("ConfigMap", name) for name in creators]
+    unseen = [obj("ConfigMap", "unseen"), obj("Secret", "state"), obj("ConfigMap", "recreated")]
+    t = meta.parse_time(made[0]["metadata"]["creationTimestamp"])
+    creations = [
+        PodWrite(t, t + 1, f"default/{pod}", "create", "configmaps", f"default/{name}", 201)
+        for name, pod in creators.items()
+    ]
+    creations.append(creations[0]._replace(t=t - 9, end=t - 8, name="default/recreated"))
+    footprint = Footprint(inventory(*users), True, ours[:1], creations=creations)
+    assert footprint.objects_in(inventory(*ours, *users, *made, *unseen)) == [*ours, *made[:2]]
+    assert footprint.unexplained(inventory(*users, made[2], *unseen)) == unseen

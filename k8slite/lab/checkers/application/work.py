@@ -45,7 +45,7 @@ LAG_SECONDS: Final = 2.0
 
 
 class Idle(NamedTuple):
-    """A leader that should be working has done nothing `since` it led a healed cluster."""
+    """A leader that should be working has done nothing `since` then, with all faults healed."""
 
     pod: str
     last_work: float
@@ -197,8 +197,10 @@ def _idle_leader(work: Work) -> Idle | None:
     tenure = leaders_of(work.states)[-1]
     since = max(tenure.start, *(span.end for span in journal.faults))
     period = _period_of(bursts_of(act for act in done if act.t < work.calm_until), work.calm_until)
+    patience = max(work.lease_seconds, MISSED_PERIODS_MAX * (period or 0.0))
     if last > since + LAG_SECONDS:
-        return None
+        has_stopped = work.is_busy and journal.duration - last > patience
+        return Idle(tenure.pod, last, last, patience) if has_stopped else None
     if not work.is_busy:
         if period is None or any(step.t < work.calm_until for step in work.changes):
             return None
@@ -206,7 +208,6 @@ def _idle_leader(work: Work) -> Idle | None:
         is_at_fault = any(t - 2 * period <= last <= t + LAG_SECONDS for t in edges)
         if not (is_at_fault or tenure.start > max(last, work.calm_until)):
             return None
-    patience = max(work.lease_seconds, MISSED_PERIODS_MAX * (period or 0.0))
     return Idle(tenure.pod, last, since, patience)
 
 

@@ -22,7 +22,15 @@ from k8slite.lab.journal.leaders import (
     unobserved,
     vacancies,
 )
-from k8slite.lab.journal.verdict import Check, Failover, Measurement, Subject, Violation, seconds
+from k8slite.lab.journal.verdict import (
+    Cause,
+    Check,
+    Failover,
+    Measurement,
+    Subject,
+    Violation,
+    seconds,
+)
 
 LEASES: Final = {
     "scheduler": "kube-system/kube-scheduler",
@@ -102,7 +110,9 @@ class FailoverTime(Expectation):
 
     def _violation(self, journal: Journal, role: str, late: _Late) -> Violation:
         causes = why_no_leader(journal, role, late.start, late.end)
-        return Violation(late.start + self.longest, late.text, diagnoses=causes)
+        is_hopeless = any(found.cause in ("noStandby", "sameNode") for found in causes)
+        cause = Cause.BROKEN if is_hopeless else None  # so that a busy machine is no excuse
+        return Violation(late.start + self.longest, late.text, cause=cause, diagnoses=causes)
 
     def _vacancies(self, journal: Journal, role: str, parts: list[Interval]) -> Iterator[_Late]:
         """Find the times without a known leader that exceed the limit, whatever caused them."""

@@ -187,12 +187,14 @@ class Observers:
         """Check that the objects of conditions can exist, and note the user's workloads."""
         setup = (each for each in scenario.setup if isinstance(each, Manifests))
         manifests = [obj for each in setup for obj in each.objects]
+        # Without a setup, new workloads come from a load, and need not become ready.
+        since = self._started if scenario.setup else self._world.host.now() + SURVEY_SECONDS
         cause = "the API does not answer"
         with trio.move_on_after(SURVEY_SECONDS):
             while True:
                 try:
                     await _check_subjects(self._client, scenario)
-                    await self._application.begin(manifests, self._started)
+                    await self._application.begin(manifests, since)
                     steps = [step for _, step in walk(scenario.steps) if isinstance(step, Inject)]
                     may_delete = any(isinstance(step.fault, ChaosMesh) for step in steps)
                     may_delete |= any(isinstance(e, Maintenance) for _, e in walk(scenario.steps))

@@ -226,3 +226,36 @@ async def test_a_leader_that_goes_before_its_fault_is_recorded_is_deposed(nurser
     await elect(A)
     observer.saw_fault(FaultStarted(requested, 1, "kill", "kill", [B]))
     assert observer.has_failed_over()[0]
+
+
+def test_a_leader_that_restarts_and_leads_again_is_a_failover():
+    verdict = verdict_on(*fault("kill", 2, 2.1), state(2.2), state(9, A, earliest=8.5))
+    assert failovers(verdict) == [("db-0", "db-0", 7)]
+    assert verdict.check("failover").result == "fail"
+
+
+def test_one_quick_failover_does_not_hide_a_later_time_without_a_leader():
+    quick = [*fault("kill", 2, 3), state(2.2), state(2.5, B)]
+    assert verdict_on(*quick).check("failover").result == "pass"
+    assert verdict_on(*quick, state(9)).check("failover").result == "fail"
+    silent = [state(12, unknown=[B], earliest=9), state(13, B)]
+    assert verdict_on(*quick, *silent).check("failover").result == "inconclusive"
+
+
+@pytest.mark.parametrize(("kind", "result"), [("partition", "inconclusive"), ("pause", "pass")])
+def test_a_running_pod_that_does_not_answer_may_be_a_second_leader(kind, result):
+    states = [state(0, A), state(5, unknown=[A], earliest=2), state(6, B, unknown=[A]), state(9, B)]
+    expect = [{"twoLeaders": {"of": "db", "max": "5s"}}]
+    assert judged(*states, *fault(kind, 2, 9), expect=expect).check("twoLeaders").result == result
+
+
+def test_one_leader_beside_a_silent_pod_is_no_pass():
+    assert verdict_on(state(5, B, unknown=[A])).check("leader/db").result == "inconclusive"
+
+
+@pytest.mark.slow
+def test_a_pod_does_not_lead_once_its_node_is_dead():
+    outcome = simulated(["primary"], {"kill": {"target": "leader-node:db", "for": "3s"}})
+    (span,) = outcome.journal.faults
+    during = [seen for seen in outcome.journal.of(AppState) if span.start < seen.t < span.end]
+    assert (span.fault.targets, during[0].leaders) == (("node-1",), ())

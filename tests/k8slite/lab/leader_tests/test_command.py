@@ -1,0 +1,51 @@
+"""The flags, the scenarios and the outputs of `k8slite chaos leader`."""
+
+import attrs
+import pytest
+
+from k8slite.cli.chaos_leader import TESTS
+from k8slite.cli.main import main
+from k8slite.lab.leader_tests.scenarios import QUESTIONS, Controller, Options, plan_tests
+from k8slite.lab.service_tests.base import scenario_of
+from k8slite.lab.service_tests.scenarios import Backends
+from k8slite.lab.targets.pods import PodInfo
+
+PODS = [PodInfo("x", name, obj={"spec": {}}) for name in "abc"]
+REPLICAS = Backends("x/ctl", "app=ctl,tier in (a,b)", PODS)
+CONTROLLER = Controller(
+    replicas=REPLICAS, lease="x/lock", lease_seconds=15, nodes=3, control_planes=3
+)
+
+
+@pytest.mark.parametrize(
+    ("flags", "words"),
+    [
+        (["lock"], "with -f"),
+        (["lock", "--upstream", "--name", "a"], "--upstream is for a temporary cluster"),
+        (["lock", "-f", "missing.yaml"], "there is no file"),
+        (["a/b/c", "--name", "a"], "the Lease: must be"),
+        (["lock", "--name", "a", "--work-log", "("], "--work-log: is not a regular expression"),
+        (["lock", "--name", "a", "--max-failover", "soon"], "--max-failover: "),
+    ],
+)
+def test_a_mistake_is_refused_before_a_cluster_starts(flags, words, capsys):
+    assert main(["chaos", "leader", *flags]) == 2
+    assert words in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("options", "limits"),
+    [(Options(), [30]), (Options(work="true", logs="x", max_failover=5, max_overlap=0), [5, 0])],
+)
+def test_each_test_is_a_valid_scenario_with_the_limits_of_the_flags(options, limits):
+    scenarios = [
+        scenario_of(test.name, test.spec) for test in plan_tests(CONTROLLER, options, TESTS)
+    ]
+    assert tuple(scenario.name for scenario in scenarios) == tuple(QUESTIONS) == TESTS
+    assert [entry.longest for entry in scenarios[0].expect] == limits
+
+
+def test_a_single_replica_skips_only_the_tests_that_need_a_standby():
+    single = attrs.evolve(CONTROLLER, replicas=attrs.evolve(REPLICAS, pods=PODS[:1]))
+    skipped = [test.name for test in plan_tests(single, Options(), TESTS) if test.skipped]
+    assert skipped == ["freeze", "partition"]
