@@ -151,6 +151,17 @@ def test_first_service(terminal):
     follow("first-service.md", terminal)
 
 
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.root
+@pytest.mark.tool("runc")
+@pytest.mark.campaign
+def test_first_leader(terminal):
+    (terminal.home / "examples").symlink_to(DOCS.with_name("examples"))
+    follow("first-leader.md", terminal)
+
+
 @pytest.mark.long
 @pytest.mark.slow
 def test_first_quorum(terminal):

@@ -65,7 +65,7 @@ def _spans(times):
 
 
 def _late_work(process, wins):
-    """Yield the spans in which a process was awake and went on working after another one had won."""
+    """Yield the spans in which a process was awake and worked on after another one had won."""
     for won, following in zip(wins, [*wins[1:], float("inf")], strict=True):
         for start, stop in () if won in process["won"] else _spans(process["leading"]):
             since = max(start, won)

@@ -11,7 +11,6 @@ from attrs import evolve
 
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import error_text, place_of
-from k8slite.lab.checkers.application.leader_causes import exited_without_lease
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.crashes import crashes
@@ -19,6 +18,7 @@ from k8slite.lab.checkers.diagnosis.explaining import diagnosed, own_causes
 from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.histories.history import HistoryChecker
+from k8slite.lab.checkers.leader_causes import exited_without_lease
 from k8slite.lab.checkers.leniencies import leniencies
 from k8slite.lab.checkers.limits.limit import Limit, Outage
 from k8slite.lab.checkers.log_excerpts import log_excerpt

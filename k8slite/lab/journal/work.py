@@ -146,11 +146,17 @@ class Work:
     def shared_identity(self) -> tuple[float, str, set[str]] | None:
         """When, and under which one identity, several pods renewed the Lease."""
         holders = [held for held in self.journal.of(LeaseHeld) if held.lease == self.lease]
-        ends = [*(held.t for held in holders[1:]), math.inf]
-        for held, end in zip(holders, ends, strict=False):
-            renewals = [write for write in self.renewals if held.t < write.t < end]
-            if held.holder and (pods := taking_turns(renewals)):
-                return renewals[0].t, held.holder, pods
+        for write in self.renewals:
+            held = next((held for held in reversed(holders) if held.t < write.t), None)
+            if held is None or not held.holder:
+                continue
+            # An API outage can hide takeovers from the watch, but each takes a whole duration.
+            since = max(held.t, write.t - self.lease_seconds)
+            first, last = (
+                bisect_right(self.renewals, t, key=itemgetter(0)) for t in (since, write.t)
+            )
+            if pods := taking_turns(self.renewals[first:last]):
+                return self.renewals[first].t, held.holder, pods
         return None
 
     @cached_property

@@ -8,7 +8,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.grammar.fields import duration_text
-from k8slite.lab.checkers.application.leader_causes import failover_limit
+from k8slite.lab.checkers.leader_causes import failover_limit
 from k8slite.lab.service_tests.scenarios import Backends, ServiceTest
 
 QUESTIONS: Final = {

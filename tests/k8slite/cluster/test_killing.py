@@ -11,6 +11,7 @@ from typing import Any, cast
 
 import pytest
 import trio
+import trio.lowlevel
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from k8slite.cluster.control import Refused
@@ -56,12 +57,17 @@ class Machine:
 
     def __init__(self, nursery: trio.Nursery, cleaning: float) -> None:
         self.told: list[str] = []
+        self.signals = []
+        """Each pause or resumption of the pods, with the number of events before it."""
         self._nursery = nursery
         self._cleaning = cleaning
         self._processes: dict[int, Played] = {}
 
     async def spawn(self, request: Spawn, listeners: Sequence[int] = ()) -> Spawned:
         name = request.name
+        if request.job and request.job.action != "kill":  # pausing and resuming take no time
+            self.signals.append((request.job.action, len(self.told)))
+            return Played(0, name, 0)
         await trio.sleep(FORKING)
         work = self._cleaning if request.job else None
         pid = len(self._processes) + 1
@@ -177,7 +183,7 @@ async def test_a_kill_ends_when_something_else_starts_its_components(
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
-async def test_a_node_is_silent_before_any_of_its_processes_dies(
+async def test_a_node_is_frozen_and_then_silent_before_any_of_its_processes_dies(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, autojump_clock: MockClock, is_deleted: bool
 ) -> None:
     async with node(tmp_path, monkeypatch, cleaning=2) as (made, machine):
@@ -192,3 +198,27 @@ async def test_a_node_is_silent_before_any_of_its_processes_dies(
         else:
             await kill(made, 1000)
         assert machine.told[:2] == ["silent: ['node-1']", "proxy-1 ends"]
+        assert machine.signals == [("pause", 0)]
+
+
+@pytest.mark.parametrize(
+    ("kind", "target", "realistic", "is_silent"),
+    [
+        ("power-loss", "control-plane-1", False, True),
+        ("kill", "control-plane-1", True, True),
+        ("kill", "control-plane-1", False, False),
+        ("kill", "apiserver-1", True, False),
+    ],
+)
+async def test_a_control_plane_machine_is_cut_off_while_it_is_down(
+    tmp_path, monkeypatch, autojump_clock, kind, target, realistic, is_silent
+):
+    async with node(tmp_path, monkeypatch, cleaning=0) as (made, _):
+        made.timings = ClusterSpec(realistic=realistic).timings
+        cut_off = [[]]
+        monkeypatch.setattr(made.endpoint, "cut_off", cut_off.append)
+        monkeypatch.setattr(made.faults._settings, "_tell", lambda *_: trio.lowlevel.checkpoint())
+        fault = await made.faults.begin(make_fault(kind, target=target, seconds="inf"))
+        assert cut_off[-1] == (["apiserver-1"] if is_silent else [])
+        await made.faults.end([fault])
+        assert cut_off[-1] == []

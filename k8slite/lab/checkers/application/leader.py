@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 
 from attrs import evolve
 
-from k8slite.lab.checkers.application.leader_causes import unreleased_lease, why_no_leader
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import crash_in_app
+from k8slite.lab.checkers.leader_causes import unreleased_lease, why_no_leader
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.limits.two_leaders import blind_times
 from k8slite.lab.checkers.windows import merged

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise
 from statistics import median
@@ -10,20 +9,22 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
-from k8slite.lab.checkers.application.leader_causes import (
-    diagnosis,
-    name_of,
-    stuck_rollouts,
-    was_released,
-)
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.leases import early_takeovers
+from k8slite.lab.checkers.leader_causes import (
+    diagnosis,
+    name_of,
+    overlap_text,
+    stuck_rollouts,
+    violation_of,
+    was_released,
+)
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.windows import Interval, merged
 from k8slite.lab.journal import Health, Journal
 from k8slite.lab.journal.leaders import leaders_of, leases_of
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
-from k8slite.lab.journal.work import LOGGED, Overlap, Work, bursts_of, work_of
+from k8slite.lab.journal.work import Overlap, Work, bursts_of, work_of
 
 ONLY_ELECTION: Final = "no work of {} was seen, so only its election was checked"
 KEEPS_DEADLINES: Final = (
@@ -152,32 +153,8 @@ def _ongoing(work: Work) -> Overlap | None:
     return None
 
 
-def violation_of(late: Overlap, work: Work) -> Violation:
-    """Describe an overlap, with its cause."""
-    if late.own_term is None:
-        cause = "workWithoutLease"
-    elif late.was_frozen:
-        cause = "keepsWorking" if late.seconds > work.lease_seconds else "noticesLate"
-    else:
-        cause = "releasesEarly" if was_released(work, late.own_term) else "stopsLate"
-    kinds = Counter(act.kind for act in late.acts).most_common(5)
-    details = [f"{count} x {kind}" for kind, count in kinds]
-    causes = [diagnosis(cause, late.pod)]
-    return Violation(
-        late.start, _sentence(late), details, cause=Cause.TWO_HOLDERS, diagnoses=causes
-    )
-
-
-def _sentence(late: Overlap) -> str:
-    counts = Counter(LOGGED if act.kind == LOGGED else "API write" for act in late.acts)
-    what = " and ".join(f"{n} {noun}{'s' if n > 1 else ''}" for noun, n in sorted(counts.items()))
-    when = "after it woke up, while" if late.was_frozen else "while"
-    lasted = seconds(late.seconds)
-    return f"{name_of(late.pod)} worked for {lasted} {when} {name_of(late.leader.pod)} led ({what})"
-
-
 def _caveats(work: Work) -> Iterator[str]:
-    yield from map(_sentence, work.overlaps[:3])
+    yield from map(overlap_text, work.overlaps[:3])
     faults = work.journal.faults
     if faults and work.acts[-1].t < max(faults[-1].start, work.terms[-1].t if work.terms else 0):
         yield f"the leader of {work.app} did no work after the last fault, and may have had none"

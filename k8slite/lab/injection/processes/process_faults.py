@@ -68,7 +68,11 @@ class ProcessFaults(Mechanism):
                     self._cluster.pause(self._cluster.children[host])
                 elif host not in self._paused_nodes:
                     self._paused_nodes.add(host)
-                    await self._signal_pods(host, "pause")
+                    with (
+                        trio.move_on_after(DONE_SECONDS),
+                        suppress(StartFailed),
+                    ):  # kill them anyway
+                        await self._signal_pods(host, "pause")
             if nodes:
                 await self._silence()
             yield
@@ -228,8 +232,8 @@ class ProcessFaults(Mechanism):
             for child in components:
                 await child.wait_ended()  # the kernel may need some time
             for node in nodes:
-                await self._signal_pods(node, "kill")
                 self._paused_nodes.discard(node)
+                await self._signal_pods(node, "kill")
             return
         if running := [child.name for child in components if child.alive]:
             raise control.Refused(

@@ -41,7 +41,9 @@ class PodRow extends Row {
     const [calls, marks] = ["calls", "marks"].map((kind) => run.lanes.get(`${kind}/${app}/${pod}`));
     const hint =
       "The pod's role, and below it the responses to its clients. Ticks mark log lines.";
-    super(pod ? podName(pod) : "calls", { height: calls ? 74 : 42, hint, strong: true });
+    // A label has no room for a ReplicaSet's hash, and the suffix is what tells pods apart.
+    const label = podName(pod).replace(/-[b-df-hj-np-tv-xz2-9]{8,10}(?=-\w{5}$)/, "-…");
+    super(pod ? label : "calls", { height: calls ? 74 : 42, hint, strong: true });
     this.run = run;
     this.calls = calls;
     this.marks = marks;

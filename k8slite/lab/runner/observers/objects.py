@@ -64,9 +64,13 @@ class ObjectObserver:
     def start(self, nursery: trio.Nursery) -> None:
         nursery.start_soon(self._follow, NODES, self._node, {})
         nursery.start_soon(self._follow, PODS, self._pod, {})
-        nursery.start_soon(self._follow, LEASES, self._lease, ELECTIONS)
+        nursery.start_soon(self._follow_leases)
         nursery.start_soon(self._follow, BUDGETS, self.availability.saw_budget, {})
         nursery.start_soon(self._follow_endpoints)
+
+    async def _follow_leases(self) -> None:
+        await self.synced[PODS].wait()  # or the pod of the first holder would be unknown
+        await self._follow(LEASES, self._lease, ELECTIONS)
 
     async def _follow_endpoints(self) -> None:
         await self.synced[PODS].wait()  # their records tell which pods have probes

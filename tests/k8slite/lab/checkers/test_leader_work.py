@@ -209,3 +209,8 @@ def test_a_rollout_is_stuck_if_only_leaders_get_ready(ready, found):
     assert (
         causes(verdict_on(*records, *(Readiness(0, "pod", pod, "ready") for pod in ready))) == found
     )
+
+
+def test_takeovers_that_the_watch_has_missed_are_no_shared_identity():
+    unseen = [*renewals(B, 7.5, 8), *renewals(A, 11.5)]
+    assert causes(verdict_on(*fault("kill", "apiserver-1"), *unseen)) == []

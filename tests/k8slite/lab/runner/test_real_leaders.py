@@ -88,6 +88,27 @@ def test_each_rule_sees_the_same_failover(cluster):
     }
 
 
+@pytest.mark.parametrize("fault", [{"pause": "apiserver-1"}, {"partition": "node-1"}], ids=str)
+def test_a_second_leader_is_seen_while_the_api_cannot_reach_the_pods(cluster, tmp_path, fault):
+    setup = [pod("db-0"), pod("db-1")]
+    setup[1]["spec"]["volumes"] = [{"name": "www", "hostPath": {"path": str(tmp_path)}}]
+    setup[1]["spec"]["containers"][0]["volumeMounts"] = [{"name": "www", "mountPath": "/www"}]
+    names = ["line", "words", "http"]
+    spec = {
+        "setup": setup,
+        "apps": [{"name": name, "pods": "app=db", "leader": RULES[name]} for name in names],
+        "steps": [
+            fault,
+            {"run": f"echo primary > {tmp_path}/leader"},
+            *({"wait": {"until": {"failover": name}}} for name in names),
+            {"run": f"rm {tmp_path}/leader"},
+        ],
+        "expect": [{"twoLeaders": {"name": name, "of": name, "max": "0s"}} for name in names],
+    }
+    verdict = run_scenario(spec, name=cluster.name).verdict
+    assert [verdict.check(name).cause for name in names] == ["twoHolders"] * 3, verdict.headline
+
+
 @pytest.mark.tool("chromium")
 def test_the_dashboard_shows_an_application_and_checks_its_data(cluster, tmp_path):
     client = {"run": [sys.executable, "-c", CLIENT]}

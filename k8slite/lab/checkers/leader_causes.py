@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
@@ -10,8 +11,8 @@ from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import TaskFailed
 from k8slite.lab.journal.leaders import node_of
 from k8slite.lab.journal.service_records import PodTerminating
-from k8slite.lab.journal.verdict import Cause, Violation
-from k8slite.lab.journal.work import Term, Work, work_of
+from k8slite.lab.journal.verdict import Cause, Violation, seconds
+from k8slite.lab.journal.work import LOGGED, Overlap, Term, Work, work_of
 from k8slite.lab.journal.work_records import PodProcess
 from k8slite.lab.targets.tasks import ROLLING_RESTART
 
@@ -102,6 +103,30 @@ def was_released(work: Work, term: Term) -> bool:
     changes = (held for held in work.journal.of(LeaseHeld) if held.lease == work.lease)
     is_vacated = any(not held.holder and term.renewed <= held.t <= latest for held in changes)
     return is_vacated and _was_terminated(work.journal, term.pod, term.t, latest)
+
+
+def violation_of(late: Overlap, work: Work) -> Violation:
+    """Describe an overlap, with its cause."""
+    if late.own_term is None:
+        cause = "workWithoutLease"
+    elif late.was_frozen:
+        cause = "keepsWorking" if late.seconds > work.lease_seconds else "noticesLate"
+    else:
+        cause = "releasesEarly" if was_released(work, late.own_term) else "stopsLate"
+    kinds = Counter(act.kind for act in late.acts).most_common(5)
+    details = [f"{count} x {kind}" for kind, count in kinds]
+    causes = [diagnosis(cause, late.pod)]
+    return Violation(
+        late.start, overlap_text(late), details, cause=Cause.TWO_HOLDERS, diagnoses=causes
+    )
+
+
+def overlap_text(late: Overlap) -> str:
+    counts = Counter(LOGGED if act.kind == LOGGED else "API write" for act in late.acts)
+    what = " and ".join(f"{n} {noun}{'s' if n > 1 else ''}" for noun, n in sorted(counts.items()))
+    when = "after it woke up, while" if late.was_frozen else "while"
+    lasted = seconds(late.seconds)
+    return f"{name_of(late.pod)} worked for {lasted} {when} {name_of(late.leader.pod)} led ({what})"
 
 
 def unreleased_lease(work: Work, start: float, end: float) -> list[Diagnosis]:
