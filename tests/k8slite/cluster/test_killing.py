@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -217,7 +218,7 @@ async def test_a_control_plane_machine_is_cut_off_while_it_is_down(
         made.timings = ClusterSpec(realistic=realistic).timings
         cut_off = [[]]
         monkeypatch.setattr(made.endpoint, "cut_off", cut_off.append)
-        monkeypatch.setattr(made.faults._settings, "_tell", lambda *_: trio.lowlevel.checkpoint())
+        monkeypatch.setattr(made.faults._settings, "_tell", AsyncMock())
         fault = await made.faults.begin(make_fault(kind, target=target, seconds="inf"))
         assert cut_off[-1] == (["apiserver-1"] if is_silent else [])
         await made.faults.end([fault])

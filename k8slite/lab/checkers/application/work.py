@@ -80,7 +80,7 @@ class LeaderWork(Checker):
         found += [violation_of(late, work) for late in work.overlaps if _is_forbidden(late, work)]
         doubt = ""
         if (idle := _idle_leader(work)) and _has_recovered(work.journal):
-            silence = work.journal.duration - idle.since
+            silence = work.journal.duration - max(idle.since, _healthy_since(work.journal))
             doubt = f"{name_of(idle.pod)} leads, but has done no work for {seconds(silence)}"
             if silence >= idle.patience:
                 causes = [diagnosis("idleLeader", idle.pod)]
@@ -202,3 +202,9 @@ def _has_recovered(journal: Journal) -> bool:
     is_healthy = not any(health.problems for health in journal.of(Health)[-1:])
     is_excused = any(outage.is_permanent for outage in Outage.entries(journal))
     return journal.complete and is_healthy and not is_excused
+
+
+def _healthy_since(journal: Journal) -> float:
+    """Return when the cluster last became healthy, which can be long after a fault has ended."""
+    changes = pairwise(journal.of(Health))
+    return max((after.t for before, after in changes if before.problems), default=0.0)

@@ -32,6 +32,7 @@ from k8slite.lab.journal import (
     WorkloadState,
 )
 from k8slite.lab.journal.verdict import Cause
+from k8slite.lab.journal.work_records import LEASES, PodWrite
 from k8slite.lab.objects.client import kind_named
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.states import why_not_ready
@@ -98,6 +99,7 @@ class ApplicationObserver:
         self._last_success: dict[str, float] = {}
         self._after_healing: dict[str, list[Op]] = {}
         """By load, the requests after healing, in the order in which they were due."""
+        self._lease_holders: set[str] = set()
         self._deadlines: dict[str, float] = {}
         self.recorded_until: Callable[[str], float] = lambda load: math.inf
         """When the oldest unanswered request of a load was due."""
@@ -113,6 +115,8 @@ class ApplicationObserver:
                 self._rates[record.load] = record.rate
         elif type(record) is FaultEnded:
             self._healed = record.t
+        elif type(record) is PodWrite and record.resource == LEASES:
+            self._lease_holders.add(record.pod)
 
     async def begin(self, manifests: Sequence[Obj], since: float) -> None:
         """Record which workloads are ready.
@@ -263,7 +267,11 @@ class ApplicationObserver:
             return "unready", problem + text, Cause.BROKEN.value if reason in BROKEN else ""
         changes = [self._pods.changed.get(meta.key(pod), 0.0) for pod in pods]
         disturbed = max([*changes, self._healed if self._was_hit(workload) else 0.0])
-        needed = max([STEADY_SECONDS, *(2 * life for life in self._crash_lives(pods))])
+        lives = list(self._crash_lives(pods))
+        if not self._lease_holders.isdisjoint(map(meta.key, pods)):
+            # A leader exits when it loses its Lease, so one exit suggests no crash loop.
+            lives = [life for life in lives if life < STEADY_SECONDS_MAX]
+        needed = max([STEADY_SECONDS, *(2 * life for life in lives)])
         steady_at = disturbed + min(needed, STEADY_SECONDS_MAX)
         if disturbed > self._begun and self._journal.now() < steady_at:
             self._steady_at = min(self._steady_at, steady_at)
