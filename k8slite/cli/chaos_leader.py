@@ -26,7 +26,7 @@ A pod's work is its API writes, and its log lines that match --work-log.
 EPILOG: Final = f"""\
 examples:
   k8slite chaos leader default/my-operator -f config/default --report out
-  k8slite chaos leader default/my-operator -f k8s --work 'kubectl create -f sample.yaml'
+  k8slite chaos leader default/my-operator -f k8s --work ./create-one-sample.sh
   k8slite chaos leader jobs/mailer --name local --work-log 'sent mail' --only partition
 
 {chaos_suites.EXIT_CODES}
@@ -46,7 +46,7 @@ def add_commands(actions: Any) -> None:
     add("--work-log", metavar="PATTERN", help=words)
     words = "the longest time without a leader (default: twice the Lease's duration)"
     add("--max-failover", metavar="TIME", help=words)
-    words = "how long a frozen leader may work on after waking (default: the Lease's duration)"
+    words = "a limit below the Lease's duration on how long a frozen leader works after waking"
     add("--max-overlap", metavar="TIME", help=words)
     chaos_suites.add_output_flags(parser)
 

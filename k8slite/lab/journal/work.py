@@ -128,7 +128,12 @@ class Work:
         ]
         renewers = {write.pod for write in self.renewals}
         terms = [term for term in polled if term.pod not in renewers]
-        for pod, group in groupby(self.renewals, key=lambda write: write.pod):
+        starts = [event for event in self.journal.of(PodProcess) if event.event == "started"]
+
+        def process_of(write: PodWrite) -> tuple[str, int]:
+            return write.pod, sum(e.pod == write.pod and e.t <= write.t for e in starts)
+
+        for (pod, _), group in groupby(self.renewals, key=process_of):
             writes = list(group)
             terms.append(Term(writes[0].t, pod, writes[-1].t))
         return sorted(terms)
@@ -269,6 +274,11 @@ class Work:
             return logged < 2 and late.seconds <= self.lease_seconds
         if late.was_frozen:
             return logged < 2 and len(late.acts) - logged < 2
+        # No response reaches a pod that is cut off, so its lines report no request in flight.
+        cuts = [span for span in self.journal.faults if span.fault.kind == "partition"]
+        lines = (act for act in late.acts if act.kind == LOGGED)
+        if len(bursts_of(act for act in lines if any(c.start < act.t < c.end for c in cuts))) > 1:
+            return False
         counts = (
             record.connections
             for record in self.journal.of(InFlight)

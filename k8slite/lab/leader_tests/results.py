@@ -19,7 +19,7 @@ FINDINGS: Final = {
     "freeze": "the former leader stopped, and could lead again",
     "partition": "the leader stopped before its successor started",
     "rollout": "the update finished",
-    "control-plane": "the leader worked again after the outages",
+    "control-plane": "a pod led again after the outages",
 }
 
 

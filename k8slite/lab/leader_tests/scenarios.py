@@ -71,7 +71,7 @@ def plan_tests(
         if kind != "control-plane":  # nobody can lead while the API is down
             limit = duration_text(options.max_failover or usual)
             expect.append({"failover": {"of": APP, "max": limit}})
-        if options.max_overlap is not None:
+        if kind == "freeze" and options.max_overlap is not None:
             expect.append({"twoLeaders": {"of": APP, "max": duration_text(options.max_overlap)}})
         steps = _Steps(controller, options, max(usual, options.max_failover or 0) + 2)
         spec = {

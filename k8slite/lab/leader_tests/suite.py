@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import attrs
@@ -11,7 +12,7 @@ from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.leader_tests.results import LeaderRow
 from k8slite.lab.leader_tests.scenarios import Options, plan_tests
-from k8slite.lab.leader_tests.survey import Survey
+from k8slite.lab.leader_tests.survey import Survey, try_work
 from k8slite.lab.scenario.steps import Apply, Manifests
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.service_tests.base import BaseSuite, from_directory, in_world, scenario_of
@@ -51,4 +52,6 @@ class LeaderSuite(BaseSuite):
         options = self.options
         if self.save and options.work:
             options = attrs.evolve(options, work=from_directory(self.save, options.work))
+        elif options.work:
+            in_world(layout, partial(try_work, options.work))
         return survey, list(plan_tests(controller, options, self.kinds))

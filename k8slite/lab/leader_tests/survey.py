@@ -33,6 +33,7 @@ from k8slite.lab.world import InspectsPods, World
 POLL_SECONDS: Final = 0.5
 NOTE_SECONDS: Final = 15.0
 READY_SECONDS: Final = 120.0
+WORK_SECONDS: Final = 30.0
 STANDBY_SECONDS: Final = 20.0
 """How long a running pod may be unready, before it counts as a standby that never gets ready."""
 OTHER_RENEWALS_MAX: Final = 15
@@ -109,11 +110,7 @@ class Survey:
 
     async def _note_workload(self, holder: PodInfo, client: Client) -> None:
         """Note how to select the holder's replicas: by its workload, or else by its labels."""
-        workload = holder.obj
-        while owner := _workload_above(workload):
-            kind = by_gvk(owner["apiVersion"], owner["kind"])
-            assert kind is not None
-            workload = await client.get(kind, owner["name"], holder.namespace)
+        workload = await _workload_of(holder, client)
         selector = _selector_text(
             workload["spec"].get("selector") or {"matchLabels": holder.labels}
         )
@@ -121,6 +118,14 @@ class Survey:
             raise Invalid(
                 f"{holder.key} holds the Lease, but has no labels that select its replicas"
             )
+        # A chart's other workloads, such as its webhook, may match the selector too.
+        matching = await client.list(PODS, holder.namespace, labels=selector)
+        for pod in PodInfo.of(matching.items if workload is not holder.obj else ()):
+            if meta.uid(await _workload_of(pod, client)) != meta.uid(workload):
+                others = sorted(pod.labels.items() - holder.labels.items())
+                if not others:
+                    raise Invalid(f"no label tells {pod.key} from the controller's pods: add one")
+                selector += ",{}!={}".format(*others[0])
         self._replicas = Backends(meta.key(workload), selector)
         scheduled = workload.get("status", {}).get("desiredNumberScheduled", 1)
         self._wanted = workload["spec"].get("replicas", scheduled)
@@ -165,6 +170,31 @@ class Survey:
                     raise NotReady(f"{pod.name} may be broken, and no workload would replace it")
                 with ignoring(NOT_FOUND):
                     await client.delete(PODS, pod.name, pod.namespace, grace_period_seconds=1)
+
+
+async def try_work(command: str, world: World) -> None:
+    """Raise Invalid unless the command succeeds twice in a row. A webhook may still be starting."""
+    successes = 0
+    problem = "it does not end"
+    with trio.move_on_after(WORK_SECONDS):
+        while successes < 2:
+            result = await world.run_command(command, ".")
+            successes = 0 if result.code else successes + 1
+            if result.code:
+                problem = result.output.strip().rpartition("\n")[2] or f"exit code {result.code}"
+                await trio.sleep(2 * POLL_SECONDS)
+        return
+    raise Invalid(f"--work runs every second, and must succeed each time: {problem}")
+
+
+async def _workload_of(pod: PodInfo, client: Client) -> Obj:
+    """Return the topmost built-in workload above a pod, or the pod itself if it has none."""
+    workload = pod.obj
+    while owner := _workload_above(workload):
+        kind = by_gvk(owner["apiVersion"], owner["kind"])
+        assert kind is not None
+        workload = await client.get(kind, owner["name"], pod.namespace)
+    return workload
 
 
 def _workload_above(obj: Obj) -> Obj | None:

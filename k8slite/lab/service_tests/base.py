@@ -163,6 +163,8 @@ class BaseSuite(ABC):
                 rows.append(self._run_one(test, layout, subject))
                 is_broken |= rows[-1].result not in (Result.PASS, Result.SKIPPED)
                 say(f"[{number}/{len(tests)}] {test.name}: {rows[-1].result}")
+            if is_broken and self.name:  # for the next run
+                in_world(layout, subject.reset)
         except KeyboardInterrupt:
             why, is_interrupted = "the tests were interrupted", True
         except (NotReady, Invalid, *REQUEST_ERRORS) as error:

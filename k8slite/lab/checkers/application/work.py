@@ -21,7 +21,7 @@ from k8slite.lab.checkers.leader_causes import (
 )
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.windows import Interval, merged
-from k8slite.lab.journal import Health, Journal
+from k8slite.lab.journal import Health, Journal, LeaseHeld
 from k8slite.lab.journal.leaders import leaders_of, leases_of
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
 from k8slite.lab.journal.work import Overlap, Work, bursts_of, work_of
@@ -89,7 +89,11 @@ class LeaderWork(Checker):
             doubt = f"the run ended while {name_of(late.pod)} still worked without leading"
         if not (found or work.was_seen):
             kinds = ", ".join(sorted(work.standby_kinds)[:3])
-            return self._unseen(work.app, kinds and f" (standbys also {kinds})")
+            check = self._unseen(work.app, kinds and f" (standbys also {kinds})")
+            if work.is_busy:
+                doubt = f"{check.text}: either its leader is idle, or only its log shows the work"
+                return self.conclude("", doubt=doubt, cause=Cause.UNTESTED)
+            return check
         measured = [
             Measurement("actions", len(work.acts)),
             Measurement(
@@ -135,13 +139,16 @@ def _is_forbidden(late: Overlap, work: Work) -> bool:
     """Whether an overlap outlasted the Lease, or the former leader could have avoided it."""
     if late.seconds > work.lease_seconds:
         return True
-    if late.own_term is None or late.was_frozen or not work.renewals:
+    if late.own_term is None or late.was_frozen or not work.lease:
         return False
     faults = (span.fault for span in work.journal.faults if span.start <= late.end)
     if any(fault.kind not in KEEPS_DEADLINES for fault in faults):
         return False
-    had_expired = late.leader.t - late.own_term.renewed > work.lease_seconds - 1
-    return had_expired or was_released(work, late.own_term)
+    silence = late.leader.t - late.own_term.renewed
+    if not work.renewals:  # the audit log does not name these pods
+        changes = (held for held in work.journal.of(LeaseHeld) if held.lease == work.lease)
+        silence = next((held.silence for held in changes if held.t >= late.leader.t), 0.0)
+    return silence > work.lease_seconds - 1 or was_released(work, late.own_term)
 
 
 def _ongoing(work: Work) -> Overlap | None:

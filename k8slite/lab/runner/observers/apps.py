@@ -320,9 +320,15 @@ class AppObserver:
 
     def works(self) -> tuple[bool, str]:
         """Whether all pods run, one leads, and the work is back to normal; and why not."""
-        down = [m.pod.name for m in self._members.values() if m.sighting.state != "running"]
+        down = [m.pod.name for m in self._members.values() if not self._runs(m)]
         problem = f"{down[0]} is not running" if down else self.problem() or self._doubt()
         return not problem, problem
+
+    def _runs(self, member: _Member) -> bool:
+        """Whether all of a pod's containers run, and not just a sidecar."""
+        sees_all = self._work and self.app.leader and not self.app.leader.exec
+        wanted = len(member.pod.obj["spec"]["containers"]) if sees_all else 0
+        return member.sighting.state == "running" and len(member.sighting.starts) >= wanted
 
     def _doubt(self) -> str:
         """Say what must still be observed of an application that has one leader, or return ""."""

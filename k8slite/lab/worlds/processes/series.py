@@ -125,7 +125,9 @@ class Series:
             footprint = _footprint(scenario, cluster, world)
             if self.is_single:
                 footprint = attrs.evolve(footprint, commands=(), keeps_retained=True)
-            has_nothing = self.is_single and (cluster.is_ours or not footprint.manifests)
+            has_nothing = self.is_single and (
+                cluster.is_ours or not (scenario.setup or footprint.manifests)
+            )
             if not (has_nothing or keep):
                 if not (cluster.is_ours and cluster.runs):
                     cluster.before = trio.run(_inventory, world)

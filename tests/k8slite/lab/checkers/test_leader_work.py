@@ -86,7 +86,10 @@ RESTARTED = PodProcess(9, A, "started")
         ([*FROZEN, *writes(A, times(8), "default/ctl-a-{}")], "keepsWorking"),
         ([*CUT_OFF, *writes(A, [8.5, 9])], "stopsLate"),
         ([*CUT_OFF, InFlight(7.6, A, 3), *writes(A, [8.5, 9, 9.5])], "stopsLate"),
-        ([*CUT_OFF, *(WorkLogged(t, "ctl", A) for t in (7.6, 7.9))], "stopsLate"),
+        (
+            [*CUT_OFF, InFlight(7.6, A, 9), *(WorkLogged(t, "ctl", A) for t in (7.6, 7.9))],
+            "stopsLate",
+        ),
         ([*CUT_OFF, RESTARTED, *writes(A, times(9.5))], "workWithoutLease"),
         ([*CUT_OFF, *(WorkLogged(t, "ctl", B) for t in times(0, 4))], "workWithoutLease"),
         ([*CUT_OFF, *renewals(A, 9.2)], "sharedIdentity"),
@@ -150,6 +153,7 @@ def test_without_work_only_the_election_is_checked():
     verdict = verdict_on(*TAKEOVER, *CUT_OFF)
     assert (verdict.result, "only its election was checked" in verdict.headline) == ("pass", True)
     assert verdict_on(*TAKEOVER, *CUT_OFF, expect=NO_OVERLAP).result == "inconclusive"
+    assert verdict_on(*TAKEOVER, *CUT_OFF, busy=True).result == "inconclusive"
 
 
 @pytest.mark.parametrize(

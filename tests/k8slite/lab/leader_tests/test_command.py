@@ -42,7 +42,7 @@ def test_each_test_is_a_valid_scenario_with_the_limits_of_the_flags(options, lim
         scenario_of(test.name, test.spec) for test in plan_tests(CONTROLLER, options, TESTS)
     ]
     assert tuple(scenario.name for scenario in scenarios) == tuple(QUESTIONS) == TESTS
-    assert [entry.longest for entry in scenarios[0].expect] == limits
+    assert [entry.longest for entry in scenarios[TESTS.index("freeze")].expect] == limits
 
 
 def test_a_single_replica_skips_only_the_tests_that_need_a_standby():
