@@ -10,23 +10,26 @@ COMPILE := .venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit
 # The set-up does not precompile the libraries, so Python must be allowed to cache their bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup test-environments test test-long test-all test-failed test-machines test-campaigns bytecode quick lint docs figures site demo soak mutants coverage lock clean
+.PHONY: setup test-environments test test-short test-long test-all test-failed test-machines test-campaigns accuracy bytecode quick lint docs figures site demo soak mutants coverage lock clean
 
 setup:
 	@.ci/setup
 
-test: setup
-	@$(MAKE) --no-print-directory --jobs=2 --assume-old=setup lint bytecode
-	$(LANES) short
+test: lint
+	$(LANES) short $(ARGS)
 
-# Compiles the tests once, so that the workers do not each do it. They report any error.
+# `make test` without the linters.
+test-short: setup
+	$(LANES) short $(ARGS)
+
+# Compiles the source and the tests ahead of a run, which reports any error.
 bytecode: setup
-	@$(WITH_VENV) python -m pytest --collect-only >/dev/null 2>&1 || true
+	@$(WITH_VENV) python -m pytest --collect-only -qq >/dev/null 2>&1 || true
 
 test-long:
 	@.ci/setup long
 	@.ci/lint-js
-	$(LANES) long
+	$(LANES) long $(ARGS)
 
 test-all: test test-long
 
@@ -38,14 +41,18 @@ test-environments: setup
 
 test-machines:
 	@.ci/setup campaigns
-	$(WITH_VENV) python -m pytest -sv tests/machines
+	$(LANES) machines --jobs=1 -svv $(ARGS)
 
 test-campaigns:
 	@.ci/setup campaigns
-	$(LANES) campaigns
+	$(LANES) campaigns $(ARGS)
+
+accuracy:
+	@.ci/setup long
+	exec env $(WITH_VENV) python -m tests.accuracy $(ARGS)
 
 quick: lint
-	$(WITH_VENV) python -m pytest -q -n auto --quick
+	$(LANES) short --quick --failures=.pytest_cache/failed/quick
 
 docs: setup
 	.venv/bin/python -m k8slite.codegen.pages
@@ -79,7 +86,7 @@ mutants: setup
 coverage: export COVERAGE_FILE := $(CURDIR)/build/coverage/data
 coverage: setup
 	.venv/bin/python -m pip install -q $(COVERAGE)
-	$(WITH_VENV) coverage run --branch --source=raftkv,netsim,k8slite -m pytest -q -m "not long" $(ARGS)
+	$(WITH_VENV) coverage run --branch --source=raftkv,netsim,k8slite -m pytest -q -m "not long and not campaign" $(ARGS)
 	.venv/bin/coverage report --skip-covered --sort=cover
 	.venv/bin/coverage html --directory=build/coverage/html
 

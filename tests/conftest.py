@@ -15,10 +15,12 @@ from hypothesis import HealthCheck, settings
 
 from tests import needs
 from tests.failures import Failures
-from tests.seeds import leave_variants_to_campaigns
-from tests.sharing import LANES, assign_groups, is_quick, lane_of
+from tests.progress import Progress
+from tests.sharing import assign_groups
+from tests.suites import add_implied_markers, left_out
 from tests.times import Times
 from tests.unforeseen import nothing_unforeseen
+from tests.workers import Workers
 
 # The suite starts hundreds of Python processes, so compiled bytecode must be cached, even where the
 # environment disables that, as in many containers.
@@ -50,18 +52,15 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--quick", action="store_true", help="only tests that are fast and need no process or root"
     )
     parser.addoption(
-        "--lane", action="append", choices=LANES, help="only these lanes of tests/lanes.py"
+        "--jobs", type=int, metavar="N", help="run N tests at once, and simulations beside them"
     )
-    parser.addoption("--times", action="store_true", help="show the times of workers and files")
+    parser.addoption(
+        "--resume", type=Path, metavar="FILE", help="list passed tests there, and leave them out"
+    )
+    parser.addoption("--times", action="store_true", help="show the times of lanes and files")
     parser.addoption(
         "--failures", type=Path, metavar="FILE", help="print failures at once, and list them there"
     )
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if config.getoption("--quick") and collection_path.is_file():
-        return None if is_quick(str(collection_path.relative_to(config.rootpath))) else True
-    return None
 
 
 @pytest.fixture
@@ -79,8 +78,10 @@ def golden(request: pytest.FixtureRequest) -> Callable[[str, str], None]:
 
 @pytest.fixture(autouse=True, scope="session")
 def _own_blob_cache(tmp_path_factory: pytest.TempPathFactory) -> None:
-    """Keep pulls out of the developer's own cache."""
-    os.environ["K8SLITE_CACHE"] = str(tmp_path_factory.mktemp("cache"))
+    """Keep pulls out of the developer's own cache. A worker keeps its cache between batches."""
+    cache = tmp_path_factory.getbasetemp() / f"cache-{os.getpid()}"
+    cache.mkdir(mode=0o700, exist_ok=True)
+    os.environ["K8SLITE_CACHE"] = str(cache)
 
 
 @pytest.fixture(autouse=True)
@@ -102,6 +103,8 @@ def pytest_configure(config: pytest.Config) -> None:
     if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:  # as in background jobs of scripts
         signal.signal(signal.SIGINT, signal.default_int_handler)
     signal.signal(signal.SIGTERM, end)
+    if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:  # not under nohup
+        signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
@@ -109,8 +112,11 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     if config.getoption("--times"):
         config.pluginmanager.register(Times())
     if (record := config.getoption("--failures")) and not hasattr(config, "workerinput"):
-        is_isolated = config.getoption("--lane") == ["isolated"]
-        config.pluginmanager.register(Failures(record, is_isolated=is_isolated))
+        config.pluginmanager.register(Failures(record), "failures")
+    if record := config.getoption("--resume"):
+        config.pluginmanager.register(Progress(record), "progress")
+    if jobs := config.getoption("--jobs"):
+        config.pluginmanager.register(Workers(jobs))
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -122,18 +128,17 @@ def pytest_xdist_setupnodes() -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Assign tests to suites, leave out those of other lanes, and distribute the rest."""
-    leave_variants_to_campaigns(items)
-    for item in items:
-        if any(each.args[0] in needs.LONG_SUITE_TOOLS for each in item.iter_markers("tool")):
-            item.add_marker(pytest.mark.long)
-    if config.getoption("--quick"):
-        heavy = {"slow", "root", "tool", "machine", "long"}
-        items[:] = [item for item in items if heavy.isdisjoint(m.name for m in item.iter_markers())]
-    if lanes := config.getoption("--lane"):
-        items[:] = [item for item in items if lane_of(item) in lanes]
+    add_implied_markers(items)
+    if others := set(left_out(config, items)):
+        config.hook.pytest_deselected(items=list(others))
+        items[:] = [item for item in items if item not in others]
     if hasattr(config, "workerinput"):
         assign_groups(items)
+
+
+def pytest_report_header(config: pytest.Config) -> list[str]:
+    hint = "long and campaign tests run only if you name them or their file, or select them with -m"
+    return [] if config.option.markexpr else [hint]
 
 
 @pytest.hookimpl(wrapper=True)

@@ -26,7 +26,7 @@ SYSTEM_PATH = "/usr/local/bin:/usr/bin:/bin"
 # After `su`, the PATH often has directories that only root can read. A missing program then fails
 # with EACCES instead of ENOENT.
 ROOT_ONLY = "root-only"
-SETUP_SCOPES = {"demo": "demo", "test": "tests"}
+SETUP_SCOPES = {"demo": "demo", "test": "tests", "test-short": "tests", "bytecode": "tests"}
 DOCKER_CAPABILITIES = (
     "-all,+audit_write,+chown,+dac_override,+fowner,+fsetid,+kill,+mknod,+net_bind_service,"
     "+net_raw,+setfcap,+setgid,+setpcap,+setuid,+sys_chroot"
@@ -74,7 +74,7 @@ def deny_namespaces(flags):
 
 
 def find_python(version, home):
-    if found := shutil.which(f"python{version}", path=SYSTEM_PATH):
+    if found := shutil.which(f"python{version}", path=f"{home}/python/bin:{SYSTEM_PATH}"):
         return found
     if not shutil.which("micromamba"):
         sys.exit(f"Install python{version} for all users, or micromamba, which can fetch it.")
@@ -100,19 +100,27 @@ def run_as(environment, home, python, command, *, isolated=True):
     return subprocess.run([*prefix, *command], cwd=home / "k8slite", env=variables).returncode == 0
 
 
-def try_targets(environment, targets):
-    """Yield each target, whether it passed, and its duration in seconds with the set-up."""
-    with tempfile.TemporaryDirectory(prefix="k8slite-") as directory:
-        home = Path(directory)
-        python = find_python(environment.python, home)
+def prepare_home(environment, home):
+    """Put a clone into the home, unless an earlier call has. Returns the Python to use."""
+    python = find_python(environment.python, home)
+    if not (home / ROOT_ONLY).exists():
         # With hard links, chown would also change the owner of the original's files.
         clone = ("git", "clone", "--quiet", "--no-hardlinks", PROJECT, home / "k8slite")
         subprocess.run(clone, check=True)
         if environment.setpriv_flags == NON_ROOT:
             subprocess.run(["chown", "-R", f"{UID}:{UID}", home], check=True)
         (home / ROOT_ONLY).mkdir(mode=0o700)
+    return python
+
+
+def try_targets(environment, targets, kept_home):
+    """Yield each target, whether it passed, and its duration in seconds with the set-up."""
+    with tempfile.TemporaryDirectory(prefix="k8slite-") as directory:
+        home = (kept_home or Path(directory)).absolute()
+        python = prepare_home(environment, home)
         for target in targets:
-            began, setup = time.monotonic(), (".ci/setup", SETUP_SCOPES[target])
+            began = time.monotonic()
+            setup = (".ci/setup", SETUP_SCOPES[target])
             is_set_up = run_as(environment, home, python, setup, isolated=False)
             passed = is_set_up and run_as(environment, home, python, ("make", target))
             yield target, passed, time.monotonic() - began
@@ -122,7 +130,14 @@ def main():
     parser = argparse.ArgumentParser(usage=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help=", ".join(ENVIRONMENTS))
     parser.add_argument("--target", action="append", choices=SETUP_SCOPES)
+    parser.add_argument("--home", type=Path, help="an empty directory that keeps the set-up")
     options = parser.parse_args()
+    if options.home and len(options.names) != 1:
+        parser.error("--home needs exactly one environment")
+    entries = {path.name for path in options.home.glob("*")} if options.home else set()
+    if entries and not entries & {ROOT_ONLY, "mamba"}:  # its files would get another owner
+        parser.error("--home must be empty, or come from an earlier run")
+    targets = options.target or ("demo", "test")
     if unknown := set(options.names) - ENVIRONMENTS.keys():
         parser.error(f"unknown environment {min(unknown)}; choose from {', '.join(ENVIRONMENTS)}")
     if subprocess.run([PROJECT / ".ci/isolated", "true"]).returncode:
@@ -130,12 +145,12 @@ def main():
     results = [
         (name, *result)
         for name in options.names or ENVIRONMENTS
-        for result in try_targets(ENVIRONMENTS[name], options.target or SETUP_SCOPES)
+        for result in try_targets(ENVIRONMENTS[name], targets, options.home)
     ]
-    print(f"\n{'ENVIRONMENT':20}{'PYTHON':8}{'TARGET':8}{'RESULT':8}MINUTES")
+    print(f"\n{'ENVIRONMENT':20}{'PYTHON':8}{'TARGET':12}{'RESULT':8}MINUTES")
     for name, target, passed, seconds in results:
         result = "passed" if passed else "FAILED"
-        print(f"{name:20}{ENVIRONMENTS[name].python:8}{target:8}{result:8}{seconds / 60:.1f}")
+        print(f"{name:20}{ENVIRONMENTS[name].python:8}{target:12}{result:8}{seconds / 60:.1f}")
     sys.exit(not all(passed for _, _, passed, _ in results))
 
 

@@ -6,11 +6,11 @@ import sys
 
 import pytest
 
-ISOLATE = ".ci/isolated"
+from tests.sharing import ISOLATED
 
 
 def recorded(record):
-    """The tests that failed in the last run with this record."""
+    """The tests that a record lists."""
     return record.read_text().splitlines() if record.exists() else []
 
 
@@ -21,18 +21,17 @@ def _test_of(report):
 
 
 class Failures:
-    """Writes to the standard error, which all lanes share."""
-
-    def __init__(self, record, *, is_isolated):
-        self._record, self._failed = record, []
-        self._prefix = [ISOLATE] if is_isolated else []
+    def __init__(self, record):
+        self._record = record
+        self._failed = []
 
     def pytest_runtest_logreport(self, report):
         if not report.failed or (test := _test_of(report)) in self._failed:
             return
         self._failed.append(test)
         program = os.path.relpath(os.path.join(os.path.dirname(sys.executable), "pytest"))
-        again = shlex.join([*self._prefix, program, test])
+        options = ["--jobs=1"] if getattr(report, "lane", None) == ISOLATED else []
+        again = shlex.join([program, *options, test])
         words = f"\n--- failure of {test}\n{report.longreprtext}\n--- repeat it: {again}\n"
         print(words, file=sys.stderr, flush=True)
 

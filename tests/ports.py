@@ -9,10 +9,18 @@ import socket
 
 __all__ = ["free_port"]
 
-_WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-_OWN = range(10_000 + _WORKER, 30_000, int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")))
-_PORTS = itertools.cycle(random.Random().sample(_OWN, len(_OWN)))
-"""A port looks free until its server has started, so no two calls or workers may get the same."""
+
+def take_share(worker: int, workers: int) -> None:
+    """Use only one worker's ports, because a port looks free until its server has started."""
+    global _ports
+    own = range(10_000 + worker, 30_000, workers)
+    _ports = itertools.cycle(random.Random().sample(own, len(own)))
+
+
+take_share(
+    int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw")),
+    int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1")),
+)
 
 
 def free_port(ip: str = "127.0.0.1", kind: socket.SocketKind = socket.SOCK_STREAM) -> int:
@@ -22,7 +30,7 @@ def free_port(ip: str = "127.0.0.1", kind: socket.SocketKind = socket.SOCK_STREA
     machine could take before our server has started.
     """
     while True:
-        port = next(_PORTS)
+        port = next(_ports)
         with socket.socket(socket.AF_INET, kind) as sock:
             try:
                 sock.bind((ip, port))

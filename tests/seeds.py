@@ -32,15 +32,12 @@ def batches(seeds, size, *, short, ci):
     ]
 
 
-def leave_variants_to_campaigns(items):
-    """For each test marked `sampled(n)`, keep n evenly spaced parameter sets in CI."""
+def beyond_samples(items, name):
+    """For each test with the marker `name(n)`, yield all but n evenly spaced parameter sets."""
     variants_of = defaultdict(list)
     for item in items:
-        if marker := item.get_closest_marker("sampled"):
+        if marker := item.get_closest_marker(name):
             variants_of[item.function, *marker.args].append(item)
     for (_, count), variants in variants_of.items():
         sample = {index * len(variants) // count for index in range(count)}
-        for index, item in enumerate(variants):
-            if index not in sample:
-                item.add_marker(pytest.mark.long)
-                item.add_marker(pytest.mark.campaign)
+        yield from (item for index, item in enumerate(variants) if index not in sample)

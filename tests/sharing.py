@@ -1,126 +1,83 @@
-"""Distributes tests over the workers of `pytest -n`, and over the lanes of `tests/lanes.py`.
+"""Decides from their markers where tests run, in which order, and which may run side by side."""
 
-Tests with the marker `machine` or `root` change the machine (namespaces, mounts, firewall rules) or
-compare its state before and after, so they must not run in parallel: one worker runs them all in
-order. They mostly wait. The other tests run beside them, file by file.
-"""
-
-from __future__ import annotations
-
-from typing import Final
+from collections import defaultdict
+from typing import NamedTuple
 
 import pytest
 
-SERIAL: Final = "machine"
+from tests.suites import has_marker
 
-ISOLATED: Final = (
-    *(
-        f"tests/k8slite/cluster/test_{name}.py"
-        for name in (
-            "chaos", "containers", "etcd", "examples", "interruptions", "killed", "missing_parts",
-            "node_edits", "paused_leaders", "pod_faults", "pod_restarts", "published_families",
-            "publishing", "root", "services", "system_pods", "workloads",
-        )
-    ),
-    "tests/clients/test_kubectl.py",
-    "tests/differential/test_recorded.py",
-    "tests/examples/test_ml.py",
-    "tests/examples/test_plugin.py",
-    "tests/examples/test_prometheus.py",
-    "tests/k8slite/cli/test_kind_ingress.py",
-    "tests/k8slite/kubelet/test_streaming.py",
-    "tests/k8slite/lab/clients/test_examples.py",
-    "tests/k8slite/lab/experiments/test_series.py",
-    "tests/k8slite/lab/explorer/test_exploring.py",
-    "tests/k8slite/lab/runner/test_real_leaders.py",
-    "tests/k8slite/lab/search/test_real.py",
-    "tests/k8slite/lab/search/test_real_points.py",
-    "tests/k8slite/network/test_policy_kernel.py",
-    "tests/raftkv/cli/",
-    "tests/raftkv/etcd/",
-    "tests/test_lessons.py",
-)  # fmt: skip
-"""The files whose long tests run in namespaces of their own, beside those of the lane `main`.
-
-Such a test has only a loopback interface, and sees the other lanes' processes.
-"""
-
-SIMULATIONS: Final = (
-    "tests/hostile/test_objects.py",
-    "tests/k8slite/lab/test_matrix.py",
-    "tests/sim/",
-    "tests/raftkv/raft/",
-    "tests/k8slite/lab/workloads/model/",
-)
-"""Their long tests have clocks of their own, and so no real deadlines."""
-
-LANES: Final = {"main": (), "isolated": ISOLATED, "simulations": SIMULATIONS}
-"""The files of each lane. The lane `main` has all other tests."""
-
-FIRST: Final = (
-    "tests/k8slite/lab/test_matrix.py",
-    "tests/k8slite/lab/explorer/",
-    "tests/k8slite/lab/clients/",
-    "tests/raftkv/bench/",
-    "tests/raftkv/etcd/",
-    "tests/test_",
-)
-"""Files that can take minutes. They start first, so that no worker is left alone with one."""
-
-QUICK: Final = (
-    "tests/netsim/",
-    *(
-        f"tests/raftkv/{name}/"
-        for name in ("base", "client", "mvcc", "plan", "raft", "server", "storage", "wire")
-    ),
-    *(
-        f"tests/k8slite/{name}/"
-        for name in ("api", "apiserver", "client", "cloud", "controllers", "scheduler")
-    ),
-    *(
-        f"tests/k8slite/kubelet/test_{name}.py"
-        for name in ("admission", "golden", "plan", "pure_functions", "restarts", "with_apiserver")
-    ),
-    *(
-        f"tests/k8slite/proxy/test_{name}.py"
-        for name in ("golden", "ipvs", "nft_rules", "proxy", "rules", "table")
-    ),
-    *(
-        f"tests/k8slite/lab/{name}/"
-        for name in ("checkers", "faults", "scenario", "store_checkers")
-    ),
-    "tests/k8slite/dns/test_server.py",
-    "tests/k8slite/network/test_policy_plan.py",
-    "tests/test_layers.py",
-)
-"""What `make quick` runs, except for the tests in there that are slow or need root or a tool."""
+HOST = "host"
+ISOLATED = "isolated"
+BACKGROUND = "background"
 
 
-def is_quick(file: str) -> bool:
-    return file.startswith(QUICK)
+class Batch(NamedTuple):
+    """Tests that one worker runs in order."""
+
+    lane: str
+    changes_machine: bool
+    items: list
 
 
-def lane_of(item: pytest.Item) -> str:
-    lanes = (lane for lane, files in LANES.items() if item.nodeid.startswith(files))
-    return next(lanes, "main") if item.get_closest_marker("long") else "main"
+def _changes_machine(item):
+    return has_marker(item, "machine", "root") and not has_marker(item, "vm")
 
 
-def _is_serial(item: pytest.Item) -> bool:
-    return bool(item.get_closest_marker("machine") or item.get_closest_marker("root"))
+def _lane_of(item, *, isolates):
+    # The short suite must also finish on a machine that is never idle.
+    if has_marker(item, "simulated") and has_marker(item, "long", "campaign"):
+        return BACKGROUND
+    return ISOLATED if isolates and not has_marker(item, "host_network", "vm") else HOST
 
 
-def _rank(item: pytest.Item) -> int:
-    if _is_serial(item):
-        return -1
-    return next((n for n, each in enumerate(FIRST) if item.nodeid.startswith(each)), len(FIRST))
+def _scope_of(item):
+    """Return the node whose tests stay together.
 
-
-def assign_groups(items: list[pytest.Item]) -> None:
-    """Give each test its group for `--dist loadgroup`.
-
-    The tests of a file stay together, since a file's last test may check what all have reached.
+    That is usually the file, because its last test may check what the others have reached.
     """
+    fixtures = item._fixtureinfo.name2fixturedefs.values()
+    if any(overrides[-1].scope == "package" for overrides in fixtures):
+        return item.getparent(pytest.Package)
+    return item if has_marker(item, "lengthy") else item.getparent(pytest.Module)
+
+
+def _rank(batch):
+    """Start with what probably takes longest, so that no worker is left alone at the end."""
+    return [
+        not any(has_marker(item, *names) for item in batch.items)
+        for names in (["vm"], ["lengthy"], ["machine", "root"], ["slow", "tool", "simulated"])
+    ]
+
+
+def batches_of(items, *, isolates):
+    """Divide the tests into batches, in the order in which they should start."""
+    groups = defaultdict(list)
     for item in items:
-        file = item.nodeid.partition("::")[0]
-        item.add_marker(pytest.mark.xdist_group(SERIAL if _is_serial(item) else file))
-    items.sort(key=_rank)
+        lane = _lane_of(item, isolates=isolates)
+        groups[lane, _changes_machine(item), _scope_of(item)].append(item)
+    batches = [Batch(lane, changes, tests) for (lane, changes, _), tests in groups.items()]
+    return sorted(batches, key=_rank)
+
+
+def may_start(batch, running, *, jobs):
+    """Whether a batch may run beside the running ones. At most `jobs` have real deadlines."""
+    if batch.lane == BACKGROUND:
+        return True
+    rivals = [other for other in running if other.lane != BACKGROUND]
+    if len(rivals) >= jobs:
+        return False
+    if not batch.changes_machine:
+        return True
+    lanes = [other.lane for other in rivals if other.changes_machine]
+    if batch.lane == HOST and HOST in lanes:
+        return False
+    # A cluster has many processes, and its verdicts turn inconclusive if they wait for a CPU.
+    return len(lanes) < max(1, jobs - 1)
+
+
+def assign_groups(items):
+    """Prepare for `pytest -n`, whose workers all share the host."""
+    for item in items:
+        group = "machine" if _changes_machine(item) else item.nodeid.partition("::")[0]
+        item.add_marker(pytest.mark.xdist_group(group))

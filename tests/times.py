@@ -15,10 +15,11 @@ def processor_seconds():
 
 class Times:
     def __init__(self):
-        self._workers, self._files, self._processor = Counter(), Counter(), Counter()
+        self._lanes, self._files, self._processor = Counter(), Counter(), Counter()
         self._used = 0.0
 
-    def pytest_collection_finish(self):
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_protocol(self):
         self._used = processor_seconds()
 
     @pytest.hookimpl(wrapper=True)
@@ -29,17 +30,16 @@ class Times:
         return report
 
     def pytest_runtest_logreport(self, report):
-        worker, file = getattr(report, "worker_id", "pytest"), report.nodeid.partition("::")[0]
-        if "machine" in report.keywords or "root" in report.keywords:
-            worker += ", serial tests"
-        self._workers[worker] += report.duration
+        lane = f"lane {getattr(report, 'lane', 'host')}"
+        file = report.nodeid.partition("::")[0]
+        self._lanes[lane] += report.duration
         self._files[file] += report.duration
         # The report on a worker that has crashed lacks the figure.
         used = getattr(report, "processor_seconds", 0.0)
-        self._processor.update({worker: used, file: used})
+        self._processor.update({lane: used, file: used})
 
     def pytest_terminal_summary(self, terminalreporter):
-        terminalreporter.section("slowest files, and workers")
+        terminalreporter.section("slowest files, and lanes")
         terminalreporter.line("ELAPSED     CPU")
-        for name, seconds in [*self._files.most_common(FILES_MAX), *sorted(self._workers.items())]:
+        for name, seconds in [*self._files.most_common(FILES_MAX), *sorted(self._lanes.items())]:
             terminalreporter.line(f"{seconds:6.0f}s {self._processor[name]:6.0f}s {name}")

@@ -1,4 +1,4 @@
-"""The wheel on machines as distributions ship them. `make test-machines` runs all."""
+"""The wheel on machines as distributions ship them. See `make test-machines`."""
 
 import platform
 import shlex
@@ -10,6 +10,8 @@ from tests.machines.guest import boot
 from tests.machines.image import build_image
 
 pytestmark = [
+    pytest.mark.lengthy,
+    pytest.mark.vm,
     pytest.mark.long,
     pytest.mark.root,
     pytest.mark.skipif(platform.machine() != "x86_64", reason="builds its guests on x86-64"),

@@ -1,4 +1,4 @@
-"""Fixtures shared by the swarms."""
+"""Marks all tests of this directory as simulations, and provides their worker processes."""
 
 from __future__ import annotations
 
@@ -7,6 +7,10 @@ from collections.abc import Iterator
 import pytest
 
 from tests.sim.pool import Pool
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    item.add_marker("simulated")
 
 
 @pytest.fixture(scope="session")

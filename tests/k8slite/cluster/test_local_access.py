@@ -22,6 +22,7 @@ from tests.ports import free_port
 from tests.waiting import PATIENCE_SECONDS, eventually
 
 pytestmark = [
+    pytest.mark.host_network,
     pytest.mark.long,
     pytest.mark.machine,
     pytest.mark.root,

@@ -21,6 +21,7 @@ from tests.ordinary import PROJECT, as_user, make_home
 from tests.waiting import eventually
 
 pytestmark = [
+    pytest.mark.host_network,
     pytest.mark.long,
     pytest.mark.machine,
     pytest.mark.slow,

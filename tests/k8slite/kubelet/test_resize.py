@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Any
 
@@ -19,7 +20,7 @@ from k8slite.kubelet.containers.resize import (
     with_allocated,
 )
 from k8slite.kubelet.runtime.interface import Resources
-from k8slite.kubelet.runtime.local.oci.cgroups import set_limits, weight_of
+from k8slite.kubelet.runtime.local.oci.cgroups import parent_of, set_limits, weight_of
 from k8slite.kubelet.runtime.local.oci.weights import pod_weight
 from tests.k8slite.kubelet.test_kubelet_real import open_real, root
 from tests.k8slite.kubelet.world import KubeletApi, container, open_fake_node, pod
@@ -231,8 +232,10 @@ async def test_a_running_init_container(autojump_clock: MockClock, policy: Obj) 
         await node.until(lambda: limits() == ["96Mi", "96Mi"])
 
 
-def memory_limits(group: str) -> list[str]:
-    groups = [p for p in Path("/sys/fs/cgroup").glob(f"**/k8slite-*/{group}") if p.is_dir()]
+def memory_limits(root: Path, group: str) -> list[str]:
+    # Other tests' cgroups come and go, which os.walk tolerates.
+    everything = (Path(top) for top, _, _ in os.walk("/sys/fs/cgroup"))
+    groups = [path for path in everything if path.match(f"{parent_of(root)}/{group}")]
     files = [p / name for p in groups for name in ("memory.limit_in_bytes", "memory.max")]
     return [p.read_text().strip() for p in files if p.exists()]
 
@@ -255,8 +258,8 @@ async def test_the_kernel_hears_of_it(root: Path) -> None:
 
         api.change(PODS, "default/p", update)
         await node.until(lambda: told(node) == "300m")
-        assert memory_limits("podu/*") == [str(96 * 1024**2)]
-        assert memory_limits("podu") == [str(160 * 1024**2)]
+        assert memory_limits(root, "podu/*") == [str(96 * 1024**2)]
+        assert memory_limits(root, "podu") == [str(160 * 1024**2)]
         assert node.status()["resources"]["limits"]["memory"] == "160Mi"
         api.end("default/p", 0)
         await node.until(lambda: not api.all(PODS) and not node.kubelet.pods())

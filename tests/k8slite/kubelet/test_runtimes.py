@@ -27,6 +27,7 @@ from k8slite.kubelet.runtime.shim.launcher import open_launcher
 from k8slite.kubelet.volumes.volume_files import mounts_below
 from raftkv.base.linux.host import OsHost
 from tests.k8slite.kubelet.runtime_bench import KINDS, OCI, REAL, Bench, open_bench, opener
+from tests.waiting import until
 
 pytestmark = pytest.mark.machine
 
@@ -181,9 +182,12 @@ async def test_a_cancelled_exec_leaves_nothing(kind: str, tmp_path: Path) -> Non
     async with open_bench(kind, tmp_path) as bench:
         sandbox = await bench.sandbox()
         container = await bench.run(sandbox, "sleep", "1000")
-        with trio.move_on_after(0.3) as scope:
-            await bench.runtime.exec_sync(container, ("sleep", "98765"))
-        assert scope.cancelled_caught
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(bench.runtime.exec_sync, container, ("sleep", "98765"))
+            await until(lambda: _commands("98765"))
+            # containerd may keep a command that is cancelled before its start has been confirmed.
+            await bench.runtime.exec_sync(container, ("true",))
+            nursery.cancel_scope.cancel()
         await _gone("98765")
 
 
@@ -314,6 +318,7 @@ async def test_a_container_is_alone(kind: str, tmp_path: Path) -> None:
         await bench.runtime.remove_container(container)
 
 
+@pytest.mark.mostly_long(2)
 @pytest.mark.parametrize("kind", KINDS)
 async def test_many_pods_at_once(kind: str, tmp_path: Path) -> None:
     async with open_bench(kind, tmp_path) as bench:
