@@ -56,6 +56,7 @@ def impurities(source: str) -> Iterator[str]:
                 yield f"line {node.lineno}: {module}"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_files_import_only_from_floors_below() -> None:
     command = "from importlinter.cli import lint_imports_command as main; main()"

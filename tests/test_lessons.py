@@ -130,6 +130,7 @@ def test_first_experiment_has_the_same_verdicts_in_containers(terminal):
     assert float(before[2]) > float(after[2])
 
 
+@pytest.mark.lengthy
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.machine
@@ -141,6 +142,7 @@ def test_first_application(terminal):
     follow("first-application.md", terminal)
 
 
+@pytest.mark.lengthy
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.machine
@@ -182,6 +184,7 @@ def test_first_quorum_benchmark(terminal):
     assert printed.count("Going from") == 2
 
 
+@pytest.mark.lengthy
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.machine
@@ -195,6 +198,7 @@ def test_first_search(terminal):
     follow("first-search.md", terminal)
 
 
+@pytest.mark.lengthy
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.machine

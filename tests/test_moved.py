@@ -101,6 +101,7 @@ def test_the_former_benchmarks_work_with_two_copies_of_bench_on_the_path(tmp_pat
     assert (ran.returncode, ran.stdout[:6]) == (0, "usage:"), ran.stderr
 
 
+@pytest.mark.long
 def test_a_benchmark_and_its_children_import_nothing_from_the_working_directory(tmp_path):
     for name in ("bench", "raftkv", "trio", "json"):
         (tmp_path / f"{name}.py").write_text(f"raise SystemExit('the user has a {name}.py')")

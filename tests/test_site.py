@@ -55,6 +55,7 @@ def test_links_that_leave_the_manual_lead_to_pages_of_the_site(tmp_path: Path) -
     assert "[no link](missing.md) &lt;b&gt;" in shown
 
 
+@pytest.mark.mostly_long(1)
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("link", "message"),

@@ -28,6 +28,7 @@ def test_the_newest_release_in_the_changelog_is_this_one():
     assert re.search(r"^## (\d\S+)", (ROOT / "CHANGELOG.md").read_text(), re.M)[1] == VERSION
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_journal_and_the_reports_of_a_run_carry_the_version(tmp_path):
     spec = {"cluster": {"controlPlanes": 1, "nodes": 0}, "steps": [{"wait": "1s"}]}

@@ -60,6 +60,7 @@ def test_kr8s(running: Cluster, namespace: str) -> None:
     assert not one.exists()
 
 
+@pytest.mark.long
 def test_lightkube(running: Cluster, namespace: str) -> None:
     lightkube = pytest.importorskip("lightkube")
     from lightkube.models.apps_v1 import DeploymentSpec

@@ -13,6 +13,7 @@ from tests.waiting import eventually
 
 kubernetes = pytest.importorskip("kubernetes")
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.machine,
     pytest.mark.slow,
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),

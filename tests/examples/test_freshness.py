@@ -26,6 +26,7 @@ async def read_own_copy(app, client, op):
     return app.data.apply(op, client) if op["f"] == "write" else None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("within", "result"), [("500ms", "fail"), ("2.1s", "pass")])
 async def test_its_option_reaches_the_checker_in_a_run_and_in_an_export(
     autojump_clock, classes, within, result, tmp_path, capsys

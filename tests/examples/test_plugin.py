@@ -40,6 +40,7 @@ def results(verdict):
     return {check["name"]: check["result"] for check in verdict["checks"]}
 
 
+@pytest.mark.long
 def test_as_classes_whose_checker_is_needed_to_judge_again():
     own = runpy.run_path(str(EXAMPLE / "counter_plugin.py"))
     classes = {"faults": [own["Drain"]], "workloads": [own["Counter"]]}

@@ -12,7 +12,7 @@ from k8slite.api.meta import name
 from k8slite.testing import SimCluster, run_cluster
 from tests.hostile.assault import cases, simulate
 
-pytestmark = pytest.mark.long
+pytestmark = [pytest.mark.long, pytest.mark.simulated]
 
 
 def test_a_name_cannot_add_a_request_of_the_garbage_collector() -> None:

@@ -23,12 +23,14 @@ print(*(name for name in sys.modules if name.startswith("google.protobuf")))
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_cluster_starts_without_the_libraries_for_cel():
     ran = subprocess.run([sys.executable, "-c", LOADED_LATE], capture_output=True, check=True)
     assert ran.stdout.split() == []
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_cluster_starts_with_nothing_but_the_hooks_for_faults():
     ran = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, check=True)

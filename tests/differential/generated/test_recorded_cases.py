@@ -17,6 +17,7 @@ from tests.differential.generated.transcript import RECORDED, describe, load, re
 from tests.differential.server import Server
 
 
+@pytest.mark.long
 @pytest.mark.slow
 async def test_generated_cases_get_the_answers_of_kube_apiserver() -> None:
     cases = load(RECORDED)

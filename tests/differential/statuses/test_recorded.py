@@ -6,6 +6,8 @@ from tests.differential.statuses.clusters import record_k8slite
 from tests.differential.statuses.comparison import differences
 from tests.differential.statuses.recorder import stories
 
+pytestmark = pytest.mark.simulated
+
 
 @pytest.mark.long
 @pytest.mark.sampled(1)

@@ -180,6 +180,7 @@ def test_patterns_match_in_linear_time() -> None:
     assert not matches("^(a+)+$", "a" * 5000 + "!")
 
 
+@pytest.mark.mostly_long(2)
 @pytest.mark.parametrize(
     "source",
     [

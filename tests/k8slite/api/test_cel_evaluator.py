@@ -55,6 +55,7 @@ def value(source: str) -> Any:
     return compile_expression(source, ("x",)).evaluate(VARIABLES)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(4))
 def test_no_expression_has_an_unforeseen_error(seed: int) -> None:
     rng = random.Random(seed)
@@ -100,6 +101,7 @@ def test_the_estimate_knows_that_a_number_has_no_size(rule: str) -> None:
     assert list(validate_rules(_sized(rule, 300), "schema")) == []
 
 
+@pytest.mark.long
 @pytest.mark.sampled(2)
 @pytest.mark.parametrize(
     ("body", "most"),

@@ -5,15 +5,15 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-import yaml
 
 from k8slite.api import tables
 from k8slite.api.kinds import KIND
 from k8slite.api.meta import Obj
 from tests.k8slite.api import replay
+from tests.tables import load_table
 
 NOW = 1_767_225_600.0  # 2026-01-01T00:00:00Z
-TABLE = yaml.safe_load((Path(__file__).parent / "data" / "cells.yaml").read_text())
+TABLE = load_table((Path(__file__).parent / "data" / "cells.yaml").read_text())
 CASES = [
     pytest.param(path, o, cells, id=f"{path.rpartition('/')[2]}-{i}")
     for path, rows in TABLE.items()

@@ -6,13 +6,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from k8slite.api.custom.shape import apply_schema_defaults, prune
 from k8slite.api.custom_kinds import custom_kinds, validate_custom
 from k8slite.api.meta import Obj, copy
+from tests.tables import load_table
 
-GROUPS = yaml.safe_load((Path(__file__).parent / "data" / "custom_objects.yaml").read_text())
+GROUPS = load_table((Path(__file__).parent / "data" / "custom_objects.yaml").read_text())
 
 
 def _rows() -> Any:

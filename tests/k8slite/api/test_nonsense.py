@@ -46,6 +46,7 @@ def _object(kind: Kind, random: Random) -> Any:
     return decoded
 
 
+@pytest.mark.mostly_long(4)
 @pytest.mark.sampled(20)
 @pytest.mark.parametrize("kind", STORED, ids=lambda kind: kind.resource)
 def test_any_object_has_a_verdict(kind: Kind) -> None:
@@ -79,6 +80,7 @@ def test_any_object_has_owners(kind: Kind) -> None:
         server_side_apply(kind, old, new, "c", NOW, force=True)
 
 
+@pytest.mark.mostly_long(10)
 @pytest.mark.parametrize("kind", STORED, ids=lambda kind: kind.resource)
 def test_any_object_goes_through_protobuf(kind: Kind) -> None:
     random, type_ = Random(kind.resource), type_of(kind)

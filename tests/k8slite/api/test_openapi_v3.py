@@ -40,6 +40,7 @@ def test_atomic_structs_are_marked() -> None:
     assert claim["x-kubernetes-map-type"] == "granular"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", ["api/v1", "apis/apps/v1", "apis/rbac.authorization.k8s.io/v1"])
 def test_operations_are_those_from_which_the_python_client_was_generated(path: str) -> None:
     generated = set()

@@ -30,6 +30,7 @@ WITHOUT_NULLS = st.dictionaries(
 )
 
 
+@pytest.mark.long
 @given(WITHOUT_NULLS, WITHOUT_NULLS)
 def test_a_created_merge_patch_leads_from_one_to_the_other(old: Obj, new: Obj) -> None:
     before = copy(old)

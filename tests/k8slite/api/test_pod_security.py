@@ -6,12 +6,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from k8slite.api.patch import merge_patch
 from k8slite.api.pod_security import Policy, policy_of, violations
+from tests.tables import load_table
 
-ROWS = yaml.safe_load((Path(__file__).parent / "data" / "pod_security.yaml").read_text())
+ROWS = load_table((Path(__file__).parent / "data" / "pod_security.yaml").read_text())
 LABEL = "pod-security.kubernetes.io/"
 
 

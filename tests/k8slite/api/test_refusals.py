@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from k8slite.api import defaults, strategies, validation
 from k8slite.api.encoding import codec
@@ -15,9 +14,10 @@ from k8slite.api.meta import Obj, copy
 from k8slite.api.patch import merge_patch
 from k8slite.api.validation.statuses import validate_status_update
 from tests.k8slite.api import replay
+from tests.tables import load_table
 
 TABLES = sorted((Path(__file__).parent / "data").glob("refusals*.yaml"))
-TABLE = [kind for path in TABLES for kind in yaml.safe_load(path.read_text())]
+TABLE = [kind for path in TABLES for kind in load_table(path.read_text())]
 
 
 def _cases() -> Iterator[Any]:

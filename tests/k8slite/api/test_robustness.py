@@ -85,6 +85,7 @@ def struct_of(type_: Type, rng: random.Random, depth: int) -> Obj:
     }
 
 
+@pytest.mark.mostly_long(10)
 @pytest.mark.parametrize("kind", PERSISTED, ids=lambda k: f"{k.resource}.{k.version}")
 def test_empty_and_random_objects_of_every_kind(kind: Kind) -> None:
     type_ = type_of(kind)
@@ -107,6 +108,7 @@ JSON = st.recursive(
 NAMED = st.dictionaries(st.sampled_from(["metadata", "spec", "kind", "apiVersion", "x"]), JSON)
 
 
+@pytest.mark.long
 @given(JSON | NAMED)
 def test_any_json_is_answered(body: Any) -> None:
     run(PODS, body)

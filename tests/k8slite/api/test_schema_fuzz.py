@@ -100,6 +100,7 @@ def definition(schema: Any) -> dict[str, Any]:
     }
 
 
+@pytest.mark.long
 @settings(max_examples=400, deadline=None)
 @given(SCHEMAS, JSON, JSON)
 def test_any_schema(schema: Any, one: Any, other: Any) -> None:

@@ -6,13 +6,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from k8slite.api.kinds import KIND
 from k8slite.api.patch import merge_patch
 from k8slite.api.warnings import warnings_of
+from tests.tables import load_table
 
-KINDS = yaml.safe_load((Path(__file__).parent / "data" / "warnings.yaml").read_text())
+KINDS = load_table((Path(__file__).parent / "data" / "warnings.yaml").read_text())
 ROWS = [(each["resource"], each["object"], row) for each in KINDS for row in each["rows"]]
 
 

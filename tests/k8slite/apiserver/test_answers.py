@@ -14,9 +14,9 @@ from typing import Any
 
 import pytest
 import trio
-import yaml
 
 from tests.k8slite.apiserver.support import Session
+from tests.tables import load_table
 
 TYPES = {
     "json": "application/json-patch+json",
@@ -30,7 +30,7 @@ TYPES = {
 
 def _stories() -> Iterator[Any]:
     for path in sorted((Path(__file__).parent / "data").glob("answers*.yaml")):
-        for name, rows in yaml.safe_load(path.read_text()).items():
+        for name, rows in load_table(path.read_text()).items():
             yield pytest.param(rows, id=name.replace(" ", "-"))
 
 

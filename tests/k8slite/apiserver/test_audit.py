@@ -25,7 +25,7 @@ from tests.k8slite.apiserver.support import (
     open_test_apiserver,
 )
 
-pytestmark = both_protocols(pytest.mark.long, pytest.mark.campaign)
+pytestmark = both_protocols(pytest.mark.long)
 
 POLICY = """
 apiVersion: audit.k8s.io/v1

@@ -53,6 +53,7 @@ def test_distinct_names_never_conflict():
     simulate(scenario)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("names", [{"shortNames": ["pet"]}, {"kind": "Pet"}])
 def test_a_contested_name_has_one_holder_and_passes_on(names):
     async def scenario(apis):

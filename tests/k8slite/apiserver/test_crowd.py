@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import pytest
 import trio
 
 from tests.k8slite.apiserver.support import open_session, open_test_apiserver
 
 
+@pytest.mark.long
 async def test_a_thousand_idle_connections_keep_nobody_out() -> None:
     async with open_test_apiserver(connections_max=50) as server:
         idle = []

@@ -4,32 +4,34 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
 import trio.testing
-import yaml
 
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj, copy
 from k8slite.api.patch.merge_patch import merge_patch
 from tests.k8slite.apiserver.support import Session
 from tests.k8slite.apiserver.test_certificates import request
+from tests.tables import load_table
 
 pytestmark = pytest.mark.slow
 
 HERE = Path(__file__).parent
-TABLE: dict[str, Obj] = yaml.safe_load((HERE / "data" / "every_kind.yaml").read_text())
+TABLE: dict[str, Obj] = load_table((HERE / "data" / "every_kind.yaml").read_text())
 MERGE = "application/merge-patch+json"
 APPLY = "application/apply-patch+yaml"
 BLOCK = "example.com/block"
 
 
+@cache
 def _objects() -> dict[str, Obj]:
     found = {}
     for path in sorted((HERE.parent / "api" / "data").glob("refusals*.yaml")):
-        for row in yaml.safe_load(path.read_text()):
+        for row in load_table(path.read_text()):
             parts = row["path"].strip("/").split("/")
             group = parts[1] if parts[0] == "apis" else ""
             found.setdefault(f"{parts[-1]}.{group}" if group else parts[-1], row["object"])
@@ -62,7 +64,7 @@ def samples() -> Iterator[Sample]:
     for resource, kind in {kind.resource: kind for kind in KIND.values()}.items():
         if {"create", "get", "update", "delete"} <= {*kind.verbs}:
             row = TABLE.get(resource, {})
-            body = row.get("object") or objects[resource]
+            body = row.get("object") or copy(objects[resource])
             if kind.plural == "certificatesigningrequests":
                 body = request("a")
             yield Sample(kind, body, row.get("spec"), row.get("status"))

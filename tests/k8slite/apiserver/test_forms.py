@@ -15,7 +15,7 @@ from k8slite.apiserver.objects import storage_kind
 from k8slite.apiserver.request.negotiation import NegotiatedFormat
 from tests.k8slite.apiserver.support import Session, both_protocols, config_map
 
-pytestmark = both_protocols(pytest.mark.long, pytest.mark.campaign)
+pytestmark = both_protocols(pytest.mark.long)
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 PROTOBUF = "application/vnd.kubernetes.protobuf"

@@ -153,6 +153,7 @@ PLACES = (
 )  # fmt: skip
 
 
+@pytest.mark.long
 async def test_any_header_is_answered(session: Session) -> None:
     rng = random.Random(1)
 
@@ -171,6 +172,7 @@ async def test_a_path_cannot_write_headers_of_the_response(session: Session) -> 
     assert (await session.call("GET", "/openapi/v3/api/%0d%0aA:b/v1?hash=other"))[0] == 404
 
 
+@pytest.mark.long
 async def test_long_texts_are_not_remembered(session: Session) -> None:
     async def ask(text: str) -> None:
         for token in ("", None):
@@ -226,6 +228,7 @@ def damaged(draw: st.DrawFn) -> str:
     return good[:start] + draw(TEXT) + good[end:]
 
 
+@pytest.mark.long
 @given(damaged() | TEXT)
 def test_texts(text: str) -> None:
     for read, refusals in (

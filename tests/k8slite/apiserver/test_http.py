@@ -243,6 +243,7 @@ PIECES = st.tuples(
 ).map(b"".join)
 
 
+@pytest.mark.long
 @settings(max_examples=500)
 @given(st.lists(PIECES, max_size=4))
 def test_remembered_headers_change_nothing(pieces: list[bytes]) -> None:

@@ -16,7 +16,7 @@ from k8slite.apiserver.http.parser import RequestParser
 from k8slite.apiserver.user import User
 from tests.k8slite.apiserver.support import both_protocols
 
-pytestmark = both_protocols(pytest.mark.long, pytest.mark.campaign)
+pytestmark = both_protocols(pytest.mark.long)
 
 ALICE = User("alice")
 AGENT = User(

@@ -47,6 +47,7 @@ PAGES = [
 ]
 
 
+@pytest.mark.mostly_long(2)
 @pytest.mark.parametrize(("page", "expected"), PAGES)
 @given(cuts=st.lists(st.integers(0, 60), max_size=6))
 def test_pages_in_any_pieces(page: bytes, expected: bytes, cuts: list[int]) -> None:

@@ -111,6 +111,7 @@ async def ask(session: Session, random: Random, asked: Any) -> int:
     return status
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(ROUNDS))
 async def test_nothing_breaks(seed: int, caplog: pytest.LogCaptureFixture) -> None:
     random, asked = Random(seed), list(OPERATIONS)

@@ -22,7 +22,7 @@ from tests.k8slite.apiserver.support import (
     pod,
 )
 
-pytestmark = both_protocols(pytest.mark.long, pytest.mark.campaign)
+pytestmark = both_protocols(pytest.mark.long)
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 PODS = "/api/v1/namespaces/default/pods"

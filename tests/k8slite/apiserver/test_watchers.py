@@ -106,6 +106,7 @@ class Client:
                 self.marks.append((revision, self.seen[-1] if self.seen else 0))
 
 
+@pytest.mark.mostly_long(1)
 @pytest.mark.sampled(4)
 @pytest.mark.parametrize("seed", range(20))
 async def test_each_sees_what_it_selects_from_its_joining_on(

@@ -17,6 +17,7 @@ def run(*words: str) -> int:
     return api.run(parser.parse_args(words))
 
 
+@pytest.mark.long
 def test_watchers_get_the_pods_of_writers(capsys: pytest.CaptureFixture[str]) -> None:
     few = ("--members", "1", "--watchers", "3", "--writers", "2", "--seconds", "0.1")
     assert run("--only", "watch", *few, "-o", "json") == 0
@@ -25,6 +26,7 @@ def test_watchers_get_the_pods_of_writers(capsys: pytest.CaptureFixture[str]) ->
     assert row["requests"] >= 6
 
 
+@pytest.mark.long
 def test_at_a_fixed_rate_each_write_reaches_each_watcher(capsys):
     few = ("--members", "1", "--watchers", "3", "--write-rate", "50", "--seconds", "200ms")
     assert run("--only", "events", *few, "-o", "json") == 0

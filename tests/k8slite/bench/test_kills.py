@@ -8,6 +8,7 @@ from k8slite.bench.kills import measure
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.long
 def test_kills_of_the_leader_cost_no_write():
     found = measure(2, 20, simulate=True)
     assert found["kills"] == 2
@@ -15,6 +16,7 @@ def test_kills_of_the_leader_cost_no_write():
     assert (found["errors"], found["lost"], found["doubled"]) == (0, 0, 0)
 
 
+@pytest.mark.long
 def test_a_write_that_is_applied_twice_is_counted(monkeypatch):
     commit = RaftkvStore.commit
 

@@ -40,6 +40,7 @@ def test_the_command_offers_every_workload():
     assert set(chaos_check.WORKLOADS) == set(application_loads())
 
 
+@pytest.mark.mostly_long(2)
 @pytest.mark.parametrize(
     "saved",
     [

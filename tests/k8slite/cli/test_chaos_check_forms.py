@@ -69,6 +69,7 @@ def in_turn(*operations):
     ]
 
 
+@pytest.mark.mostly_long(3)
 @pytest.mark.parametrize("packed", [bytes, gzip.compress])
 @pytest.mark.parametrize(
     "text",

@@ -37,6 +37,7 @@ def commands(parser: argparse.ArgumentParser, *path: str) -> Iterator[tuple[str,
                     yield from commands(each, *path, name)
 
 
+@pytest.mark.mostly_long(10)
 @pytest.mark.parametrize("path", list(commands(program.parser())), ids=" ".join)
 def test_every_command_explains_itself(
     path: tuple[str, ...], capsys: pytest.CaptureFixture[str]

@@ -64,6 +64,7 @@ def offers(line: str) -> list[str]:
     return answer.getvalue().split("\v") if answer.getvalue() else []
 
 
+@pytest.mark.mostly_long(8)
 @pytest.mark.parametrize(
     ("line", "wanted"),
     [
@@ -121,6 +122,7 @@ def test_all_offered_targets_are_targets():
     assert all(map(parse_target, targets))
 
 
+@pytest.mark.long
 @pytest.mark.machine
 @pytest.mark.slow
 def test_pods_labels_and_leases_come_from_a_cluster_that_answers(monkeypatch):

@@ -65,6 +65,7 @@ OPERATOR = "chaos operator --run true --workload a.yaml --report out"
 RUN = "chaos run scenario.json --simulate --report out"
 
 
+@pytest.mark.mostly_long(4)
 @pytest.mark.parametrize("is_link", [False, True])
 @pytest.mark.parametrize(
     ("command", "name"),

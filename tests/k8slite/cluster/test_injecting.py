@@ -13,7 +13,7 @@ from k8slite.testing import ProcessCluster
 from tests.k8slite.cluster.real import cluster
 from tests.waiting import eventually
 
-pytestmark = [pytest.mark.machine, pytest.mark.slow]
+pytestmark = [pytest.mark.long, pytest.mark.machine, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")

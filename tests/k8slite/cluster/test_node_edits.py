@@ -166,6 +166,7 @@ async def apply(model, nodes, rng):
             is_stopped = True
 
 
+@pytest.mark.mostly_long(3)
 @pytest.mark.sampled(15)
 @pytest.mark.parametrize("seed", range(60))
 def test_seeded_edits_with_stops_between_and_within_them(seed):

@@ -42,6 +42,7 @@ def test_status_tells_who_leads_and_what_it_takes(whole: Cluster) -> None:
     assert [node["metadata"]["name"] for node in nodes] == ["node-1", "node-2"]
 
 
+@pytest.mark.long
 def test_a_second_up_is_refused_and_harms_nothing(whole: Cluster) -> None:
     for flags in ([], ["--nodes", "5"], ["--dir", "/tmp/elsewhere"]):
         code, words = whole.run("up", "--detach", *flags)
@@ -59,6 +60,7 @@ def test_every_component_has_its_log(whole: Cluster) -> None:
     assert json.loads(line)["component"] == "controller-manager-1"
 
 
+@pytest.mark.long
 def test_a_log_can_be_followed(whole: Cluster) -> None:
     with whole.popen("logs", "-f", "apiserver-1", "--tail", "0") as following:
         try:
@@ -115,6 +117,7 @@ def test_what_dies_by_itself_is_started_again_and_told(whole: Cluster) -> None:
     assert "its last run was killed by SIGKILL" in whole.must("status")
 
 
+@pytest.mark.long
 def test_all_comes_back_when_the_zygote_dies(whole: Cluster) -> None:
     whole.write("before-the-zygote")
     zygote = whole.status()["own"]["zygote"]["pid"]
@@ -130,6 +133,7 @@ def test_a_kubeconfig_works_wherever_it_is(whole: Cluster) -> None:
     assert whole.get("/version")["minor"]
 
 
+@pytest.mark.long
 def test_stop_and_start_keep_the_data(whole: Cluster) -> None:
     whole.write("before-the-stop")
     assert "its data is kept" in whole.must("stop")
@@ -138,6 +142,7 @@ def test_stop_and_start_keep_the_data(whole: Cluster) -> None:
     assert whole.has("before-the-stop")
 
 
+@pytest.mark.long
 def test_a_crash_of_everything_keeps_the_data(whole: Cluster) -> None:
     whole.write("before-the-crash")
     whole.kill_all()

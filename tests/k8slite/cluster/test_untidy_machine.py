@@ -88,6 +88,7 @@ def test_a_firewall_is_named_and_its_fix_works_beside_a_vpn_in_an_odd_shell(tmp_
     assert '"subnet": "172.29.' in output
 
 
+@pytest.mark.long
 @pytest.mark.root
 @pytest.mark.tool("ip")
 def test_unsuitable_file_systems_are_named(tmp_path):

@@ -57,6 +57,7 @@ def stored(spec: ClusterSpec) -> Layout:
     return layout
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_one_line_adds_a_flag_its_help_a_field_of_descriptions_and_a_stored_field(tmp_path):
     source, last = Path(up_options.__file__).read_text(), "    controllers: str = "

@@ -79,6 +79,7 @@ FIELDS = st.tuples(
 ZONES = st.sampled_from([UTC, BERLIN, ZoneInfo("America/New_York"), ZoneInfo("Asia/Kolkata")])
 
 
+@pytest.mark.long
 @given(FIELDS, st.integers(1_760_000_000, 1_800_000_000), ZONES)
 def test_next_after_equals_its_twin(fields: tuple[str, ...], now: int, zone: tzinfo) -> None:
     """The reference model checks every minute of three days."""
@@ -219,6 +220,7 @@ def test_a_time_that_was_served_is_not_served_again() -> None:
     assert kinds(again.actions) == ["status"]
 
 
+@pytest.mark.long
 async def test_jobs_come_and_old_ones_go(autojump_clock: trio.testing.MockClock) -> None:
     controllers = ("cronjob-controller", "job-controller", "ttl-after-finished-controller")
     async with open_cluster(*controllers) as cluster:

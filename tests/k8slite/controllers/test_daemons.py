@@ -180,6 +180,7 @@ def test_a_surge_leaves_nodes_that_take_no_more(pods: str, gone: str) -> None:
     assert "".join(d.name for d in found.deletions if isinstance(d, Delete)) == gone
 
 
+@pytest.mark.mostly_long(1)
 @pytest.mark.parametrize("seed", range(4))
 async def test_it_converges_over_faults(seed: int, autojump_clock: trio.testing.MockClock) -> None:
     rng = random.Random(seed)

@@ -272,6 +272,7 @@ async def test_matching_orphans_are_adopted_and_others_released(
         assert len(cluster.pods()) == 3
 
 
+@pytest.mark.mostly_long(1)
 @pytest.mark.sampled(2)
 @pytest.mark.parametrize("seed", range(6))
 async def test_lost_events_and_failing_writes_cost_time_only(

@@ -52,6 +52,7 @@ def image(version: int) -> Callable[[Obj], None]:
     return change
 
 
+@pytest.mark.long
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("seed", range(4))
 async def test_rollouts_go_on_whoever_is_killed_or_cut_off(

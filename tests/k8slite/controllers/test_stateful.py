@@ -158,6 +158,7 @@ async def test_each_number_has_claims_that_outlive_its_pod(
         assert [*cluster.api.objects[PERSISTENT_VOLUME_CLAIMS]] == claims
 
 
+@pytest.mark.mostly_long(1)
 @pytest.mark.parametrize("seed", range(4))
 async def test_it_converges_over_faults(seed: int, autojump_clock: trio.testing.MockClock) -> None:
     rng = random.Random(seed)

@@ -57,7 +57,7 @@ from tests.k8slite.controllers.test_roles_slices_tokens_claims import SUBSET, en
 from tests.k8slite.controllers.test_stateful import stateful_set, with_claims
 from tests.k8slite.controllers.test_volumes import scenario as volumes_scenario
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.simulated]
 
 
 def _counts(obj: Obj) -> dict[str, Any]:
@@ -315,6 +315,7 @@ def test_every_controller_goes_through_storms() -> None:
     assert {own for own in CONTROLLERS if not own.startswith(ELSEWHERE)} == tried
 
 
+@pytest.mark.mostly_long(15)
 @pytest.mark.sampled(58)
 @pytest.mark.parametrize("storm", [s for s in STORMS if s != "calm"])
 @pytest.mark.parametrize("scenario", BY_NAME)

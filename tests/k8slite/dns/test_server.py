@@ -177,6 +177,7 @@ def oversized(query: dns.message.Message) -> list[bytes]:
     return say(*MANY)(query)
 
 
+@pytest.mark.mostly_long(3)
 @pytest.mark.parametrize(("payload", "most"), [(0, 512), (100, 512), (800, 800), (4096, 1232)])
 @pytest.mark.parametrize(
     ("name", "reply"),

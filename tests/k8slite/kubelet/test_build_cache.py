@@ -78,6 +78,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("change", CHANGES)
 @pytest.mark.parametrize("form", ["root", "included"])
 def test_a_build_is_cached_until_an_input_changes(builds, data, form, change):

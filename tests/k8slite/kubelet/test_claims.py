@@ -194,6 +194,7 @@ def start(directory: Path) -> Iterator[Start]:
         yield begin
 
 
+@pytest.mark.long
 @pytest.mark.root
 @pytest.mark.tool("runc")
 async def test_two_pods_share_a_claim(directory: Path, start: Start) -> None:

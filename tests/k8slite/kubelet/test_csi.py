@@ -121,6 +121,7 @@ def start(directory: Path) -> Iterator[Start]:
         yield begin
 
 
+@pytest.mark.long
 @pytest.mark.root
 @pytest.mark.tool("runc")
 @pytest.mark.tool("losetup")
@@ -156,6 +157,7 @@ async def test_a_volume_that_is_a_device(directory: Path, start: Start) -> None:
     assert os.listdir(directory / "plugins/kubernetes.io/csi/volumeDevices/publish") == []
 
 
+@pytest.mark.long
 @pytest.mark.root
 @pytest.mark.tool("runc")
 async def test_two_pods_share_a_volume(directory: Path, start: Start) -> None:

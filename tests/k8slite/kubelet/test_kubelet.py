@@ -442,6 +442,7 @@ async def test_what_a_pod_cannot_have_is_told(autojump_clock: MockClock) -> None
         assert "hostPort 8080" in texts[1]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [1, 2])
 def test_one_seed_gives_one_trace(seed: int) -> None:
     """The kubelet under netsim: crashing pods, probes and deletions give the same trace twice."""

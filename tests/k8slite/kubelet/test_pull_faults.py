@@ -226,6 +226,7 @@ async def test_a_refused_connection_is_tried_again(store):
     assert len(pauses) == 1
 
 
+@pytest.mark.long
 @pytest.mark.tool("busybox")
 async def test_busybox_is_pulled_if_possible_and_built_in_otherwise(store, tmp_path):
     async with trio.open_nursery() as nursery:

@@ -135,6 +135,7 @@ ROUTES = (
 )  # fmt: skip
 
 
+@pytest.mark.mostly_long(3)
 @pytest.mark.parametrize("route", ROUTES)
 @pytest.mark.parametrize("tool", ["docker", "helper", "XDG_RUNTIME_DIR", "XDG_CONFIG_HOME"])
 def test_following_the_errors_leads_to_a_pull(tmp_path, route, tool):

@@ -94,6 +94,7 @@ def warnings(node, reason: str) -> str:
     return "\n".join(message for found, message in node.api.events() if found == reason)
 
 
+@pytest.mark.mostly_long(2)
 @pytest.mark.sampled(6)
 @pytest.mark.parametrize("step", STEPS)
 async def test_an_error_is_shown_and_the_pod_recovers(

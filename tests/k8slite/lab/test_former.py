@@ -132,6 +132,7 @@ async def test_a_service_is_asked_and_a_command_is_run():
     assert [op.error for op in ops] == ["status 503", "exit code 3: b"]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_registers_are_used_and_a_cluster_is_watched():
     async def scenario(cluster):

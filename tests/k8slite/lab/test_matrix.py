@@ -19,6 +19,8 @@ from k8slite.lab.matrix.cases import TARGETS, TIMINGS, Case, cases
 from k8slite.lab.matrix.run import run_case, run_row
 from netsim.world import run as simulate
 
+pytestmark = pytest.mark.simulated
+
 ROWS = [(timings, target) for timings in TIMINGS for target in TARGETS]
 
 
@@ -36,6 +38,7 @@ def test_the_sample_has_every_fault_and_every_row():
     assert {case[:2] for case in sample} == set(ROWS)
 
 
+@pytest.mark.lengthy
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("timings", "target", "part"),

@@ -129,6 +129,7 @@ spec:
 """
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_comparison_shows_no_password_in_any_file_name_or_line(tmp_path, capsys):
     (file := tmp_path / "s.yaml").write_text(SCENARIO)
@@ -140,6 +141,7 @@ def test_a_comparison_shows_no_password_in_any_file_name_or_line(tmp_path, capsy
     assert ("[hidden 1]" in texts[0], "1 of 2 configurations passed" in texts[0]) == (True, True)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_password_that_is_a_word_of_expect_leaves_the_entry_readable():
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s"}}

@@ -420,6 +420,7 @@ async def test_who_a_pod_sees_by_policy(lab: Lab, writers: list[Any]) -> None:
     assert lab.ask("/proc/self/ns/net", first.address, 30080).startswith("error")
 
 
+@pytest.mark.long
 async def test_no_connection_is_lost_while_pods_are_replaced(lab: Lab, writers: list[Any]) -> None:
     """As in a rolling update with readiness and preStop, while clients keep connecting.
 

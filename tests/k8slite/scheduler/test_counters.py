@@ -117,6 +117,7 @@ def liking(info: PodInfo, snapshot: Snapshot, where: str) -> int:
     return plugin.score(state, info, found) if isinstance(state, list) else 0
 
 
+@pytest.mark.long
 @settings(max_examples=150)
 @given(some_pods(), st.integers(0, 10_000))
 def test_what_is_remembered_never_shows(pods: list[Obj], seed: int) -> None:

@@ -370,10 +370,11 @@ def test_the_decision_agrees_with_the_dumb_twin(
     nodes, pods = drawn
     snapshot = cluster(nodes)
     rng = random.Random(seed)
+    profile = default_profile(Handle(snapshot))
     bound: list[Obj] = []
     for one in pods:
         info = pod_info(one)
-        decision = choose_for(info, snapshot, rng, rng.randrange(9))
+        decision = decide(info, snapshot, rng.randrange(9), rng, profile)
         fitting = [name(n) for n in nodes if dumb_fits(one, n, bound)]
         if decision.node:
             assert decision.node in fitting

@@ -38,6 +38,7 @@ def test_a_ranking_equals_its_twin(changes: list[tuple[int, int | None]]) -> Non
         assert [twin[i] for i in told] == sorted(twin.values(), reverse=True)
 
 
+@pytest.mark.long
 def test_the_best_of_a_large_cluster_is_found() -> None:
     """Until the scores of all nodes are known, as many are compared as in kube-scheduler."""
     snapshot, twin, rng = Snapshot(), Twin(), random.Random(5)

@@ -26,6 +26,7 @@ SERVE = 'cd "${K8SLITE_ROOT:-/}"; echo hi > index.html; echo serving; exec httpd
 DATA = bytes(range(256)) * 8000
 
 
+@pytest.mark.mostly_long(1)
 @BOTH
 @both_protocols(pytest.mark.long, pytest.mark.campaign)
 async def test_exec(kind: str, tmp_path: Path) -> None:
@@ -61,6 +62,7 @@ def until_size(size: str) -> str:
     return f'until [ "$(stty size)" = "{size}" ]; do sleep 0.1; done'
 
 
+@pytest.mark.long
 @pytest.mark.sampled(1)
 @BOTH
 @both_protocols(pytest.mark.long, pytest.mark.campaign)
@@ -95,6 +97,7 @@ async def test_attach_and_run(kind: str, tmp_path: Path) -> None:
             assert (await lab.kubectl("exec", f"o{number}", "--", "true")).code == 0
 
 
+@pytest.mark.long
 @pytest.mark.sampled(1)
 @BOTH
 async def test_copy(kind: str, tmp_path: Path) -> None:
@@ -113,6 +116,7 @@ async def test_copy(kind: str, tmp_path: Path) -> None:
         assert (target / "data").read_bytes() == DATA
 
 
+@pytest.mark.long
 @pytest.mark.sampled(1)
 @BOTH
 async def test_debug(kind: str, tmp_path: Path) -> None:
@@ -179,6 +183,7 @@ async def serving(lab: Lab, text: str) -> None:
             await trio.sleep(0.05)
 
 
+@pytest.mark.long
 @BOTH
 @both_protocols(pytest.mark.long, pytest.mark.campaign)
 async def test_port_forward(kind: str, tmp_path: Path) -> None:
@@ -195,6 +200,7 @@ async def test_port_forward(kind: str, tmp_path: Path) -> None:
                             nursery.start_soon(fetch, port)
 
 
+@pytest.mark.long
 @both_protocols(pytest.mark.long)
 async def test_proxy_and_logs(tmp_path: Path) -> None:
     async with open_lab("process", tmp_path) as lab:
@@ -216,6 +222,7 @@ async def test_proxy_and_logs(tmp_path: Path) -> None:
                 assert bytes(await following.stdout.receive_some()) == b"serving\n"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("protocol", ["http2"], indirect=True)
 async def test_kubectl_uses_http2_and_still_upgrades(tmp_path: Path) -> None:
     async with open_lab("process", tmp_path) as lab:

@@ -22,6 +22,8 @@ from netsim.hosts import SimHost
 from tests.k8slite.testing.acts import LED, ROLES, Acts, acts
 from tests.k8slite.testing.scenarios import running_pods, web
 
+pytestmark = pytest.mark.simulated
+
 __all__ = ["acts"]
 
 SLOWNESS = 40

@@ -34,6 +34,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     assert known() == []
 
 
+@pytest.mark.long
 def test_api_servers_alone() -> None:
     with open_processes(control_planes=1, api_only=True) as cluster:
         assert list(cluster.status()["components"]) == ["raftkv-1", "apiserver-1"]

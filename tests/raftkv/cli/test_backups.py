@@ -172,6 +172,7 @@ def test_an_empty_directory_is_filled_in_place_also_behind_a_link(tmp_path, back
         assert raftkv("get", "a", endpoints=member.client).stdout == "3\n"
 
 
+@pytest.mark.long
 @pytest.mark.root
 def test_a_mount_point_is_filled(small_disk, backup):
     assert restore(backup, small_disk).returncode == 0

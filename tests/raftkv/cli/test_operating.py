@@ -172,6 +172,7 @@ def restore(store, backup):
     store.wait_healthy()
 
 
+@pytest.mark.long
 def test_renewed_certificates_are_used_and_half_of_a_pair_is_not(tmp_path):
     ca, certificate, key = Authority(tmp_path / "first").files("member")
     renewed = Authority(tmp_path / "second").files("member")

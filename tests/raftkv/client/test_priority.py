@@ -55,6 +55,7 @@ async def scenario(world):
     return [*leaders, await settled()]
 
 
+@pytest.mark.mostly_long(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_the_best_member_that_is_reachable_leads(seed):
     assert netsim.run(seed, scenario).result == [3, 2, 3]

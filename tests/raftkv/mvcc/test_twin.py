@@ -156,6 +156,7 @@ def test_machine_equals_its_twin(sequence: list[list[Any]], lazy: bool) -> None:
     event(f"compacted: {machine.compact_revision > 0}")
 
 
+@pytest.mark.long
 @settings(max_examples=300)
 @given(st.lists(st.one_of(commands, st.just(["restore"])), max_size=25), st.data())
 def test_restored_machine_goes_on_as_the_original(
@@ -179,6 +180,7 @@ def small_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(snapshot, "PIECE", 2)
 
 
+@pytest.mark.long
 @settings(
     max_examples=300,
     suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow],

@@ -16,6 +16,8 @@ from raftkv.plan.search import Offer, best_spreads
 from raftkv.plan.simulation import simulate
 from tests.raftkv.cli.support import raftkv
 
+pytestmark = pytest.mark.simulated
+
 
 class Map:
     """Random sites with detours between them, and random wishes of a user."""
@@ -46,6 +48,7 @@ class Map:
         return recommend([each for size in self.sizes for each in best_spreads(size, offer)])
 
 
+@pytest.mark.long
 @pytest.mark.sampled(4)
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(12))
@@ -57,6 +60,7 @@ def test_more_sites_never_worsen_the_recommendation(seed):
         assert fewer.leaderless or rank(more)[:4] <= rank(fewer)[:4]
 
 
+@pytest.mark.mostly_long(3)
 @pytest.mark.parametrize("seed", range(100, 112))
 def test_the_search_finds_what_trying_every_spread_finds(seed, monkeypatch):
     world = Map(seed, 6)
@@ -77,6 +81,7 @@ def test_the_search_finds_what_trying_every_spread_finds(seed, monkeypatch):
     assert rank(world.recommended(6))[:4] == rank(best)[:4]
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_thirty_equidistant_sites_take_a_bounded_number_of_assessments(monkeypatch):
     sites, seen = [f"s{n}" for n in range(30)], []
@@ -108,6 +113,7 @@ def test_a_placement_that_cannot_keep_a_leader_is_not_recommended(sites, cause, 
     assert ">recommended<" not in (tmp_path / "p").read_text()
 
 
+@pytest.mark.long
 def test_the_shortest_timeout_that_is_accepted_keeps_a_simulated_leader():
     placement = place(dict.fromkeys(("london", "tokyo", "sydney"), 1), {}, {}, BUILT_IN)
     assert assess(placement, Conditions(election_seconds=0.52)).leaderless

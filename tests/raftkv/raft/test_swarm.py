@@ -19,7 +19,7 @@ from tests.raftkv.raft.planted import PLANTED, found_by
 from tests.raftkv.raft.swarm import World, run_seed
 from tests.seeds import batches
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.simulated]
 
 SEEDS = int(os.environ.get("RAFT_SWARM_SEEDS", "400"))
 

@@ -89,6 +89,7 @@ def test_the_verdict_junit_and_a_saved_search_give_the_figures_and_the_flag(tmp_
         assert {"name": "toleration", "seconds": 5, "kubernetes": 300} in figures
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_volume_that_leaves_its_zone_is_reported(caplog):
     def pod(node):

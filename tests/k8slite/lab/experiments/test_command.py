@@ -52,6 +52,7 @@ def run(tmp_path, monkeypatch, capsys):
     return run
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_several_files_get_a_report_each_and_the_gravest_exit_code(run, tmp_path):
     (tmp_path / "widgets.yaml").write_text(WIDGETS)
@@ -92,6 +93,7 @@ def test_a_manifest_that_the_api_refuses_is_a_bad_file(run):
     assert "error: mine.yaml:7: spec.setup[0]: the API refuses secret/A_" in err
 
 
+@pytest.mark.mostly_long(3)
 @pytest.mark.parametrize(
     ("flags", "spec", "words"),
     [

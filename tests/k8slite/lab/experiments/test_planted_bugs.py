@@ -18,7 +18,7 @@ from raftkv.raft import candidate
 from raftkv.raft.log import RaftLog
 from raftkv.raft.quorum import Ballot
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.simulated]
 
 WEB = {
     "apiVersion": "apps/v1",
@@ -120,6 +120,7 @@ def test_a_read_from_an_outdated_cache_is_not_linearizable(chaos_run, monkeypatc
     assert "stale" in violation(chaos_run(slow, {"wait": "3s"}), "linearizable")["text"]
 
 
+@pytest.mark.long
 def test_a_dropped_event_makes_a_watch_incomplete(chaos_run, monkeypatch):
     notify = WatchHub.notify
 

@@ -115,6 +115,7 @@ def test_an_unknown_field_in_the_workload_is_named(tmp_path):
     assert ".spec.hue" in done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [

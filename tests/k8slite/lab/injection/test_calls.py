@@ -243,6 +243,7 @@ BY_METHOD = {
 }
 
 
+@pytest.mark.mostly_long(3)
 @pytest.mark.parametrize("method", BY_METHOD)
 def test_an_io_chaos_fails_the_calls_of_its_method_and_no_others(pod, method):
     pod.arm(**io_chaos(methods=[method]))

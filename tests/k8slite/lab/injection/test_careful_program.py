@@ -82,6 +82,7 @@ def losers(disk, acknowledged):
     return {way for way, n in acknowledged if stored(disk.directory / way, n) != record(n)}
 
 
+@pytest.mark.mostly_long(1)
 @pytest.mark.sampled(2)
 @pytest.mark.parametrize("keep", [0.0, pytest.param(0.9, marks=pytest.mark.long)])
 @pytest.mark.parametrize("fault", FAULTS)

@@ -38,6 +38,7 @@ def test_a_custom_kind_by_each_of_its_names():
     assert outcome, outcome.verdict.reason
 
 
+@pytest.mark.long
 def test_a_kind_without_its_definition_is_a_mistake_in_the_file():
     with pytest.raises(Invalid, match=r"setup\[0\]: .*widget/a: the cluster has no kind 'Widget'"):
         run_scenario({"cluster": SMALL, "setup": [WIDGET], "steps": []}, simulate=True)

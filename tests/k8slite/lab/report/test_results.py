@@ -117,6 +117,7 @@ def test_the_verdict_is_shown_although_the_report_cannot_be_written(report, tmp_
     assert (code, "PASS" in out, "cannot write the report" in err) == (4, True, True)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_no_values_in_a_journal_make_judging_or_drawing_fail(tmp_path):
     values = [0, -1, 1.5, -3e8, 9e8, 2**63, "", "x", None, True, [], [[]], {}, [{"latency": 3}]]

@@ -50,6 +50,7 @@ def test_two_pods_have_no_minority_and_no_bridge(step):
         aim(step, 2)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_later_step_hits_the_pods_that_an_earlier_one_drew():
     drawn = [{"kill": {"target": "any:db", "name": "first"}}, {"kill": "hit:first"}]
@@ -86,6 +87,7 @@ def test_the_seed_draws_each_range_within_its_ends():
     assert len(seen) == 50
 
 
+@pytest.mark.long
 def test_ranges_are_written_as_they_were_read_and_fit_the_schema():
     written = mapping_of(scenario_from(scenario(steps=RANGES)))
     assert written["spec"]["steps"][:2] == RANGES[:2]

@@ -6,7 +6,7 @@ from k8slite.experiments import Invalid, run_scenario
 from k8slite.lab.journal import PodEvent, Probe
 from tests.k8slite.lab.journals import troubles
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.simulated]
 
 PODS = "pods:default/app=a"
 MESH = {
@@ -94,6 +94,7 @@ def test_no_pass_if_an_entry_about_something_else_names_the_dead_pod():
     assert troubles(verdict) == {"appReady": "fail"}
 
 
+@pytest.mark.long
 def test_no_pass_if_a_check_that_is_made_once_would_hold_later():
     entry = {"ref": "pod/a", "jsonPath": ".status.phase", "equals": "Succeeded"}
     verdict = run(setup=[pod("Never", run_seconds="12")], expect=[{"object": entry}]).verdict
@@ -120,6 +121,7 @@ def test_no_pass_if_something_is_absent_from_an_unknown(fields, words):
         run({"wait": {"until": entry}})
 
 
+@pytest.mark.long
 def test_no_blame_for_a_namespace_that_a_step_makes():
     entry = {"object": {"ref": "pods", "namespace": "later", "absent": True}}
     assert troubles(run({"apply": NAMESPACE}, expect=[entry]).verdict) == {}

@@ -17,7 +17,7 @@ from k8slite.lab.runner.nemesis import open_nemesis
 from k8slite.lab.worlds.simulation.world import SimWorld
 from k8slite.testing import ClusterConfig, run_cluster
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.simulated]
 
 
 @attrs.frozen(kw_only=True)

@@ -21,6 +21,7 @@ def run(*more):
     return run_scenario({**spec, "setup": setup}, simulate=True)
 
 
+@pytest.mark.long
 def test_the_run_goes_on_and_says_so_and_how_to_wait():
     outcome = run()
     assert outcome
@@ -29,6 +30,7 @@ def test_the_run_goes_on_and_says_so_and_how_to_wait():
     assert any(entry in each.text for each in outcome.journal.of(Note))
 
 
+@pytest.mark.long
 def test_with_a_wait_the_steps_begin_after_the_job():
     outcome = run({"wait": WAIT})
     assert outcome

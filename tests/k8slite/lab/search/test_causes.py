@@ -15,6 +15,8 @@ from k8slite.lab.search.trials import NOT_RECOVERED, Seen, ViolationKind
 from tests.k8slite.lab.search import services
 from tests.k8slite.lab.search.models import trial, trials
 
+pytestmark = pytest.mark.simulated
+
 SEEDS = 30
 
 
@@ -22,6 +24,7 @@ def fault(id_, kind, role, **more):
     return PlannedFault(id=id_, kind=kind, group="db", role=role, hold=1.0, gap=3.0, **more)
 
 
+@pytest.mark.long
 @pytest.mark.sampled(2)
 @pytest.mark.slow
 @pytest.mark.parametrize("name", services.BUGS)

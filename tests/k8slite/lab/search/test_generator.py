@@ -17,6 +17,8 @@ from k8slite.lab.search.trials import Seen
 from tests.k8slite.lab.runner.test_leaders import APP, scenario
 from tests.k8slite.lab.search.models import DB, in_order, trial, trials
 
+pytestmark = pytest.mark.simulated
+
 CRASH, SILENCE = ("kill", "restart", "power-loss"), ("pause", "partition")
 
 
@@ -40,12 +42,14 @@ def test_short_schedules_come_first():
         assert [len(each.schedule.faults) for each in search[:3]] == [1, 2, 4]
 
 
+@pytest.mark.long
 def test_each_trial_has_a_subset_of_the_kinds_and_all_are_used():
     used = [frozenset(fault.kind for fault in each.faults) for each in all_schedules()]
     assert frozenset().union(*used) == set(FAIR)
     assert sum(len(kinds) < len(FAIR) for kinds in used) > 0.9 * len(used)
 
 
+@pytest.mark.long
 def test_faults_overlap_follow_a_healing_and_aim_by_every_role():
     faults = [fault for schedule in all_schedules() for fault in schedule.faults]
     assert {fault.link for fault in faults} == {"overlap", "return", "rest"}
@@ -80,6 +84,7 @@ BUGS = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS)
 def test_most_searches_of_twelve_trials_reach(bug):
     assert sum(any(BUGS[bug](each.schedule) for each in search) for search in searches()) >= 6
@@ -104,6 +109,7 @@ def test_later_trials_prefer_what_was_not_tried():
     assert guided > unguided
 
 
+@pytest.mark.long
 def test_a_fault_that_has_led_to_new_states_is_drawn_more_often():
     fault = PlannedFault(id=1, kind="pause", group="db", role="all")
 

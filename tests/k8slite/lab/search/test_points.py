@@ -102,6 +102,7 @@ def test_all_points_are_tried_and_each_trial_is_a_scenario(search):
     assert directory.read_part(Path("out")) == result.parts[0]
 
 
+@pytest.mark.long
 def test_each_point_of_the_first_start_gets_a_crash_before_any_gets_more(search, monkeypatch):
     calls = ("create", "write", "sync", "delete")
     monkeypatch.setitem(POINTS, Stage.FIRST_START, {Point(call, "/d/id"): 1 for call in calls})
@@ -125,6 +126,7 @@ def test_files_stall_before_a_crash_at_a_point_that_requests_pass(search):
     assert (fault.at.stall, fault.at.path) == (True, "/d/log.#")
 
 
+@pytest.mark.long
 def test_keep_going_searches_on_while_a_finding_gets_its_whole_timeout(search):
     def never_recovers(done):
         if not done.kinds:
@@ -174,6 +176,7 @@ def aimed_faults(result, stage):
     return [each for each in faults if each.point and each.stage is stage]
 
 
+@pytest.mark.long
 def test_each_point_of_a_task_gets_a_crash_before_any_gets_more(search, monkeypatch):
     points = {Point("rename", path, "/d/db"): 1 for path in unlike_paths(16)}
     monkeypatch.setitem(POINTS, Stage.TASK, points)
@@ -181,6 +184,7 @@ def test_each_point_of_a_task_gets_a_crash_before_any_gets_more(search, monkeypa
     assert {each.point for each in faults[: len(points)]} == set(points)
 
 
+@pytest.mark.long
 def test_points_that_only_a_fresh_application_passes_get_the_first_faults(search, monkeypatch):
     early = {Point("create", f"{path}.early"): 1 for path in unlike_paths(3)}
     others = {Point("create", path): 1 for path in unlike_paths(20)}
@@ -208,6 +212,7 @@ def test_the_benchmark_waits_for_a_crash_at_each_point_outside_the_first_start(s
     assert (whole, whole.is_complete) == (Crashes(6, 6, 0, is_surveyed=True), True)
 
 
+@pytest.mark.long
 def test_a_page_with_300_points_opens_only_the_table_with_the_failure(search, monkeypatch):
     monkeypatch.setitem(POINTS, Stage.RECOVERY, {Point("create", e): 1 for e in unlike_paths(300)})
     search(kills_at("rename"))

@@ -14,6 +14,8 @@ from k8slite.lab.search.trials import NOT_RECOVERED, ViolationKind
 from tests.k8slite.lab.search import models
 from tests.k8slite.lab.search.models import in_order, trial, trials
 
+pytestmark = pytest.mark.simulated
+
 NEEDS = ((["pause", "partition"], ["follower", "followers", "majority"]), (["kill"], ["leader"]))
 
 
@@ -33,6 +35,7 @@ def shrunk(request):
     return shrink
 
 
+@pytest.mark.long
 @pytest.mark.sampled(1)
 @pytest.mark.parametrize("chance", [1.0, 0.5])
 def test_only_the_faults_that_matter_are_left(chance, shrunk):

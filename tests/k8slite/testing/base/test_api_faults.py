@@ -26,6 +26,7 @@ ADMIN = """
 """
 
 
+@pytest.mark.long
 def test_a_fault_of_an_operator_includes_its_process():
     with open_light() as cluster:
         cluster.apply(ADMIN, HERE / "crd.yaml")
@@ -90,6 +91,7 @@ def test_the_command_aims_a_fault_through_all_api_servers():
         assert cluster.request("GET", "/k8slite/faults") == {"faults": []}
 
 
+@pytest.mark.long
 def test_a_scenario_aims_a_fault_in_simulation(tmp_path):
     (tmp_path / "s.yaml").write_text("""
 apiVersion: k8slite.io/v1

@@ -14,6 +14,7 @@ from tests.k8slite.testing.manifests import WIDGETS, deployment, obj, pod
 MAP = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata: {city: Zürich}\n"
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_objects_are_applied_changed_and_deleted(k8slite, tmp_path):
     (tmp_path / "1-crd.yaml").write_text(textwrap.dedent(WIDGETS))

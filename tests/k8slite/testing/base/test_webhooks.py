@@ -71,6 +71,7 @@ def cluster():
         yield opened
 
 
+@pytest.mark.long
 @isolating
 def test_operators_with_one_port_each_get_their_webhooks(cluster):
     first = cluster.run_operator(denying("first"))

@@ -27,6 +27,7 @@ def runs(pid):
         return False
 
 
+@pytest.mark.long
 def test_a_new_cluster_has_nothing_of_the_last():
     with open_light() as first:
         first.apply(WIDGETS, obj("Widget", "w", "example.com/v1"), obj("Namespace", "mine"))
@@ -54,6 +55,7 @@ def test_threads_have_clusters_of_their_own():
         assert list(pool.map(work, range(3))) == [["of-0"], ["of-1"], ["of-2"]]
 
 
+@pytest.mark.long
 def test_options_of_up_apply(tmp_path):
     tokens = tmp_path / "tokens.csv"
     tokens.write_text("secret,alice,1,admins\n")
@@ -87,6 +89,7 @@ def test_wrong_options_are_refused_with_advice(k8slite):
     assert k8slite.status()["health"] == "healthy"
 
 
+@pytest.mark.long
 def test_the_api_server_can_be_killed_and_keeps_its_objects(k8slite):
     k8slite.apply(deployment("web", 1))
     k8slite.wait_for("deploy/web", "Available")
@@ -133,6 +136,7 @@ with open_light(name="killed") as cluster:
 """
 
 
+@pytest.mark.long
 def test_cluster_and_operator_end_when_their_test_is_killed():
     with subprocess.Popen([sys.executable, "-c", KILLED], stdout=subprocess.PIPE) as test:
         try:

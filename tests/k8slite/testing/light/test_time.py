@@ -30,6 +30,7 @@ def reasons(cluster):
     return {event["reason"] for event in cluster.list("events", namespace=None)}
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_cron_jobs_ttls_back_offs_and_tokens_follow_the_clock(k8slite):
     job = {"ttlSecondsAfterFinished": 300, "template": template("Never", run_seconds=60)}
@@ -62,6 +63,7 @@ def test_cron_jobs_ttls_back_offs_and_tokens_follow_the_clock(k8slite):
     assert "NodeNotReady" not in reasons(k8slite)
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.k8slite(nodes=2)
 def test_pods_of_a_dead_node_are_evicted_after_their_toleration(k8slite):
@@ -137,6 +139,7 @@ class SlowWebhook(http.server.BaseHTTPRequestHandler):
         pass
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_time_waits_for_a_webhook(k8slite):
     pki = k8slite.layout.pki

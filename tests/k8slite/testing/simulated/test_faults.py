@@ -15,7 +15,7 @@ from k8slite.testing import ClusterConfig, run_cluster
 from raftkv.base.host import Address
 from raftkv.base.streams import GONE
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.simulated]
 
 WEB = "pods:default/app=web"
 STORIES = []

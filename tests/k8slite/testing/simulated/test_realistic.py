@@ -16,7 +16,7 @@ from k8slite.testing import ClusterConfig, run_cluster
 from raftkv.base.host import Address
 from tests.seeds import batches, seeds_of
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.simulated]
 
 STORIES = []
 
@@ -201,6 +201,7 @@ async def a_scheduler_loses_its_lease_with_its_own_api_server(cluster, leader, f
     assert cluster.leader("scheduler") != scheduler
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("function", STORIES, ids=lambda function: function.__name__)
 def test_failure_mode(outcomes, function):
     if isinstance(outcomes[function], Exception):

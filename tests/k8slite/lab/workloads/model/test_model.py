@@ -7,6 +7,8 @@ import pytest
 from k8slite.lab.journal import LoadEnded
 from tests.k8slite.lab.workloads.model.runs import BUGS, HABITS, mistake, run
 
+pytestmark = pytest.mark.simulated
+
 CASES = {str(case): case for case in (*BUGS, *HABITS)}
 every_case = pytest.mark.parametrize("case", CASES.values(), ids=CASES)
 

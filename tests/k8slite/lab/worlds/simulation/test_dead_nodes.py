@@ -10,6 +10,7 @@ from k8slite.lab.worlds.simulation.world import SimWorld
 from raftkv.base.host import Address
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["kill", "power-loss"])
 def test_a_connection_to_its_pod_stays_silent_also_after_its_return(kind):

@@ -55,6 +55,7 @@ def test_what_cannot_be_simulated_is_refused_before_the_start(spec, message):
         check(scenario)
 
 
+@pytest.mark.long
 def test_random_scenarios_can_be_simulated_and_survive_their_file():
     for seed in range(30):
         scenario = campaign.draw(seed)
