@@ -36,9 +36,6 @@ def _scope_of(item):
 
     That is usually the file, because its last test may check what the others have reached.
     """
-    fixtures = item._fixtureinfo.name2fixturedefs.values()
-    if any(overrides[-1].scope == "package" for overrides in fixtures):
-        return item.getparent(pytest.Package)
     return item if has_marker(item, "lengthy") else item.getparent(pytest.Module)
 
 
