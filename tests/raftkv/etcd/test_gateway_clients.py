@@ -90,7 +90,6 @@ def test_patroni_hands_over_its_leader_key(members):
     assert run(PATRONI, members[0]) == ["3 {'ttl': 30}"]
 
 
-@pytest.mark.long
 def test_etcd3gw(members):
     assert run(ETCD3GW, members[1]) == ["[b'4', b'3'] 3", "[b'1', b'3', b'4']"]
 

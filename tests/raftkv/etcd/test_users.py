@@ -263,7 +263,6 @@ def test_absent_permissions_and_empty_ranges_are_refused(follower):
         assert found == ("INVALID_ARGUMENT", "etcdserver: invalid auth management")
 
 
-@pytest.mark.long
 def test_a_learner_is_moved_and_promoted_through_a_follower(store, follower, ada, tmp_path):
     """etcd#20874, #21736."""
     root = log_in(follower, "root")
