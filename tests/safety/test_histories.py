@@ -397,3 +397,8 @@ def test_the_search_agrees_with_trying_every_order(seed, monkeypatch):
 )
 def test_a_failure_cites_the_nearest_calls_that_prove_it(workload, text, cited):
     assert sorted(mark.invoked for mark in checked(workload, text).marks) == cited
+
+
+def test_calls_are_ordered_by_invocation_even_if_their_clock_went_back():
+    calls = [call._replace(t=99 - call.t) for call in calls_of("add 1; read []; read [1]")]
+    assert cause_of(checked("set", "", *reversed(calls))) == "pass"

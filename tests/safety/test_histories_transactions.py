@@ -184,3 +184,13 @@ def test_only_appends_that_were_acknowledged_before_the_last_read_are_missing():
 )
 def test_a_history_passes_only_if_enough_transactions_commit_and_conflict(text, result):
     assert AppendHistory().check_calls(history(text)).result == result
+
+
+def test_every_lost_append_is_marked():
+    check = AppendHistory(final_from=0).check_calls(history("x+1; x+2; x+3; x=1"))
+    assert [(mark.invoked, mark.label) for mark in check.marks] == [(3, "lost"), (5, "lost")]
+
+
+def test_reads_that_contradict_each_other_imply_no_order_of_writes():
+    calls = history("x+1 y+1 | x+2 y+2 | x=1 | x=2 | y=21")
+    assert not AppendHistory(isolation="read-uncommitted").check_calls(calls).violation

@@ -222,3 +222,10 @@ def test_a_follower_proposes_nothing():
     member.ask("lease_grant", 2, 2 * INTERVAL)
     member.commit()
     assert member.tick(INTERVAL) == member.tick(9 * INTERVAL) == []
+
+
+def test_a_member_that_has_never_led_renews_nothing():
+    manager = LeaseManager(Leader(10).machine, Inbox(), ELECTION)
+    manager.applied(("lease_grant", 1, 10), 0)
+    with pytest.raises(LeaderChanged):
+        manager.keep_alive(Read(None, 1, "lease_keep_alive", [1]), 0)

@@ -259,3 +259,10 @@ async def test_the_standard_class_returns_only_after_a_replacement_is_deleted(ap
         api.remove(STORAGE_CLASSES, "standard")
         await api.settle()
         assert [found["provisioner"] for found in api.all(STORAGE_CLASSES)] == expected
+
+
+def test_a_snapshot_gets_its_finalizer_before_it_gets_a_content():
+    snapshot = {"metadata": meta_of("s"), "spec": {"source": {}, "volumeSnapshotClassName": "c"}}
+    classes = [{"metadata": {"name": "c"}, "driver": NAME, "deletionPolicy": "Delete"}]
+    assert summary(snapshots.plan_content(snapshot, volume(), classes)) == "VolumeSnapshot"
+    assert summary(snapshots.plan_binding(snapshot, content())) == "VolumeSnapshot"
