@@ -131,6 +131,8 @@ def _violations(calls: Sequence[Call], lease: float) -> Iterator[Proof]:
     fenced: Call | None = None
     certain = (call for call in calls if call.f == "release" or call.outcome == "ok")
     for call in sorted(certain, key=lambda c: c.invoked if c.f == "release" else c.completed):
+        if holder is not None and call.f == "acquire" and call.t - holder.end >= lease:
+            holder = None  # it has expired, so the same process also begins a new hold
         if holder is not None and holder.process == call.process:
             holder = None if call.f == "release" else holder
         elif call.f == "acquire":
