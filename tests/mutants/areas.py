@@ -34,7 +34,7 @@ def within(directory, names):
 AREAS = {
     "raft": Area(
         within("raftkv/raft", "candidate core follower leader log membership node progress")
-        + within("raftkv/raft", "quorum reads replication voter"),
+        + within("raftkv/raft", "quorum reads replication turns voter"),
         "tests/safety/test_raft*.py",
         "tests/raftkv/raft/test_*.py",
     ),

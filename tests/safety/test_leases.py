@@ -7,6 +7,7 @@ import pytest
 
 from raftkv.errors import LeaderChanged, LeaseNotFound
 from raftkv.mvcc.leases import CHECKPOINT_SECONDS as INTERVAL
+from raftkv.mvcc.leases import Lessor
 from raftkv.mvcc.machine import Machine
 from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.leases import IGNORED, LeaseManager
@@ -229,3 +230,33 @@ def test_a_member_that_has_never_led_renews_nothing():
     manager.applied(("lease_grant", 1, 10), 0)
     with pytest.raises(LeaderChanged):
         manager.keep_alive(Read(None, 1, "lease_keep_alive", [1]), 0)
+
+
+def test_a_new_lessor_has_no_work():
+    lessor = Lessor(Leader(10).machine.leases)
+    assert (lessor.is_leading, lessor.is_revoking, lessor.remaining(1, 99)) == (False, False, 10)
+    assert lessor.due(9 * INTERVAL) == lessor.checkpoints(9 * INTERVAL) == []
+
+
+def test_a_new_term_forgets_the_revocations_and_checkpoints_of_the_last():
+    lessor = Lessor(Leader(10, 3 * INTERVAL).machine.leases)
+    lessor.promote(0)
+    assert (lessor.due(10), lessor.is_revoking) == ([1], True)
+    lessor.promote(10)
+    lessor.revoke_failed(1, 10)
+    assert (lessor.due(11), lessor.renew(1, 11)) == ([], 10)
+    assert lessor.checkpoints(10 + INTERVAL) == [(2, 2 * INTERVAL)]
+
+
+def test_an_expired_lease_gets_no_checkpoint_which_would_restore_its_ttl():
+    lessor = Lessor(Leader(2 * INTERVAL).machine.leases)
+    lessor.promote(0)
+    assert lessor.checkpoints(2 * INTERVAL) == []
+
+
+def test_a_reused_id_expires_once():
+    leader = Leader(10)
+    leader.ask("lease_revoke", 1)
+    leader.ask("lease_grant", 1, 10)
+    leader.commit()
+    assert leader.tick(10) == [("lease_revoke", 1)]

@@ -1,15 +1,17 @@
 """A watch of the store gets each of its events once and in order, or is told that it cannot."""
 
 import random
+from itertools import product
 from types import SimpleNamespace
 
 import pytest
 import trio
 
 from raftkv.base.streams import Flusher
-from raftkv.errors import Compacted, InvalidRequest
+from raftkv.errors import Compacted, InvalidRequest, TooManyRequests
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.steps import LargeRevision, finish
+from raftkv.mvcc.watchers import WatchHub
 from raftkv.outbox import DirectOutbox
 from raftkv.server.connections import DirectSession, Session
 from raftkv.server.watch_streams import WatchStreams
@@ -258,3 +260,74 @@ async def test_history_and_rounds_are_sent_without_a_tick(monkeypatch, nursery, 
     member.put()
     await trio.sleep(1)
     assert member.client.pushes() == [([2, 1], "events", 4)]
+
+
+def test_a_connection_has_a_limit_on_its_open_watches(monkeypatch):
+    monkeypatch.setattr("raftkv.server.watch_streams.WATCHES_PER_SESSION_MAX", 2)
+    member = Member()
+    member.watch(1)
+    member.watch(2)
+    with pytest.raises(TooManyRequests):
+        member.watch(3)
+    member.streams.cancel(member.client.session, 1, [1, "watch_cancel", 1])
+    member.watch(3)
+    assert len(member.streams) == 2
+
+
+@pytest.mark.parametrize("asked", [7, ALL_WATCHES])
+@pytest.mark.parametrize("is_closed", [False, True])
+def test_progress_waits_for_a_future_start_unless_the_connection_closes(asked, is_closed):
+    member = Member()
+    member.watch(7, start=3)
+    member.streams.ask_progress(member.client.session, 1, [1, "watch_progress", asked])
+    if is_closed:
+        member.streams.forget(member.client.session)
+    member.put()
+    member.streams.tick()
+    assert member.client.pushes() == ([] if is_closed else [(asked, "progress", 2)])
+
+
+def test_a_watch_without_options_gets_every_later_event_whoever_leaves():
+    spans = [(b"ab",), (b"a", b"b"), (b"ab", b"ac"), (b"", b"\0"), (b"a", b"z")]
+    for staying, leaving in product(spans, spans):
+        machine = Machine()
+        machine.execute(put(b"ab"))
+        hub = WatchHub(machine)
+        hub.add(1, *leaving)
+        hub.add(2, *staying)
+        hub.remove(1)
+        hub.remove(1)
+        assert hub.notify([]) == {}
+        for command in (put(b"ab"), ["delete", b"ab", None, False]):
+            (event,) = machine.execute(command)[1]
+            assert hub.notify([event]) == {2: [event]}
+
+
+@pytest.mark.parametrize(("revisions", "events"), [(2, 9), (9, 2)])
+def test_history_comes_in_bounded_pieces(monkeypatch, revisions, events):
+    shrink(monkeypatch, history_events=events)
+    member = Member()
+    for _ in range(5):
+        member.put()
+    hub = WatchHub(member.machine)
+    hub.add(1, b"a", start_revision=2)
+    pieces = [hub.history(1, revisions) for _ in range(3)]
+    assert [(len(found), done) for found, done in pieces] == [(2, False), (2, False), (1, True)]
+
+
+@pytest.mark.parametrize("options", [0, PREV_KV])
+def test_a_stalled_reader_is_charged_for_the_values_that_it_keeps_alive(monkeypatch, options):
+    shrink(monkeypatch, step_keys=2)
+    sizes = []
+    monkeypatch.setattr(Client, "add_large", lambda _, __, size: sizes.append(size))
+    for is_stalled in (False, True):
+        monkeypatch.setattr(Client, "holds_large", is_stalled, raising=False)
+        member = Member()
+        for key in b"abcde":
+            member.streams.notify(
+                member.machine.execute(["put", bytes([key]), b"xyz", 0, False])[1]
+            )
+        member.streams.create(member.client.session, 1, [1, "watch", 1, b"a", b"z", 0, options])
+        _, events = member.machine.execute(["delete", b"a", b"z", False])
+        finish(member.streams.notify_in_steps(events))
+    assert sizes[1] - sizes[0] == (15 if options else 0)
