@@ -349,3 +349,9 @@ def test_apply_returns_lists_except_for_ranges():
     read = ["range", b"a", None, 0, 0, False, True]
     result, _ = Machine().apply(["txn", [], [["txn", [], [put(b"a")], []], read], []])
     assert result == [2, True, [[2, True, [[2, None]]], ([], 1, False, 2)]]
+
+
+def test_a_range_without_options_has_all_current_values():
+    machine = machine_after(put(b"a", b"old"), put(b"a", b"new"), put(b"b", b"other"))
+    for reader in (machine, machine.store):
+        assert [pair[1] for pair in reader.range(*EVERYTHING)[0]] == [b"new", b"other"]

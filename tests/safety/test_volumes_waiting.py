@@ -16,12 +16,11 @@ from tests.safety.controllers import with_metadata
 from tests.safety.test_volumes import BOUND, CLAIMS, LATE, VOLUMES, claim, phases, user, volume
 from tests.safety.test_volumes_data import ASKED, CLONE, OURS, SOURCE, content, copy_of, populate
 
-pytestmark = pytest.mark.usefixtures("autojump_clock")
 BUILT_IN = (provisioner.run_local_provisioner, snapshots.run_local_snapshotter)
 
 
 @pytest.mark.parametrize("place", ["", "node-1"])
-async def test_a_claim_reports_a_new_pod_only_if_it_is_unscheduled(api, place):
+async def test_a_claim_reports_a_new_pod_only_if_it_is_unscheduled(api, place, autojump_clock):
     api.add(STORAGE_CLASSES, {"metadata": {"name": "late"}} | LATE)
     api.add(CLAIMS, claim(storageClassName="late"))
     await api.start(binder.run_volume_binder)
@@ -32,7 +31,7 @@ async def test_a_claim_reports_a_new_pod_only_if_it_is_unscheduled(api, place):
     assert ("WaitForPodScheduled" in api.reasons()) == (not place)
 
 
-async def test_a_half_bound_volume_is_released_with_its_claim(api):
+async def test_a_half_bound_volume_is_released_with_its_claim(api, autojump_clock):
     api.add(CLAIMS, claim())
     api.add(VOLUMES, volume(claimRef=BOUND))
     api.freeze(CLAIMS)
@@ -43,13 +42,15 @@ async def test_a_half_bound_volume_is_released_with_its_claim(api):
 
 
 @pytest.mark.parametrize("controller", BUILT_IN)
-async def test_nothing_runs_without_a_provider(api, controller):
+async def test_nothing_runs_without_a_provider(api, controller, autojump_clock):
     with trio.fail_after(1):
         await controller(attrs.evolve(api.context, volumes=None))
 
 
 @pytest.mark.parametrize("is_zonal", [False, True])
-async def test_the_standard_class_makes_volumes_for_the_selected_node(api, is_zonal):
+async def test_the_standard_class_makes_volumes_for_the_selected_node(
+    api, is_zonal, autojump_clock
+):
     api.context = attrs.evolve(api.context, zonal_volumes=is_zonal)
     api.add(NODES, with_metadata(node("a"), labels={provisioner.ZONE: "z"}))
     await api.start(provisioner.run_local_provisioner)
@@ -61,7 +62,7 @@ async def test_the_standard_class_makes_volumes_for_the_selected_node(api, is_zo
 
 
 @pytest.mark.parametrize("is_cached", [False, True])
-async def test_a_volume_is_provisioned_once(api, is_cached):
+async def test_a_volume_is_provisioned_once(api, is_cached, autojump_clock):
     populate(api)
     await api.start(provisioner.run_local_provisioner)
     api.freeze(None if is_cached else VOLUMES)
@@ -76,7 +77,7 @@ async def test_a_volume_is_provisioned_once(api, is_cached):
 @pytest.mark.parametrize(
     ("kind", "key"), [(CLAIMS, "n/data"), (VOLUMES, "pvc-1"), (CLASSES, "delete")]
 )
-async def test_a_snapshot_is_taken_when_what_it_lacked_appears(api, kind, key):
+async def test_a_snapshot_is_taken_when_what_it_lacked_appears(api, kind, key, autojump_clock):
     populate(api)
     missing = api.read(kind, key)
     api.remove(kind, key)
@@ -89,7 +90,7 @@ async def test_a_snapshot_is_taken_when_what_it_lacked_appears(api, kind, key):
 
 
 @pytest.mark.parametrize("spec", [{"claimRef": BOUND}, {"notes": OURS}])
-async def test_a_foreign_or_unbound_volume_is_not_copied(api, spec):
+async def test_a_foreign_or_unbound_volume_is_not_copied(api, spec, autojump_clock):
     populate(api)
     api.add(VOLUMES, volume("Bound", own="pvc-1", **spec))
     add_snapshot(api, "s")
@@ -99,7 +100,7 @@ async def test_a_foreign_or_unbound_volume_is_not_copied(api, spec):
     assert (api.names(CONTENTS), api.reasons()) == ([], {"ProvisioningFailed"})
 
 
-async def test_an_imported_snapshot_is_restored_once_its_content_exists(api):
+async def test_an_imported_snapshot_is_restored_once_its_content_exists(api, autojump_clock):
     populate(api)
     api.disks.data["snapshot-1"] = "imported"
     add_snapshot(api, "data", content="c")
@@ -112,7 +113,7 @@ async def test_an_imported_snapshot_is_restored_once_its_content_exists(api):
     assert await copy_of(api, from_snapshot("data")) == "imported"
 
 
-async def test_snapshots_are_followed_only_while_they_are_defined(api):
+async def test_snapshots_are_followed_only_while_they_are_defined(api, autojump_clock):
     populate(api)
     await api.start(snapshots.run_local_snapshotter)
     for name in api.names(CUSTOM_RESOURCE_DEFINITIONS):
@@ -126,7 +127,7 @@ async def test_snapshots_are_followed_only_while_they_are_defined(api):
     assert len(api.names(CONTENTS)) == 1
 
 
-async def test_objects_without_a_status_are_left_alone(api):
+async def test_objects_without_a_status_are_left_alone(api, autojump_clock):
     new = claim(volumeName="pvc-1")
     disk = volume(notes=OURS, own="pvc-1", policy="Delete", claimRef=BOUND, **SOURCE)
     del new["status"], disk["status"]
