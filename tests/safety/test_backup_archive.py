@@ -1,5 +1,6 @@
 """An archive returns exactly the files that were packed, or is refused."""
 
+import errno
 import gzip
 import io
 import os
@@ -206,3 +207,13 @@ def test_a_file_that_cannot_be_read_fails_the_backup(volume, monkeypatch):
         patch.setattr(os, "readlink", refuse)
         with pytest.raises(PermissionError):
             copied(volume.parent)
+
+
+def test_a_file_is_saved_whole_if_its_file_system_cannot_find_holes(monkeypatch):
+    def seek(fd, offset, whence):
+        if whence != os.SEEK_SET:
+            raise OSError(errno.EINVAL, "not supported")
+
+    with monkeypatch.context() as patched:
+        patched.setattr(os, "lseek", seek)
+        assert sparse.extents_of(-1, 100) == [(0, 100)]

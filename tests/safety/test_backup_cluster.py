@@ -190,6 +190,21 @@ def test_a_restored_cluster_has_the_files_that_were_asked_for(clusters, tree):
     assert machines.deleted(new) == {"node-2"}
 
 
+def test_a_restore_whose_volumes_cannot_be_synced_leaves_no_cluster(clusters):
+    clusters.save(volumes=True)
+    restoring.libc.syncfs = lambda _: -1
+    with pytest.raises(OSError, match=str(clusters.new.root)), clusters.restore():
+        pass
+    assert not clusters.new.exists()
+
+
+def test_a_refused_restore_leaves_the_existing_cluster_unlocked(clusters):
+    clusters.save()
+    with pytest.raises(restoring.CannotRestore), clusters.restore(clusters.old):
+        pass
+    lock.take(clusters.old.lock).close()
+
+
 def test_all_members_start_equal_and_beyond_any_revision_of_the_original(clusters):
     clusters.save()
     microseconds = int(time.time()) * 10**6

@@ -137,6 +137,8 @@ def test_services_get_distinct_addresses_in_a_smaller_range_or_the_restore_fails
     )
     single = service("10.97.0.5", ipFamilies=["IPv4"], ipFamilyPolicy="PreferDualStack")
     assert specs([dual]) + specs([dual], old) == [single["spec"], dual["spec"]]
+    only_ipv6 = service("fd00::5", ipFamilies=["IPv6"], ipFamilyPolicy="SingleStack")
+    assert specs([only_ipv6])[0]["ipFamilyPolicy"] == "SingleStack"
     crowd = [service(f"10.96.1.{n}") for n in range(240)]
     assert specs(crowd[1:])[-1]["clusterIP"] == "10.97.0.254"
     with pytest.raises(ValueError, match="do not fit"):

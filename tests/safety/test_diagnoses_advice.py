@@ -67,3 +67,8 @@ def test_other_troubles_are_mentioned_only_if_no_cause_is_known():
     pending = [pod(5, "n/db-0", "unready", ""), Unschedulable(5, "n/db-0", "full")]
     assert len(failed_drain(*pending).details) == 1
     assert not failed_drain(*pending, DrainBlocked(9, runs.A, "b")).details
+
+
+def test_an_outage_is_explained_by_all_pods_that_left_and_not_only_by_the_last():
+    (found,) = diagnoses([*two(), endpoints(29.5, A), *gap()], (30, 40))
+    assert ("web-1" in found.text, "web-2" in found.text) == (True, True)

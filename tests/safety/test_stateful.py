@@ -298,6 +298,12 @@ def test_a_claim_keeps_its_templates_metadata_and_has_one_controller(has_control
     assert metadata["ownerReferences"] == others + ours
 
 
+def test_a_set_that_selects_by_expressions_gets_its_claims():
+    owner = stateful_set()
+    owner["spec"]["selector"] = {"matchExpressions": [{"key": "app", "operator": "Exists"}]}
+    assert [name(action.obj) for action in claims.claims_of(owner, 0)] == ["a-db-0", "b-db-0"]
+
+
 def test_a_set_without_optional_fields_has_one_pod_and_no_claims():
     owner = objects.replica_set("db")
     del owner["spec"]["replicas"]
