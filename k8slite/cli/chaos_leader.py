@@ -8,6 +8,7 @@ from typing import Any, Final
 from k8slite.cli import chaos_suites
 from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError
+from raftkv.base.cli.parser import seconds
 
 TESTS: Final = ("crash", "node", "freeze", "partition", "rollout", "control-plane")
 NODES: Final = 3
@@ -45,15 +46,15 @@ def add_commands(actions: Any) -> None:
     words = "a regular expression for log lines that show work outside the API"
     add("--work-log", metavar="PATTERN", help=words)
     words = "the longest time without a leader (default: twice the Lease's duration)"
-    add("--max-failover", metavar="TIME", help=words)
+    add("--max-failover", metavar="TIME", type=seconds, help=words)
     words = "a limit below the Lease's duration on how long a frozen leader works after waking"
-    add("--max-overlap", metavar="TIME", help=words)
+    add("--max-overlap", metavar="TIME", type=seconds, help=words)
     chaos_suites.add_output_flags(parser)
 
 
 def _run(arguments: argparse.Namespace) -> int:
     chaos_suites.check_flags(arguments, "controller")
-    from k8slite.grammar.fields import DURATION, POSITIVE_DURATION, Invalid, Type, record
+    from k8slite.grammar.fields import POSITIVE_DURATION, Invalid, Type, record
     from k8slite.lab.leader_tests.scenarios import Options
     from k8slite.lab.leader_tests.suite import LeaderSuite
     from k8slite.lab.targets.apps import LeaderRule
@@ -72,7 +73,7 @@ def _run(arguments: argparse.Namespace) -> int:
         work=arguments.work or "",
         logs=arguments.work_log or "",
         max_failover=read("--max-failover", POSITIVE_DURATION, arguments.max_failover),
-        max_overlap=read("--max-overlap", DURATION, arguments.max_overlap),
+        max_overlap=arguments.max_overlap,
     )
     flags = chaos_suites.repeated_flags(
         arguments, ("work", "work_log", "max_failover", "max_overlap")

@@ -25,7 +25,7 @@ CONTROLLER = Controller(
         (["lock", "-f", "missing.yaml"], "there is no file"),
         (["a/b/c", "--name", "a"], "the Lease: must be"),
         (["lock", "--name", "a", "--work-log", "("], "--work-log: is not a regular expression"),
-        (["lock", "--name", "a", "--max-failover", "soon"], "--max-failover: "),
+        (["lock", "--name", "a", "--max-failover", "0s"], "--max-failover: "),
     ],
 )
 def test_a_mistake_is_refused_before_a_cluster_starts(flags, words, capsys):
