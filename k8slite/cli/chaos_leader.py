@@ -54,25 +54,27 @@ def add_commands(actions: Any) -> None:
 
 def _run(arguments: argparse.Namespace) -> int:
     chaos_suites.check_flags(arguments, "controller")
-    from k8slite.grammar.fields import POSITIVE_DURATION, Invalid, Type, record
+    from k8slite.grammar.fields import Invalid, record
     from k8slite.lab.leader_tests.scenarios import Options
     from k8slite.lab.leader_tests.suite import LeaderSuite
     from k8slite.lab.targets.apps import LeaderRule
 
-    def read(flag: str, kind: Type, value: object) -> Any:
+    def check_rule(flag: str, **rule: str) -> None:
         try:
-            return None if value is None else kind.read(value)
+            record(LeaderRule).read(rule)
         except Invalid as error:
             raise UsageError(f"{flag}: {error.message}") from None
 
     lease = arguments.lease if "/" in arguments.lease else f"default/{arguments.lease}"
-    read("the Lease", record(LeaderRule), {"lease": lease})
+    check_rule("the Lease", lease=lease)
     if arguments.work_log is not None:
-        read("--work-log", record(LeaderRule), {"lease": lease, "logs": arguments.work_log})
+        check_rule("--work-log", lease=lease, logs=arguments.work_log)
+    if arguments.max_failover == 0:
+        raise UsageError("--max-failover must be longer than 0s")
     options = Options(
         work=arguments.work or "",
         logs=arguments.work_log or "",
-        max_failover=read("--max-failover", POSITIVE_DURATION, arguments.max_failover),
+        max_failover=arguments.max_failover,
         max_overlap=arguments.max_overlap,
     )
     flags = chaos_suites.repeated_flags(

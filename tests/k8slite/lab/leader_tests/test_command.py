@@ -25,7 +25,7 @@ CONTROLLER = Controller(
         (["lock", "-f", "missing.yaml"], "there is no file"),
         (["a/b/c", "--name", "a"], "the Lease: must be"),
         (["lock", "--name", "a", "--work-log", "("], "--work-log: is not a regular expression"),
-        (["lock", "--name", "a", "--max-failover", "0s"], "--max-failover: "),
+        (["lock", "--name", "a", "--max-failover", "0s"], "--max-failover must be longer"),
     ],
 )
 def test_a_mistake_is_refused_before_a_cluster_starts(flags, words, capsys):
@@ -43,6 +43,14 @@ def test_each_test_is_a_valid_scenario_with_the_limits_of_the_flags(options, lim
     ]
     assert tuple(scenario.name for scenario in scenarios) == tuple(QUESTIONS) == TESTS
     assert [entry.longest for entry in scenarios[TESTS.index("freeze")].expect] == limits
+
+
+def test_the_limits_reach_the_suite_and_the_command_that_repeats_it(monkeypatch):
+    suites = []
+    monkeypatch.setattr("k8slite.cli.chaos_suites.run_suite", suites.append)
+    main(["chaos", "leader", "lock", "--name", "a", "--max-failover", "1m", "--max-overlap", "0s"])
+    main(suites[0].words[1:])
+    assert [suite.options for suite in suites] == [Options(max_failover=60, max_overlap=0)] * 2
 
 
 def test_a_single_replica_skips_only_the_tests_that_need_a_standby():
