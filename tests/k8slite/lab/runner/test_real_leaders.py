@@ -80,7 +80,9 @@ def test_each_rule_sees_the_same_failover(cluster):
     }
     outcome = run_scenario(spec, name=cluster.name)
     assert outcome, outcome.verdict.headline
-    changes = sorted((f.role, f.old, f.new) for f in outcome.verdict.failovers if f.role in RULES)
+    # The pause is a time without a leader too, after which the same pod leads.
+    moves = [f for f in outcome.verdict.failovers if (f.old, f.new) != ("db-1", "db-1")]
+    changes = sorted((f.role, f.old, f.new) for f in moves if f.role in RULES)
     assert changes == [(name, "db-0", "db-1") for name in sorted(RULES)]
     assert outcome.journal.faults[1].fault.targets == ("default/db-1",)
     assert {state.pods for state in outcome.journal.of(AppState)} == {
