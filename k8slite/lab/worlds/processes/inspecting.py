@@ -19,8 +19,8 @@ from k8slite.cluster.requests import Restart
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.kubelet.paths import Paths
 from k8slite.lab.base.sighting import Sighting
+from k8slite.lab.injection.processes.inspection.pod_request import InspectPod
 from k8slite.lab.injection.processes.inspection.requests import (
-    InspectPod,
     ObservePods,
     inspector_socket,
 )

@@ -24,7 +24,8 @@ from k8slite.kubelet.runtime.local.ports import connect, connect_inside
 from k8slite.kubelet.runtime.local.process import ProcessBackend
 from k8slite.kubelet.runtime.local.records import alive, read_json, start_time
 from k8slite.lab.base.sighting import ANSWER_SECONDS, ENDED, LOOP, OUTPUT_MAX, Sighting
-from k8slite.lab.injection.processes.inspection.requests import InspectPod, inspector_socket
+from k8slite.lab.injection.processes.inspection.pod_request import InspectPod
+from k8slite.lab.injection.processes.inspection.requests import inspector_socket
 from k8slite.lab.injection.processes.pods.channel import stopped_processes
 from k8slite.lab.injection.processes.pods.processes import ProcessTable
 from k8slite.lab.targets.pods import PodInfo

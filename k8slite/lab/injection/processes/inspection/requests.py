@@ -7,8 +7,7 @@ from pathlib import Path
 import attrs
 
 from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Json, Request
-from k8slite.lab.base.sighting import Sighting
+from k8slite.cluster.messages import Request
 
 
 def inspector_socket(layout: Layout) -> Path:
@@ -39,16 +38,3 @@ class RunPodInspector(Request[None]):
     """The job that answers `InspectPod`. It runs until it is killed."""
 
     op = "pod-inspector"
-
-
-@attrs.frozen
-class InspectPod(Request[Sighting]):
-    """Reads the state of a pod. If it runs, also tries one of `http`, `script` and `command`."""
-
-    op = "inspect-pod"
-    pod: Json
-    """The fields of the Pod that locate its containers."""
-    container: str = ""
-    http: str = ""
-    script: str = ""
-    command: tuple[str, ...] = ()

@@ -1,0 +1,21 @@
+"""The request to the inspector. Unlike `requests.py`, no cluster loads it until it is tested."""
+
+from __future__ import annotations
+
+import attrs
+
+from k8slite.cluster.messages import Json, Request
+from k8slite.lab.base.sighting import Sighting
+
+
+@attrs.frozen
+class InspectPod(Request[Sighting]):
+    """Reads the state of a pod. If it runs, also tries one of `http`, `script` and `command`."""
+
+    op = "inspect-pod"
+    pod: Json
+    """The fields of the Pod that locate its containers."""
+    container: str = ""
+    http: str = ""
+    script: str = ""
+    command: tuple[str, ...] = ()
