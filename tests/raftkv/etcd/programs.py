@@ -228,10 +228,12 @@ class WatchLog:
         self._stream = Stream(client.channel, "/etcdserverpb.Watch/Watch", "WatchResponse", None)
         self.told: dict[int, list[str]] = {}
         self.created: list[str] = []
+        self.latest_start = 0
         self._has_progressed = False
 
     def create(self, request: Any) -> None:
         self.created.append(" ".join(str(request).split()))
+        self.latest_start = max(self.latest_start, request.start_revision)
         self._stream.send(MESSAGES["WatchRequest"](create_request=request))
 
     def cancel(self, watch_id: int) -> None:

@@ -138,9 +138,11 @@ def wait_caught_up(pair: Pair, *streams: tuple[WatchLog, WatchLog]) -> None:
 
     Otherwise the result of a compaction or cancellation would depend on timing. etcd serves all
     lagging watches in one round, so it is enough to wait for one more. raftkv may need several
-    rounds, but answers a progress request only after them.
+    rounds, but answers a progress request only after them, and only when all watches have started.
     """
-    pair.ask(Request("KV", "Put", MESSAGES["PutRequest"](key=BARRIER)))
+    latest_start = max(ours.latest_start for _, ours in streams)
+    for _ in range(max(1, latest_start - pair.revision)):
+        pair.ask(Request("KV", "Put", MESSAGES["PutRequest"](key=BARRIER)))
     for _, ours in streams:
         ours.wait_for_progress()
     both = streams[0]
