@@ -50,7 +50,8 @@ async def test_a_default_client_receives_a_long_history_and_a_fragmented_revisio
 async def test_a_large_deletion_arrives_in_one_response(tmp_path, monkeypatch, keys):
     if keys < 1000:
         shrink(monkeypatch, **TINY)
-    async with open_fronts(tmp_path) as fronts, client_of(fronts.cluster) as kv:
+    # The large case needs seconds of CPU time, for which it may compete with whole clusters.
+    async with open_fronts(tmp_path, test_seconds=120) as fronts, client_of(fronts.cluster) as kv:
         for start in range(0, keys, 125):
             await kv.txn([], [put_op(b"%06d" % n, b"") for n in range(start, start + 125)])
         async with kv.watch(b"\0", b"\0") as watch:

@@ -120,9 +120,11 @@ class Cluster:
 
 
 @contextlib.asynccontextmanager
-async def open_cluster(directory: Path, members: int, **options: Any) -> AsyncIterator[Cluster]:
+async def open_cluster(
+    directory: Path, members: int, *, test_seconds: float = 30, **options: Any
+) -> AsyncIterator[Cluster]:
     async with trio.open_nursery() as nursery:
-        with trio.fail_after(30):
+        with trio.fail_after(test_seconds):
             cluster = Cluster(configs(directory, members, **options), nursery)
             for member in cluster.configs:
                 await cluster.start(member)
