@@ -1,4 +1,4 @@
-"""Lists and deletes UDP flows in the kernel's conntrack table over netlink.
+"""Lists and deletes UDP flows in the kernel's conntrack table, and parses its TCP events.
 
 Does not use pyroute2, which takes a millisecond for each flow; DNS alone causes thousands. The
 message format is in linux/netfilter/nfnetlink_conntrack.h.
@@ -92,7 +92,7 @@ def flow_of(data: bytes, at: int, end: int) -> Flow | None:
     status, key = 0, b""
     for kind, first, last in _attributes(data, at + 4, end):
         if kind in (ORIGINAL, REPLY):
-            found = _ends_of(data, first, last)
+            found = _ends_of(data, first, last, socket.IPPROTO_UDP)
             if found is None:
                 return None
             ends[kind] = found
@@ -104,19 +104,31 @@ def flow_of(data: bytes, at: int, end: int) -> Flow | None:
     return Flow(original.target, reply.source, bool(status & SEEN_REPLY), key)
 
 
+def new_connections(data: bytes) -> Iterator[tuple[tuple[str, int], ...]]:
+    """Parse events. Yield each TCP connection's source, and its target before and after NAT."""
+    for _, at, end in _messages(data):
+        ends = {
+            kind: _ends_of(data, first, last, socket.IPPROTO_TCP)
+            for kind, first, last in _attributes(data, at + 4, end)
+            if kind in (ORIGINAL, REPLY)
+        }
+        if (original := ends.get(ORIGINAL)) and (reply := ends.get(REPLY)):
+            yield original.source, original.target, reply.source
+
+
 class _Ends(NamedTuple):
     source: tuple[str, int]
     target: tuple[str, int]
 
 
-def _ends_of(data: bytes, at: int, end: int) -> _Ends | None:
+def _ends_of(data: bytes, at: int, end: int, protocol: int) -> _Ends | None:
     ips: list[str] = []
     ports: dict[int, int] = {}
     for kind, first, last in _attributes(data, at, end):
         for inner, start, stop in _attributes(data, first, last):
             if kind == IP:  # the source address is first
                 ips.append(socket.inet_ntop(FAMILIES[stop - start], data[start:stop]))
-            elif kind == PROTOCOL and inner == NUMBER and data[start] != socket.IPPROTO_UDP:
+            elif kind == PROTOCOL and inner == NUMBER and data[start] != protocol:
                 return None
             elif kind == PROTOCOL and inner in (SOURCE_PORT, TARGET_PORT):
                 ports[inner] = unpack_from(">H", data, start)[0]

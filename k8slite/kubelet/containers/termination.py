@@ -4,6 +4,7 @@ removes what remains of a pod.
 
 from __future__ import annotations
 
+import contextlib
 import logging
 import os
 import shutil
@@ -11,13 +12,14 @@ from collections.abc import Sequence
 
 import trio
 
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, deleting, key
 from k8slite.kubelet.containers.hooks import run_hook
 from k8slite.kubelet.context import Context
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import find_container, init_containers, is_sidecar
 from k8slite.kubelet.runtime.interface import ContainerStatus, RuntimeFailure
 from k8slite.kubelet.volumes.volume_files import remove_pod_directory
+from raftkv.base.reports import report
 
 log = logging.getLogger(__name__)
 
@@ -61,6 +63,7 @@ async def _stop(
     left = max(0.0, ends_at - trio.current_time())
     if hook and grace > 0:
         left = max(left, AFTER_HOOK_SECONDS)
+    _report(pod, status, "signal", grace=left)
     try:
         with context.metrics.operation("stop_container"):
             await context.runtime.stop_container(status.id, left)
@@ -68,6 +71,16 @@ async def _stop(
         log.warning("stop failed container=%s pod=%s: %s", status.name, status.pod_uid, failure)
         text = f"error killing container: {failure}"
         context.event(pod, "Warning", "FailedKillPod", text, status.name)
+        return
+    with contextlib.suppress(RuntimeFailure):
+        ended = await context.runtime.container_status(status.id)
+        _report(pod, status, "exit", code=ended.exit_code)
+
+
+def _report(pod: Obj, status: ContainerStatus, stage: str, **fields: object) -> None:
+    """Tell experiments the exact order of events, which the pod's status does not show."""
+    if deleting(pod):
+        report("containerStopping", pod=key(pod), container=status.name, stage=stage, **fields)
 
 
 async def _pre_stop(
@@ -81,9 +94,12 @@ async def _pre_stop(
     sandboxes = await context.runtime.list_pod_sandbox(status.pod_uid)
     ip = (sandboxes[0].ip if sandboxes else "") or context.config.node_ip
     problem = "it took longer than the grace period"
-    with trio.move_on_at(ends_at):
+    _report(pod, status, "sleep" if "sleep" in hook else "hook")
+    with trio.move_on_at(ends_at) as limit:
         problem = await run_hook(context.host, context.runtime, container, status.id, hook, ip)
     if problem:
+        stage = "hookTimedOut" if limit.cancelled_caught else "hookFailed"
+        _report(pod, status, stage, text=problem[:300])
         context.event(pod, "Warning", "FailedPreStopHook", "PreStopHook failed", status.name)
 
 

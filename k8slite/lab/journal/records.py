@@ -55,7 +55,9 @@ from k8slite.lab.journal.operator_records import (
 from k8slite.lab.journal.realism_records import ApiClients, ClusterSettings, VolumeMoved
 from k8slite.lab.journal.service_records import (
     ContainerRestarted,
+    ContainerStopping,
     DrainBlocked,
+    PodSettings,
     PodStopped,
     PodTerminating,
     ServiceEndpoints,
@@ -251,6 +253,10 @@ class Op(NamedTuple):
     """Which connection or program of the load's client sent it."""
     held: float = 0.0
     """For how long the runner's own limits delayed it. `t` is later than planned by so much."""
+    pod: str | None = None
+    """The pod that an `http` request went to; "" if the proxy had no endpoint; None if unknown."""
+    reused: bool = False
+    """Whether an `http` request was sent on a connection that an earlier request had opened."""
 
     @property
     def is_write(self) -> bool:
@@ -450,4 +456,6 @@ Record = (
     | PodProcess
     | InFlight
     | WorkWatched
+    | PodSettings
+    | ContainerStopping
 )

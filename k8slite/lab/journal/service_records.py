@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 REFUSED: Final = "Connection refused"
 LOST: Final = "connection lost"
 STATUS: Final = "status "
 """The errors of the `http` load. `STATUS` is followed by the status code."""
+TRACKS_PODS: Final = "tracksPods"
+"""The option in `LoadStarted` of a load that records `Op.pod` wherever the proxy can tell."""
 
 
 class ServiceEndpoints(NamedTuple):
@@ -33,6 +35,37 @@ class PodTerminating(NamedTuple):
     evicted: bool = False
     budgets: Sequence[str] = ()
     """The PodDisruptionBudgets that cover it."""
+
+
+class PodSettings(NamedTuple):
+    """The parts of an endpoint's manifest that decide which fix would help it."""
+
+    t: float
+    pod: str
+    owner: str = ""
+    """The kind of its controller."""
+    servers: Sequence[str] = ()
+    """The containers that may listen on the Service's port."""
+    shells: Sequence[str] = ()
+    """The containers whose command is a shell script without `exec` or `trap`."""
+    claims: Sequence[str] = ()
+    """The claims that only one node can use at a time, and that its replicas would share."""
+
+
+class ContainerStopping(NamedTuple):
+    """The kubelet has reached a stage in stopping a container of a terminating pod."""
+
+    t: float
+    pod: str
+    container: str
+    stage: Literal["sleep", "hook", "hookFailed", "hookTimedOut", "signal", "exit"]
+    """`sleep` and `hook` start the preStop hook. `signal` sends SIGTERM or the image's signal."""
+    text: str = ""
+    """Why the hook failed."""
+    grace: float = 0.0
+    """The seconds from the signal until SIGKILL."""
+    code: int = 0
+    """The exit code."""
 
 
 class PodStopped(NamedTuple):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator
 
 from k8slite.api.meta import Obj
@@ -21,6 +22,13 @@ def servers_of(pod: Obj, ports: Collection[int]) -> list[Obj]:
 def is_probed(container: Obj) -> bool:
     """Whether a container becomes ready only after a probe has connected to it."""
     return any(_network_probes(container, "readinessProbe", "startupProbe"))
+
+
+def is_wrapped_in_shell(container: Obj) -> bool:
+    """Whether a container's first process is a shell that forwards no signals."""
+    words = [*(container.get("command") or ()), *(container.get("args") or ())]
+    is_shell = re.match(r"(\S*/)?(ba|da|a)?sh -\w*c ", " ".join(words))
+    return bool(is_shell) and not re.search(r"\b(exec|trap)\b", " ".join(words))
 
 
 def _ports_of(container: Obj) -> set[int | str]:

@@ -139,7 +139,15 @@ async def _experiment(
 
             nemesis.find_pods = observers.resolve
             async with open_loads(
-                scenario.loads, world, journal, seed, directory, apps, until_ready, start.may_be_hit
+                scenario.loads,
+                world,
+                journal,
+                seed,
+                directory,
+                apps,
+                until_ready,
+                start.may_be_hit,
+                observers.pod_at,
             ) as loads:
                 start.has_served, nemesis.before_fault = True, loads.before_fault
                 await trio.sleep(_margin_before(steps) if apps else MARGIN_SECONDS)

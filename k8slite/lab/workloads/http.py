@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
 import errno
+import itertools
 import os
-from collections import deque
+from collections.abc import Iterator
 from typing import Any, Final
 
 import attrs
@@ -17,15 +17,18 @@ from k8slite.grammar.fields import (
     Invalid,
     Type,
     at,
+    choice,
     integer,
     list_of,
     mapping,
     matching,
     option,
 )
+from k8slite.lab.base.delivery import NO_ENDPOINT, Delivery, begin_delivery, current_delivery
 from k8slite.lab.journal import LoadStarted, Op
-from k8slite.lab.journal.service_records import LOST, STATUS
+from k8slite.lab.journal.service_records import LOST, STATUS, TRACKS_PODS
 from k8slite.lab.workloads import workload as w
+from k8slite.lab.workloads.connection_pool import POOL_SIZE, ConnectionPool
 from k8slite.lab.world import NO_SERVICES, Connect
 from raftkv.base.host import Address
 from raftkv.base.http.client import STREAM_ERRORS, Connection, ConnectionLost, encode_request
@@ -33,10 +36,12 @@ from raftkv.base.http.client import STREAM_ERRORS, Connection, ConnectionLost, e
 __all__ = ["HttpLoad"]
 
 GOOD_REQUESTS: Final = 10
-"""How many requests must succeed in a row to show that the nodes' proxies know the Service."""
-POOL_SIZE: Final = 8
-"""How many keep-alive connections take turns. A single connection would test only one pod."""
-PEEK_SECONDS: Final = 0.001
+"""How many requests must all succeed to show that the nodes' proxies know the Service."""
+MIXED_PER_POD: Final = 2
+"""How many idle connections a `mixed` load keeps to each pod."""
+IDLE_RACE_SECONDS: Final = 0.05
+UNREAD_SECONDS_MAX: Final = 1.0
+"""See `_was_closed_as_idle`."""
 OWN_HEADERS: Final = ("connection", "content-length", "transfer-encoding")
 EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.EADDRNOTAVAIL, errno.ENOMEM)
 """The errors for a runner without descriptors, ports or memory. They are not the Service's."""
@@ -51,7 +56,7 @@ def _read_headers(value: Any) -> tuple[tuple[str, str], ...]:
     for name, text in mapping(value).items():
         with at(name):
             if _HEADER_NAME.read(name).lower() in OWN_HEADERS:
-                raise Invalid("the load sets this header itself, from `body` and `keepAlive`")
+                raise Invalid("the load sets this header itself, from `body` and `connections`")
             if not isinstance(text, str) or not text.isprintable():  # it may be a credential
                 raise Invalid("must be one line of text: put a number in quotes")
     return tuple(mapping(value).items())
@@ -80,8 +85,17 @@ class HttpLoad(w.Workload):
     headers: tuple[tuple[str, str], ...] = option(_HEADERS, "request headers, by name", ())
     body: str = option(TEXT, "the request body", "")
     status: tuple[int, ...] = option(_STATUS, "the expected status codes (default: below 400)", ())
-    keep_alive: bool = option(BOOLEAN, "reuse connections (default: one per request)", False)
+    keep_alive: bool = option(BOOLEAN, "the same as `connections: reused`", False)
+    connections: str = option(
+        choice("new", "reused", "mixed"),
+        "use a new connection for each request (default), reuse connections, or do both in turn",
+        "new",
+    )
     concurrency: int = w.concurrency_option(512)
+
+    @property
+    def _mode(self) -> str:
+        return "reused" if self.keep_alive and self.connections == "new" else self.connections
 
     @property
     def address(self) -> tuple[str, str, str]:
@@ -91,20 +105,29 @@ class HttpLoad(w.Workload):
         return namespace or "default", name, port
 
     def started(self, record: LoadStarted) -> LoadStarted:
-        return record._replace(options={"service": "/".join(self.address[:2])})
+        return record._replace(options={"service": "/".join(self.address[:2]), TRACKS_PODS: True})
 
     def why_not(self, cluster: w.Abilities) -> str:
         return "" if cluster.services else NO_SERVICES
 
     async def open(self, context: w.LoadContext) -> w.LoadClient:
-        client = _Client(self, await context.world.reach_service(*self.address), self._request())
-        context.stack.push_async_callback(client.aclose)
+        connect = await context.world.reach_service(*self.address)
+        client = _Client(self, connect, self._request(), context.pod_at)
+        if self._mode == "mixed":
+            client.pool = ConnectionPool(least=1, per_pod=MIXED_PER_POD)
+            client.reuses = itertools.cycle((False, True))
+        elif self._mode == "reused":
+            client.pool = ConnectionPool(least=POOL_SIZE, per_pod=2 * POOL_SIZE)
+        if client.pool:
+            context.journal.listeners.append(client.pool.saw_record)
+            context.stack.callback(context.journal.listeners.remove, client.pool.saw_record)
+            context.stack.push_async_callback(client.pool.aclose)
         return client
 
     def _request(self) -> bytes:
         namespace, name, _ = self.address
         usual = [("Host", f"{name}.{namespace}.svc"), ("User-Agent", "k8slite-chaos")]
-        usual += [] if self.keep_alive else [("Connection", "close")]
+        usual += [("Connection", "close")] if self._mode == "new" else []
         (_, host), *headers = {each[0].lower(): each for each in (*usual, *self.headers)}.values()
         has_body = self.body or self.method in ("POST", "PUT", "PATCH")
         body = self.body.encode() if has_body else None
@@ -116,53 +139,73 @@ class _Client(w.LoadClient):
     load: HttpLoad
     connect: Connect
     request: bytes
-    idle: deque[Connection] = attrs.Factory(deque)
+    pod_at: w.PodFinder | None
+    pool: ConnectionPool | None = None
+    reuses: Iterator[bool] = attrs.Factory(lambda: itertools.repeat(True))
+    """For each request, whether it tries to reuse a connection."""
 
     async def prepare(self) -> None:
-        for _ in range(GOOD_REQUESTS):
-            with trio.fail_after(self.load.timeout):
-                await self._send()
+        """Send some requests. Slow ones overlap, but no more than they will under the load."""
+        errors: list[Exception] = []
+
+        async def send(done: trio.Event) -> None:
+            try:
+                with trio.fail_after(self.load.timeout):
+                    await self._send(begin_delivery())
+            except (w.Failed, w.NotSent, trio.TooSlowError) as error:
+                errors.append(error)
+                nursery.cancel_scope.cancel()
+            finally:
+                slots.release()
+                done.set()
+
+        slots = trio.Semaphore(self.load.concurrency)
+        async with trio.open_nursery() as nursery:
+            for _ in range(GOOD_REQUESTS):
+                await slots.acquire()
+                done = trio.Event()
+                nursery.start_soon(send, done)
+                with trio.move_on_after(1 / self.load.rate):
+                    await done.wait()
+        if errors:
+            raise errors[0]
 
     async def invoke(self, op: Op) -> Op:
-        await self._send()
+        await self._send(current_delivery())
         return op
 
-    async def aclose(self) -> None:
-        while self.idle:
-            await self.idle.pop().aclose()
+    async def _send(self, delivery: Delivery) -> None:
+        if self.pool and next(self.reuses) and (idle := await self.pool.take()):
+            delivery.pod = idle.pod
+            delivery.reused = True
+            if await self._exchange(idle.connection, delivery):
+                return
+            delivery.pod = None
+            delivery.reused = False
+        await self._exchange(await self._dial(delivery), delivery)
 
-    async def _send(self) -> None:
-        connection = await self._reuse() or await self._dial()
+    async def _exchange(self, connection: Connection, delivery: Delivery) -> bool:
+        """Send the request. Returns False if it needs another connection. Raises Failed."""
         load = self.load
+        sent = trio.current_time()
         try:
             head = await connection.request(self.request)
             while load.method != "HEAD" and await connection.receive():
                 continue
         except ConnectionLost:
+            if delivery.reused and await _was_closed_as_idle(connection, sent):
+                return False
             raise w.Failed(LOST, certain=load.method in ("GET", "HEAD")) from None
         finally:
-            if load.keep_alive and connection.reusable and len(self.idle) < 2 * POOL_SIZE:
-                self.idle.append(connection)
-            else:  # plain TCP has nothing to flush, and a forced close costs more
+            if self.pool:
+                await self.pool.put(connection, delivery.pod)
+            else:
                 await connection.stream.aclose()
         if head.status not in (load.status or range(400)):
             raise w.Failed(f"{STATUS}{head.status}", certain=True)
+        return True
 
-    async def _reuse(self) -> Connection | None:
-        """Take the oldest idle connection. A server may close one without failing a request."""
-        if len(self.idle) < POOL_SIZE:
-            return None
-        connection = self.idle.popleft()
-        async with contextlib.AsyncExitStack() as closing:
-            closing.push_async_callback(connection.aclose)
-            with contextlib.suppress(*STREAM_ERRORS), trio.move_on_after(PEEK_SECONDS) as silence:
-                await connection.stream.receive_some(1)
-            if silence.cancelled_caught:
-                closing.pop_all()
-                return connection
-        return None
-
-    async def _dial(self) -> Connection:
+    async def _dial(self, delivery: Delivery) -> Connection:
         try:
             return Connection(await self.connect(), Address("", 0))
         except OSError as error:
@@ -170,3 +213,24 @@ class _Client(w.LoadClient):
             if error.errno in EXHAUSTED:
                 raise w.NotSent(reason) from None
             raise w.Failed(reason, certain=True) from None
+        finally:
+            if delivery.destination == NO_ENDPOINT:
+                delivery.pod = ""
+            elif delivery.destination and self.pod_at:
+                delivery.pod = self.pod_at(delivery.destination)
+
+
+async def _was_closed_as_idle(connection: Connection, sent: float) -> bool:
+    """Whether a request has crossed the server's closing of an idle connection, as HTTP allows.
+
+    That is so if the connection ended at once, or if a busy server never read the request. Its
+    kernel then resets the connection, so that a further write fails.
+    """
+    waited = trio.current_time() - sent
+    if connection.heard_at >= sent or waited > UNREAD_SECONDS_MAX:
+        return False
+    try:
+        await connection.stream.send_all(b"\r\n")
+    except STREAM_ERRORS:
+        return True
+    return waited < IDLE_RACE_SECONDS

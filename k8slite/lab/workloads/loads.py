@@ -23,6 +23,7 @@ from k8slite.lab.workloads.workload import (
     LoadContext,
     NotReady,
     NotSent,
+    PodFinder,
     Workload,
 )
 from k8slite.lab.world import World, WorldError
@@ -51,9 +52,10 @@ class _Running:
         self.ended.set()
 
     async def prepare(self, is_patient: bool) -> None:
+        seconds = max(PREPARE_SECONDS, 2 * self.load.timeout)
         while True:
             try:
-                if problem := await self.retry(self.client.prepare, PREPARE_SECONDS):
+                if problem := await self.retry(self.client.prepare, seconds):
                     raise NotReady(f"the load {self.load.name} fails without any fault: {problem}")
                 return
             except* NotReady as errors:
@@ -143,6 +145,7 @@ async def open_clients(
     directory: str = ".",
     apps: Sequence[App] = (),
     until_ready: Callable[[], Awaitable[None]] | None = None,
+    pod_at: PodFinder | None = None,
 ) -> AsyncIterator[list[LoadClient]]:
     """The client of each load. Raises Invalid, for example for a Service that does not exist.
 
@@ -159,6 +162,7 @@ async def open_clients(
                 directory=directory,
                 stack=stack,
                 apps={app.name: app for app in apps},
+                pod_at=pod_at,
             )
             return clients.get(index) or await _open_client(index, load, context)
 
@@ -194,13 +198,16 @@ async def open_loads(
     apps: Sequence[App] = (),
     until_ready: Callable[[], Awaitable[None]] | None = None,
     is_patient: bool = False,
+    pod_at: PodFinder | None = None,
 ) -> AsyncIterator[Loads]:
     """Run the loads during the block, and remove their data afterwards.
 
     If it `is_patient`, it waits for the first success without a limit.
     Raises NotReady, Invalid and UserCodeError.
     """
-    async with open_clients(loads, world, journal, seed, directory, apps, until_ready) as clients:
+    async with open_clients(
+        loads, world, journal, seed, directory, apps, until_ready, pod_at
+    ) as clients:
         running = list(map(_Running, loads, clients))
         for each in running:
             await each.prepare(is_patient)

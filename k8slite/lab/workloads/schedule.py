@@ -18,6 +18,7 @@ from typing import Final
 import attrs
 import trio
 
+from k8slite.lab.base.delivery import begin_delivery, current_delivery
 from k8slite.lab.journal import JournalWriter, Op, Unsent
 from k8slite.lab.journal.records import NOT_SENT, UNANSWERED
 from k8slite.lab.workloads.workload import Failed, LoadClient, NotSent, Workload
@@ -125,6 +126,7 @@ class Sender:
 
     async def _invoke(self, op: Op, began: float, success: _Moment) -> None:
         sent = self._journal.now()
+        begin_delivery()
         result = op._replace(outcome="fail" if op.kind == "get" else "unknown", error=TIMEOUT)
         try:
             with trio.move_on_after(self._timeout):
@@ -145,6 +147,9 @@ class Sender:
             queue.next_success.t, queue.next_success = end, _Moment()
         held = end - op.t - max(end - sent, min(success.t, end) - began)
         held = round(held, 6) if held >= HELD_SECONDS_MIN else 0.0
+        delivery = current_delivery()
+        if delivery.pod is not None or delivery.reused:
+            op = op._replace(pod=delivery.pod, reused=delivery.reused)
         self._journal.write(op._replace(t=op.t + held, sent=sent, end=end, held=held))
 
 

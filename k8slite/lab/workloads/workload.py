@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from typing import Any, ClassVar, Final
 
@@ -19,6 +19,7 @@ from k8slite.lab.journal import JournalWriter, LoadStarted, Op
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.targets.apps import App
 from k8slite.lab.world import World
+from raftkv.base.host import Address
 
 __all__ = [
     "Abilities", "Failed", "LoadClient", "LoadContext", "NotReady", "NotSent", "Workload",
@@ -26,6 +27,8 @@ __all__ = [
 ]  # fmt: skip
 
 RATE: Final = number(0.01, 100_000)
+PodFinder = Callable[[Address], str | None]
+"""Returns the pod that has, or last had, an address."""
 
 
 def timeout_option(seconds: float) -> Any:
@@ -87,6 +90,7 @@ class LoadContext:
     """An exit stack that is closed after the load, also if the run is interrupted."""
     apps: Mapping[str, App] = attrs.field(factory=dict)
     """The applications of the scenario, by name."""
+    pod_at: PodFinder | None = None
 
     def unique_name(self) -> str:
         """A name for a namespace or a prefix of keys.

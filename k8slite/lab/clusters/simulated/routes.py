@@ -14,6 +14,7 @@ import trio
 
 from k8slite.cluster.balancer import balance
 from k8slite.cluster.timings import Timings
+from k8slite.lab.base.delivery import NO_ENDPOINT, current_delivery
 from k8slite.lab.clusters.simulated.components import Components
 from k8slite.lab.clusters.simulated.nodes import POD_PORT, SimNode
 from k8slite.lab.clusters.simulated.process import SimProcess
@@ -38,7 +39,9 @@ class Routes:
     async def _translate(self, address: Address) -> Address:
         if not address.host[:1].isdigit() or address.host.startswith(("10.0.", "127.")):
             return address  # a name, or the address of a component or node
-        return await self._pod(self._endpoint(address))
+        ip = self._endpoint(address)
+        current_delivery().destination = Address(ip, POD_PORT)
+        return await self._pod(ip)
 
     def _endpoint(self, address: Address) -> str:
         """The IP of a pod behind a Service's address, or without a rule the address's own IP.
@@ -50,6 +53,7 @@ class Routes:
         for port in table.values():
             if (port.cluster_ip, port.port, port.protocol) == (*address, "TCP"):
                 if not port.endpoints:
+                    current_delivery().destination = NO_ENDPOINT
                     raise _error(errno.ECONNREFUSED, f"{port.key} has no endpoints")
                 return self._rng.choice(port.endpoints).ip
         return address.host

@@ -14,12 +14,13 @@ from k8slite.lab.journal import FaultStarted, JournalWriter, LogLine, Record, St
 from k8slite.lab.journal import service_records as r
 from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.objects.draining import is_drained
-from k8slite.lab.objects.servers import is_probed, servers_of
+from k8slite.lab.objects.servers import is_probed, is_wrapped_in_shell, servers_of
 from k8slite.lab.objects.states import why_unschedulable
 from k8slite.lab.runner.observers.pods import PodObserver, containers_of
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.targets.tasks import DRAIN
+from raftkv.base.host import Address
 
 SERVICE_NAME: Final = "kubernetes.io/service-name"
 SLICES: Final = {"labels": f"{SERVICE_NAME} notin (kubernetes,kube-dns),{SERVICE_NAME}"}
@@ -48,6 +49,19 @@ class AvailabilityObserver:
         """When a command last printed that a budget forbids an eviction."""
         self._zones: dict[str, str] = {}
         self._siblings: dict[str, deque[str]] = {}
+        self._owners: dict[str | Address, str] = {}
+        """The latest pod with each IP, and for pods in a node's network, with each IP and port."""
+        self._exclusive_claims: set[str] = set()
+
+    def pod_at(self, address: Address) -> str | None:
+        """The pod that has this address, or had it last."""
+        return self._owners.get(address.host) or self._owners.get(address)
+
+    def saw_claim(self, old: Obj | None, claim: Obj, deleted: bool) -> None:
+        if deleted or any(mode.endswith("Many") for mode in claim["spec"]["accessModes"]):
+            self._exclusive_claims.discard(meta.key(claim))
+        else:
+            self._exclusive_claims.add(meta.key(claim))
 
     def saw_slice(self, old: Obj | None, obj: Obj, deleted: bool) -> None:
         namespace = meta.namespace(obj)
@@ -62,7 +76,7 @@ class AvailabilityObserver:
             if each.get("conditions", {}).get("ready") is not False
         }
         for key in slices[meta.name(obj)]:
-            self._ports.setdefault(key, set()).update(ports)
+            self._saw_endpoint(key, ports)
         if deleted:
             del slices[meta.name(obj)]
         ready = sorted(set[str]().union(*slices.values()))
@@ -72,6 +86,34 @@ class AvailabilityObserver:
             unprobed = [meta.key(e) for e in known if not any(map(is_probed, self._servers(e)))]
             now = self._journal.now()
             self._journal.write(r.ServiceEndpoints(now, service, len(ready), named, unprobed))
+
+    def _saw_endpoint(self, key: str, ports: set[int]) -> None:
+        known = self._ports.setdefault(key, set())
+        is_new = not ports <= known
+        known.update(ports)
+        if not is_new or not (pod := self._pods.pods.get(key)):
+            return
+        if pod["spec"].get("hostNetwork"):
+            self._owners.update((Address(ip, port), key) for ip in _ips_of(pod) for port in ports)
+        self._journal.write(self._settings_of(pod))
+
+    def _settings_of(self, pod: Obj) -> r.PodSettings:
+        owners = pod["metadata"].get("ownerReferences", ())
+        sources = (v.get("persistentVolumeClaim") for v in pod["spec"].get("volumes") or ())
+        claims = (source["claimName"] for source in sources if source)
+        return r.PodSettings(
+            self._journal.now(),
+            meta.key(pod),
+            owner=next((owner["kind"] for owner in owners if owner.get("controller")), ""),
+            servers=[container["name"] for container in self._servers(pod)],
+            shells=[c["name"] for c in pod["spec"]["containers"] if is_wrapped_in_shell(c)],
+            claims=[
+                claim
+                for claim in claims
+                if f"{meta.namespace(pod)}/{claim}" in self._exclusive_claims
+                and not claim.endswith(f"-{meta.name(pod)}")  # a StatefulSet's pod has its own
+            ],
+        )
 
     def saw_budget(self, old: Obj | None, budget: Obj, deleted: bool) -> None:
         self._budgets[meta.key(budget)] = budget
@@ -88,9 +130,12 @@ class AvailabilityObserver:
             self._cordoned[meta.name(node)] = self._journal.now()
 
     def saw_pod(self, old: Obj | None, pod: Obj, deleted: bool) -> None:
+        key = meta.key(pod)
+        has_ended = (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
+        if not (deleted or has_ended or pod["spec"].get("hostNetwork")):
+            self._owners.update(dict.fromkeys(_ips_of(pod), key))
         if why_no_target(pod):
             return
-        key = meta.key(pod)
         t = self._journal.now()
         write = self._journal.write
         old = old if old and meta.uid(old) == meta.uid(pod) else None
@@ -180,6 +225,10 @@ class AvailabilityObserver:
             if meta.namespace(each) == meta.namespace(pod)
             and from_object(each.get("spec", {}).get("selector")).matches(meta.labels(pod))
         ]
+
+
+def _ips_of(pod: Obj) -> list[str]:
+    return [entry["ip"] for entry in (pod.get("status") or {}).get("podIPs") or ()]
 
 
 def _is_cordoned(node: Obj) -> bool:

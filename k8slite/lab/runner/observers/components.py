@@ -19,6 +19,7 @@ from k8slite.lab.journal import (
     Readiness,
     RoleChanged,
 )
+from k8slite.lab.journal.service_records import ContainerStopping
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.world import Report
 
@@ -122,6 +123,8 @@ class Components:
                 write(FirstCommit(t, source, **fields))
             elif event == "checksum":
                 write(Checksum(t, source, **fields))
+            elif event == "containerStopping":
+                write(ContainerStopping(t, **fields))
             elif event == "leaseSought":
                 write(LeaseSought(t, **fields))
             elif event == "leaseWrite":

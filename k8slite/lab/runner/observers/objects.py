@@ -30,6 +30,7 @@ GONE: Final = 410
 ACCOUNT_TOKEN: Final = "kubernetes.io/service-account-token"
 """The type of the Secrets that are not hidden, as they also hold their namespace's name."""
 BUDGETS: Final = KIND["poddisruptionbudgets.policy"]
+CLAIMS: Final = KIND["persistentvolumeclaims"]
 ELECTIONS: Final = {
     "labels": "!apiserver.kubernetes.io/identity",
     "fields": "metadata.namespace!=kube-node-lease",
@@ -58,7 +59,7 @@ class ObjectObserver:
         """Whether the changes that are being handled come from a list, which skips some."""
         self.availability = AvailabilityObserver(journal, pods)
         self.synced = {
-            kind: trio.Event() for kind in (NODES, PODS, LEASES, ENDPOINT_SLICES, BUDGETS)
+            kind: trio.Event() for kind in (NODES, PODS, LEASES, ENDPOINT_SLICES, BUDGETS, CLAIMS)
         }
 
     def start(self, nursery: trio.Nursery) -> None:
@@ -66,6 +67,7 @@ class ObjectObserver:
         nursery.start_soon(self._follow, PODS, self._pod, {})
         nursery.start_soon(self._follow_leases)
         nursery.start_soon(self._follow, BUDGETS, self.availability.saw_budget, {})
+        nursery.start_soon(self._follow, CLAIMS, self.availability.saw_claim, {})
         nursery.start_soon(self._follow_endpoints)
 
     async def _follow_leases(self) -> None:
@@ -74,6 +76,7 @@ class ObjectObserver:
 
     async def _follow_endpoints(self) -> None:
         await self.synced[PODS].wait()  # their records tell which pods have probes
+        await self.synced[CLAIMS].wait()
         await self._follow(ENDPOINT_SLICES, self.availability.saw_slice, SLICES)
 
     async def learn_secrets(self) -> None:

@@ -93,6 +93,7 @@ class Observers:
         self._components = Components(journal)
         self._realism = RealismObserver(client, journal, self._pods)
         self._objects = ObjectObserver(client, journal, self._pods)
+        self.pod_at = self._objects.availability.pod_at
         self.apps: dict[str, AppObserver] = {}
         self._work: WorkObserver | None = None
         self._work_records: list[Record] | None = None
@@ -256,6 +257,7 @@ class Observers:
         """Give a load that is failing again its remaining time to recover, before loads stop."""
         if await self._application.confirm_loads():
             await self._pods.finish()  # their logs may tell why
+            await self._application.confirm_loads()
 
     @property
     def calm_seconds(self) -> float:

@@ -21,6 +21,9 @@ __all__ = ["NodeSockets", "open_node_sockets"]
 
 BATCH: Final = 16
 ANSWER_SECONDS: Final = 30.0
+NETLINK_NETFILTER: Final = 12
+CONNTRACK_NEW: Final = 1
+"""The multicast group of the events about new connections."""
 
 
 class NodeSockets:
@@ -40,6 +43,16 @@ class NodeSockets:
                 raise OSError(f"no socket on a node: {problem.decode() or 'the helper has ended'}")
             self._spare[request] = list(descriptors)
         return socket.socket(family, socket.SOCK_STREAM, 0, self._spare[request].pop())
+
+    def conntrack_events(self, node: int) -> socket.socket | None:
+        """A non-blocking socket with the node's conntrack events, if it has any. Raises OSError."""
+        self._channel.send(bytes((node, socket.AF_NETLINK)))
+        _, descriptors, _, _ = socket.recv_fds(self._channel, 1024, 1)
+        if not descriptors:
+            return None
+        events = socket.socket(fileno=descriptors[0])
+        events.setblocking(False)
+        return events
 
     def close(self) -> None:
         self._channel.close()
@@ -72,9 +85,22 @@ def _serve(channel: socket.socket, pids: Sequence[str]) -> None:
     while request := channel.recv(2):
         node, family = request
         checked(libc.setns(networks[node], 0))
+        if family == socket.AF_NETLINK:
+            _send_conntrack_events(channel)
+            continue
         with contextlib.ExitStack() as stack:
             made = [stack.enter_context(socket.socket(family)) for _ in range(BATCH)]
             socket.send_fds(channel, [b"."], [each.fileno() for each in made])
+
+
+def _send_conntrack_events(channel: socket.socket) -> None:
+    """Subscribe here, because that needs CAP_NET_ADMIN in the cluster's user namespace."""
+    try:
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as events:
+            events.bind((0, CONNTRACK_NEW))
+            socket.send_fds(channel, [b"."], [events.fileno()])
+    except OSError as error:  # requests still work, but their pods are unknown
+        channel.send(str(error).encode())
 
 
 if __name__ == "__main__":

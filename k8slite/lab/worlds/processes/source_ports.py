@@ -15,7 +15,9 @@ from typing import Final
 
 import trio
 
+from k8slite.lab.base.delivery import current_delivery
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
+from k8slite.lab.worlds.processes.destinations import Destinations
 from raftkv.base.host import Address
 
 REMEMBERED_SECONDS: Final = 125.0
@@ -26,9 +28,13 @@ _unanswered: dict[tuple[str, int], float] = {}
 
 
 async def connect_from_fresh_port(
-    new_socket: Callable[[], socket.socket], address: Address
+    new_socket: Callable[[], socket.socket],
+    address: Address,
+    destinations: Destinations | None = None,
 ) -> trio.abc.Stream:
-    """Open a connection on a socket from `new_socket`. Raises OSError."""
+    """Open a connection on a socket from `new_socket`, and note where it went. Raises OSError."""
+    if destinations:
+        destinations.read_events()
     for attempt in itertools.count(1):
         sock = new_socket()
         sock.setblocking(False)
@@ -42,9 +48,14 @@ async def connect_from_fresh_port(
             break
         _unanswered[source] = time.monotonic() + REMEMBERED_SECONDS  # our SYN has renewed the entry
         sock.close()
+    refused = False
     try:
         return await open_brief_stream(sock, address)
     except BaseException as error:
-        if source[1] and not isinstance(error, ConnectionRefusedError):
+        refused = isinstance(error, ConnectionRefusedError)
+        if source[1] and not refused:
             _unanswered[source] = time.monotonic() + REMEMBERED_SECONDS
         raise
+    finally:
+        if destinations:
+            current_delivery().destination = destinations.take(source, refused=refused)

@@ -37,6 +37,7 @@ from k8slite.lab.world import (
     WorldError,
 )
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
+from k8slite.lab.worlds.processes.destinations import Destinations
 from k8slite.lab.worlds.processes.inspecting import ProcessInspector
 from k8slite.lab.worlds.processes.node_sockets import NodeSockets, open_node_sockets
 from k8slite.lab.worlds.processes.source_ports import connect_from_fresh_port
@@ -206,12 +207,19 @@ class ProcessWorld:
             self._node_sockets = names, self._stack.enter_context(made)
         nodes, sockets = self._node_sockets
         turns = itertools.count()
+        destinations = {
+            node: Destinations(self._stack.enter_context(events), address)
+            for node in range(len(nodes))
+            if (events := sockets.conntrack_events(node))
+        }
 
         async def connect() -> trio.abc.Stream:
             hit = {name for each in self._active.values() for name in each.targets}
             usable = [node for node in nodes if node not in hit] or nodes
             node = nodes.index(usable[next(turns) % len(usable)])
-            return await connect_from_fresh_port(lambda: sockets.take(node, family), address)
+            return await connect_from_fresh_port(
+                lambda: sockets.take(node, family), address, destinations.get(node)
+            )
 
         return connect
 

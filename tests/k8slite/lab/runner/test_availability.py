@@ -42,7 +42,9 @@ class Cluster:
         self.observer.saw_slice(
             None, {"metadata": metadata, "ports": ports, "endpoints": endpoints}, False
         )
-        return self.records.pop()
+        *self.settings, endpoints = self.records
+        self.records.clear()
+        return endpoints
 
 
 @pytest.mark.parametrize(
