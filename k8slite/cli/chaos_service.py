@@ -18,7 +18,7 @@ it into a temporary realistic cluster, or --name to test it in a running cluster
   crash        Does the service stay up when one pod crashes?
   node, zone   Does it serve again once Kubernetes has noticed the loss?
   dependency   Does it recover, without restarts, from an outage of each --depends-on Service?
-  drain        Does a node drain drop requests, or never finish?
+  drain        Does draining its nodes in turn drop requests, or never finish?
   rollout      Does a rolling update drop requests?
 """
 EPILOG: Final = f"""\
@@ -55,6 +55,10 @@ def add_commands(actions: Any) -> None:
     chaos_suites.add_cluster_flags(parser, TESTS, NODES)
     words = "a Service that it needs, as [NAMESPACE/]NAME; repeatable"
     add("--depends-on", metavar="SERVICE", action="append", help=words)
+    words = "like --depends-on, but no request may fail while this Service is down"
+    add("--optional", metavar="SERVICE", action="append", help=words)
+    words = "how long proxies keep routing to a terminating pod in drain and rollout (default: 2s)"
+    add("--propagation-delay", metavar="TIME", type=seconds, help=words)
     add("--path", help="the URL path to request (default: /)")
     add("--method", type=str.upper, help="the HTTP method (default: GET)")
     add(
@@ -88,15 +92,26 @@ def _load(arguments: argparse.Namespace) -> dict[str, Any]:
     return {key: value for key, value in load.items() if value is not None}
 
 
+def _services(flags: list[str] | None, namespace: str) -> list[str]:
+    names = (name.partition(":")[0] for text in flags or () for name in text.split(","))
+    return [name if "/" in name else f"{namespace}/{name}" for name in names]
+
+
 def _run(arguments: argparse.Namespace) -> int:
     chaos_suites.check_flags(arguments, "service")
     if arguments.rate is not None and arguments.rate < RATE_MIN:
         raise UsageError(f"--rate must be at least {RATE_MIN:g}, or short outages would be missed")
     from k8slite.grammar.fields import Invalid
     from k8slite.lab.journal.hiding import Passwords
+    from k8slite.lab.service_tests.scenarios import PROPAGATION_DELAY, Demands
     from k8slite.lab.service_tests.suite import Suite
     from k8slite.lab.workloads.table import LOAD
+    from k8slite.proxy.propagation import DELAY_SECONDS_MAX
 
+    given = arguments.propagation_delay
+    delay = PROPAGATION_DELAY if given is None else given
+    if not 0 <= delay <= DELAY_SECONDS_MAX:
+        raise UsageError(f"--propagation-delay must be between 0s and {DELAY_SECONDS_MAX:g}s")
     load = _load(arguments)
     passwords = Passwords(load, *arguments.setup or ())
     try:
@@ -106,14 +121,17 @@ def _run(arguments: argparse.Namespace) -> int:
         raise UsageError(
             passwords.hide(f"{flag or f'--{error.path[1]}'}: {error.message}")
         ) from None
-    needed = (e.partition(":")[0] for text in arguments.depends_on or () for e in text.split(","))
+    needed = _services(arguments.depends_on, namespace)
+    optional = _services(arguments.optional, namespace)
     flags = chaos_suites.repeated_flags(
-        arguments, ("depends_on", "header", *LOAD_FLAGS, "keep_alive")
+        arguments,
+        ("depends_on", "optional", "propagation_delay", "header", *LOAD_FLAGS, "keep_alive"),
     )
     suite = Suite(
         service=f"{namespace}/{name}",
         load=load,
-        dependencies=list(dict.fromkeys(e if "/" in e else f"{namespace}/{e}" for e in needed)),
+        dependencies=list(dict.fromkeys(needed + optional)),
+        demands=Demands(propagation_delay=delay, optional=optional),
         words=["k8slite", "chaos", "service", arguments.service, *flags],
         # No test hits the control plane, so more than one would only cost CPU time.
         **chaos_suites.suite_fields(arguments, TESTS, nodes=NODES, control_planes=1),

@@ -8,7 +8,7 @@ are collected, so that a rollout of a thousand pods does not cause a thousand wr
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Final
 
@@ -22,6 +22,7 @@ from k8slite.client.build_info import export_build_info
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.informer import Informer, SharedInformers, open_informer, open_informers
 from k8slite.proxy.metrics import ProxyMetrics
+from k8slite.proxy.propagation import StaleEndpoints, delay_of
 from k8slite.proxy.table import Endpoint, TableBuilder
 from k8slite.proxy.writer import PostSyncHook, WriteFailed, Writer
 from raftkv.base.host import Host
@@ -65,8 +66,12 @@ class Proxy:
         writer: Writer,
         followers: Sequence[PostSyncHook] = (),
         node: Informer | None = None,
+        clock: Callable[[], float] | None = None,
     ) -> None:
         self._config = config
+        self._clock = clock
+        self._node: Obj | None = None
+        self._stale = StaleEndpoints()
         self._services = services
         self._slices = slices
         self._writer = writer
@@ -97,10 +102,14 @@ class Proxy:
 
     def _slice_changed(self, old: Obj | None, new: Obj | None) -> None:
         self._builder.slice_changed(old, new)
+        delay = delay_of(self._node, self._clock()) if self._clock else 0.0
+        if old and delay and (stale := self._stale.keep(old, new, trio.current_time() + delay)):
+            self._builder.slice_changed(None, stale)
         self._measured.slice_changed()
         self._dirty.set()
 
     def _node_changed(self, old: Obj | None, new: Obj | None) -> None:
+        self._node = new
         labels = ((new or {}).get("metadata") or {}).get("labels") or {}
         if self._builder.set_zone(labels.get(ZONE_LABEL) or ""):
             self._dirty.set()
@@ -114,9 +123,12 @@ class Proxy:
         while True:
             self._dirty = trio.Event()
             started = trio.current_time()
+            for stale in self._stale.expire(started):
+                self._builder.slice_changed(stale, None)
             again = config.look_seconds if await self._sync() else config.retry_seconds
-            await trio.sleep_until(started + config.min_sync_seconds)
-            with trio.move_on_after(again) as patience:
+            # A stated propagation delay must not grow by the sync period.
+            await trio.sleep_until(min(started + config.min_sync_seconds, self._stale.next_expiry))
+            with trio.move_on_at(self._stale.next_expiry), trio.move_on_after(again) as patience:
                 await self._dirty.wait()
             if patience.cancelled_caught or trio.current_time() - looked >= config.look_seconds:
                 await self._writer.check()
@@ -125,7 +137,7 @@ class Proxy:
 
     def _compare(self) -> None:
         """Compare the table with the caches, in case a change was missed."""
-        self._builder.replace(self._services.list(), self._slices.list())
+        self._builder.replace(self._services.list(), [*self._slices.list(), *self._stale.slices])
 
     async def _sync(self) -> bool:
         """Write the table. Returns whether everything succeeded."""
@@ -165,7 +177,7 @@ async def open_proxy(config: ProxyConfig, host: Host, writer: Writer) -> AsyncIt
         open_client(config.client, host) as client,
         open_informers(client, host) as informers,
         open_own_node(client, config.node_name, host) as node,
-        open_proxy_over(informers, config, writer, node=node) as proxy,
+        open_proxy_over(informers, config, writer, node=node, clock=host.now) as proxy,
     ):
         yield proxy
 
@@ -177,15 +189,17 @@ async def open_proxy_over(
     writer: Writer,
     followers: Sequence[PostSyncHook] = (),
     node: Informer | None = None,
+    clock: Callable[[], float] | None = None,
 ) -> AsyncIterator[Proxy]:
     """Run a proxy like `open_proxy`, but with shared informers.
 
     `node` is an informer for this node (see `open_own_node`). Without it, the node's zone is
-    unknown and zone hints are ignored.
+    unknown and zone hints are ignored. With `clock`, which returns the Unix time, the proxy also
+    applies the node's propagation delay.
     """
     async with open_background() as nursery:
         services = informers.of(SERVICES)
         slices = informers.of(ENDPOINT_SLICES)
-        proxy = Proxy(config, services, slices, writer, followers, node)
+        proxy = Proxy(config, services, slices, writer, followers, node, clock)
         nursery.start_soon(proxy.run, name="proxy")
         yield proxy

@@ -73,7 +73,7 @@ async def open_proxy(context: Context) -> AsyncIterator[Running]:
         if context.abroad is not None:
             followers.append(await stack.enter_async_context(_open_front(context, context.abroad)))
         proxy: Proxy = await stack.enter_async_context(
-            open_proxy_over(informers, config, writer, followers, node)
+            open_proxy_over(informers, config, writer, followers, node, context.host.now)
         )
         proxy.metrics.include(client.metrics)
         access = _host_access(context)

@@ -11,10 +11,12 @@ from itertools import pairwise
 from typing import Final
 
 from k8slite.cluster.timings import REALISTIC
+from k8slite.grammar.fields import DURATION
 from k8slite.lab.checkers.limits.failover import LEASES
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.journal import FaultSpan, Journal, LoadStarted, PodEvent, Readiness, Step
 from k8slite.lab.journal.failovers import failovers
+from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.leniency import Leniency, shortened
 from k8slite.lab.journal.realism_records import ApiClients, ClusterSettings, VolumeMoved
 from k8slite.lab.journal.verdict import Subject
@@ -89,10 +91,21 @@ def _felt_timeouts(journal: Journal, begin: float, real: dict[str, float]) -> It
         if (pod.state == "ready") != (pod.name in ready):
             ready ^= {pod.name}
             updates += [pod] if pod.t > begin else []
-    gaps = (b.t - a.t for a, b in pairwise(updates) if b.reason == "Terminating")
+    delayed = [s for s in journal.faults if _propagation_delay(s) >= real.get("proxy_sync", 0.0)]
+    gaps = (
+        b.t - a.t
+        for a, b in pairwise(updates)
+        if b.reason == "Terminating" and not any(s.start <= b.t <= s.end for s in delayed)
+    )
     has_load = any(load_subject(journal, load) is Subject.APPLICATION for load in journal.ops)
     if has_load and any(gap < real.get("proxy_sync", 0.0) for gap in gaps):
         yield "proxy_sync"
+
+
+def _propagation_delay(span: FaultSpan) -> float:
+    options = (span.fault.step or {}).get(MAINTENANCE)
+    delay = options.get("propagationDelay") if isinstance(options, dict) else None
+    return float(DURATION.read(delay)) if delay else 0.0
 
 
 def _is_users(pod: str, api_clients: set[str]) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from typing import Final
 
 import trio
@@ -14,58 +14,95 @@ from k8slite.api.status import NOT_FOUND, ignoring
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.objects.replacement import BUDGET_SECONDS, try_to_evict
+from k8slite.lab.objects.stalls import StallDetector, Stalled
 from k8slite.lab.objects.states import why_unschedulable
 from k8slite.lab.targets.pods import PodInfo
 
 POLL_SECONDS: Final = 0.5
-UNCORDON_SECONDS: Final = 60.0
-
-
-class DrainStuck(Exception):
-    """Disruption budgets forbid an eviction, and no pod is on its way to change that."""
+RESTORE_SECONDS: Final = 60.0
 
 
 def is_drained(pod: PodInfo) -> bool:
     """Whether a drain evicts this pod. It spares DaemonSet pods, mirror pods and bare pods."""
-    return pod.is_active and _controller(pod).get("kind") not in (None, "DaemonSet", "Node")
+    return pod.is_active and controller_of(pod).get("kind") not in (None, "DaemonSet", "Node")
 
 
 async def drain(pods: Sequence[PodInfo], client: Client, gone: Callable[[PodInfo], None]) -> None:
     """Cordon the node of these pods, evict them, and wait for their replacements.
 
-    The caller limits the time. Raises DrainStuck and the errors of requests.
+    The caller limits the time. Raises Stalled and the errors of requests.
     """
-    node = pods[0].node
-    was_cordoned = (await client.get(NODES, node))["spec"].get("unschedulable")
-    try:
-        await client.patch(NODES, node, None, {"spec": {"unschedulable": True}})
+    async with _cordoned(pods[0].node, client):
         await _evict_all(pods, client, gone)
-    finally:
-        if not was_cordoned:
-            await _uncordon(node, client)
+
+
+async def drain_in_turn(
+    pods: Sequence[PodInfo], client: Client, gone: Callable[[PodInfo], None]
+) -> None:
+    """Drain the nodes of these pods like a node upgrade, and then wait for the replacements.
+
+    The next node follows as soon as the evicted pods are gone. Replacements are not evicted, so
+    the result does not depend on where they land. Raises Stalled and the errors of requests.
+    """
+    owners = {controller_of(pod)["uid"] for pod in pods}
+    detector = StallDetector(client)
+    for node in sorted({pod.node for pod in pods}):
+        doomed = {pod.uid for pod in pods if pod.node == node}
+        async with _cordoned(node, client):
+            while True:
+                related = await _owned_by(owners, client)
+                if not (left := [pod for pod in related if pod.uid in doomed]):
+                    break
+                kept = await _evict([pod for pod in left if pod.is_active], client, gone)
+                refusal = f"{kept[0].name} may not be evicted" if kept else ""
+                if why := await detector.why_stalled(related, owners, refusal):
+                    raise Stalled(f"the drain of {node} cannot finish: {why}")
+                await trio.sleep(POLL_SECONDS)
+    calm_rounds = 0
+    while calm_rounds < 2:  # a StatefulSet creates a replacement only when the old pod is gone
+        await trio.sleep(POLL_SECONDS)
+        related = await _owned_by(owners, client)
+        if why := await detector.why_stalled(related):
+            raise Stalled(f"the drained pods cannot come back: {why}")
+        is_calm = all(meta.condition_is(pod.obj, "Ready") for pod in related)
+        calm_rounds = calm_rounds + 1 if is_calm else 0
+
+
+async def _owned_by(owners: Collection[str], client: Client) -> list[PodInfo]:
+    listed = PodInfo.of((await client.list(PODS)).items)
+    owned = (pod for pod in listed if controller_of(pod).get("uid") in owners)
+    return [pod for pod in owned if meta.deleting(pod.obj) or not pod.has_ended]
+
+
+async def _evict(
+    pods: Sequence[PodInfo], client: Client, gone: Callable[[PodInfo], None]
+) -> list[PodInfo]:
+    """Try to evict each pod once, and return the pods that a budget has kept."""
+    kept = []
+    for pod in pods:
+        with ignoring(NOT_FOUND):
+            if await try_to_evict(pod, client):
+                gone(pod)
+            else:
+                kept.append(pod)
+    return kept
 
 
 async def _evict_all(
     pods: Sequence[PodInfo], client: Client, gone: Callable[[PodInfo], None]
 ) -> None:
-    owners = {_controller(pod)["uid"] for pod in pods}
+    owners = {controller_of(pod)["uid"] for pod in pods}
     doomed = {pod.uid for pod in pods}
     progressed = trio.current_time()
     calm_rounds = 0
     while calm_rounds < 2:  # a StatefulSet creates a replacement only when the old pod is gone
-        listed = PodInfo.of((await client.list(PODS)).items)
-        related = [pod for pod in listed if _controller(pod).get("uid") in owners]
+        related = await _owned_by(owners, client)
         left = [pod for pod in related if pod.uid in doomed and pod.is_active]
-        is_moving = any(map(_is_moving, related))
-        for pod in left:
-            with ignoring(NOT_FOUND):
-                if await try_to_evict(pod, client):
-                    gone(pod)
-                    is_moving = True
+        is_moving = await _evict(left, client, gone) != left or any(map(_is_moving, related))
         if is_moving:
             progressed = trio.current_time()
         elif left and trio.current_time() > progressed + BUDGET_SECONDS:
-            raise DrainStuck(
+            raise Stalled(
                 f"the drain of {left[0].node} cannot finish: {left[0].name} may not be evicted"
             )
         calm_rounds = 0 if left or is_moving else calm_rounds + 1
@@ -74,20 +111,33 @@ async def _evict_all(
 
 def _is_moving(pod: PodInfo) -> bool:
     """Whether a pod is terminating, or is starting with a chance to become ready."""
-    is_settled = pod.has_ended or meta.condition_is(pod.obj, "Ready") or why_unschedulable(pod.obj)
+    is_settled = meta.condition_is(pod.obj, "Ready") or why_unschedulable(pod.obj)
     return bool(meta.deleting(pod.obj)) or not is_settled
 
 
-async def _uncordon(node: str, client: Client) -> None:
-    with trio.move_on_after(UNCORDON_SECONDS, shield=True):
+@contextlib.asynccontextmanager
+async def _cordoned(node: str, client: Client) -> AsyncIterator[None]:
+    was_cordoned = (await client.get(NODES, node))["spec"].get("unschedulable")
+    try:
+        await client.patch(NODES, node, None, {"spec": {"unschedulable": True}})
+        yield
+    finally:
+        if not was_cordoned:
+            await restore_nodes([node], {"spec": {"unschedulable": None}}, client)
+
+
+async def restore_nodes(nodes: Sequence[str], patch: meta.Obj, client: Client) -> None:
+    """Patch nodes, even if the caller is cancelled or the API is down for a while."""
+    with trio.move_on_after(RESTORE_SECONDS, shield=True):
         while True:
             with contextlib.suppress(*REQUEST_ERRORS):
-                with ignoring(NOT_FOUND):
-                    await client.patch(NODES, node, None, {"spec": {"unschedulable": None}})
+                for node in nodes:
+                    with ignoring(NOT_FOUND):
+                        await client.patch(NODES, node, None, patch)
                 return
             await trio.sleep(POLL_SECONDS)
 
 
-def _controller(pod: PodInfo) -> meta.Obj:
+def controller_of(pod: PodInfo) -> meta.Obj:
     owners = pod.obj["metadata"].get("ownerReferences") or ()
     return next((each for each in owners if each.get("controller")), {})

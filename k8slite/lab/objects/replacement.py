@@ -1,6 +1,6 @@
 """Replaces pods as Kubernetes does: by a rolling restart, an eviction or a deletion.
 
-Each function returns when the pods are back and ready, so the caller limits the time. They raise
+Each method returns when the pods are back and ready, so the caller limits the time. They raise
 NotReplaceable and the errors of requests.
 """
 
@@ -12,11 +12,13 @@ from typing import Final
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import PODS, Kind, by_gvk
+from k8slite.api.kinds import KIND, PODS, Kind, by_gvk
 from k8slite.api.meta import Obj
-from k8slite.api.status import ApiError
+from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.client import Client
 from k8slite.lab.objects.apps import pods_of
+from k8slite.lab.objects.stalls import StallDetector, Stalled
+from k8slite.lab.objects.states import why_not_ready
 from k8slite.lab.targets.apps import App
 from k8slite.lab.targets.pods import PodInfo
 
@@ -24,6 +26,7 @@ POLL_SECONDS: Final = 0.2
 BUDGET_SECONDS: Final = 10.0
 """For how long an eviction is repeated while a disruption budget forbids it."""
 TOO_MANY_REQUESTS: Final = 429
+REPLICA_SETS: Final = KIND["replicasets.apps"]
 RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
 
 
@@ -37,13 +40,42 @@ class Replacer:
     def __init__(self, app: App, client: Client, gone: Callable[[PodInfo], None]) -> None:
         self._app, self._client, self._gone = app, client, gone
 
-    async def restart_all(self, pods: Sequence[PodInfo], stamp: str) -> None:
-        """Restart the workloads that own these pods, like `kubectl rollout restart`."""
-        workloads = dict.fromkeys([await self.workload_of(pod) for pod in pods])
+    async def restart_all(
+        self, pods: Sequence[PodInfo], stamp: str, *, fails_fast: bool = False
+    ) -> None:
+        """Restart the workloads that own these pods, like `kubectl rollout restart`.
+
+        With `fails_fast`, it raises Stalled as soon as the rollout cannot progress.
+        """
+        names = dict.fromkeys([await self.workload_of(pod) for pod in pods])
         patch = {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: stamp}}}}}
-        for kind, name in workloads:
-            await self._client.patch(kind, name, self._app.namespace, patch)
-        await self._until_replaced(pods, len(pods))
+        namespace = self._app.namespace
+        workloads = [await self._client.patch(*name, namespace, patch) for name in names]
+        if not fails_fast:
+            await self._until_replaced(pods, len(pods))
+            return
+        detector = StallDetector(self._client, min_ready_seconds(workloads))
+        left = {pod.uid: pod for pod in pods}
+        while True:
+            await trio.sleep(2 * POLL_SECONDS)
+            present = await self._note_departures(left)
+            if not left and all(pod.is_active for pod in present):
+                # An autoscaler may have changed the number of replicas.
+                workloads = [await self._client.get(*name, namespace) for name in names]
+                if all(map(_is_ready, present)) and not any(map(why_not_ready, workloads)):
+                    return
+            if why := await detector.why_stalled(present, await self._creators(workloads)):
+                replaced = f"{len(pods) - len(left)} of {len(pods)}"
+                raise Stalled(f"the rollout is stuck after stopping {replaced} old pods: {why}")
+
+    async def _creators(self, workloads: Sequence[Obj]) -> set[str]:
+        """The UIDs of the workloads, and of those of their ReplicaSets that fail to create pods."""
+        uids = set(map(meta.uid, workloads))
+        for replica_set in (await self._client.list(REPLICA_SETS, self._app.namespace)).items:
+            is_own = any(meta.is_controlled_by(replica_set, workload) for workload in workloads)
+            if is_own and meta.condition_is(replica_set, "ReplicaFailure"):
+                uids.add(meta.uid(replica_set))
+        return uids
 
     async def evict(self, pod: PodInfo) -> None:
         """Evict a pod. Its node is not cordoned, so the replacement may be scheduled there."""
@@ -92,13 +124,42 @@ class Replacer:
     async def _until_replaced(self, old: Sequence[PodInfo], count: int) -> None:
         left = {pod.uid: pod for pod in old}
         while True:
-            pods = await pods_of(self._app, self._client)
-            for uid in left.keys() - {pod.uid for pod in pods if not meta.deleting(pod.obj)}:
-                self._gone(left.pop(uid))
-            ready = [pod for pod in pods if pod.is_active and meta.condition_is(pod.obj, "Ready")]
-            if not left and len(ready) == len(pods) >= count:
+            pods = await self._note_departures(left)
+            if not left and all(map(_is_ready, pods)) and len(pods) >= count:
                 return
             await trio.sleep(POLL_SECONDS)
+
+    async def _note_departures(self, left: dict[str, PodInfo]) -> list[PodInfo]:
+        """Remove the deleted pods from `left`, and return the application's present pods."""
+        pods = await pods_of(self._app, self._client)
+        for uid in left.keys() - {pod.uid for pod in pods if not meta.deleting(pod.obj)}:
+            self._gone(left.pop(uid))
+        return pods
+
+
+def min_ready_seconds(workloads: Sequence[Obj]) -> float:
+    return float(max((obj["spec"].get("minReadySeconds", 0) for obj in workloads), default=0))
+
+
+def _is_ready(pod: PodInfo) -> bool:
+    return pod.is_active and meta.condition_is(pod.obj, "Ready")
+
+
+async def delete_pods(
+    pods: Sequence[PodInfo], client: Client, gone: Callable[[PodInfo], None] = lambda pod: None
+) -> None:
+    """Delete pods at once, and wait until they are gone, but not for their replacements."""
+    for pod in pods:
+        _controller_of(pod.obj)
+    for pod in pods:
+        # Without any grace period, a pod would leave the API while it still has its network.
+        with ignoring(NOT_FOUND, CONFLICT):
+            await client.delete(PODS, pod.name, pod.namespace, grace_period_seconds=1, uid=pod.uid)
+            gone(pod)
+    for pod in pods:
+        with ignoring(NOT_FOUND):
+            while meta.uid(await client.get(PODS, pod.name, pod.namespace)) == pod.uid:
+                await trio.sleep(POLL_SECONDS)
 
 
 async def try_to_evict(pod: PodInfo, client: Client) -> bool:

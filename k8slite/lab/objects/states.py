@@ -35,7 +35,8 @@ def why_not_ready(obj: Obj) -> str:
             ready = status.get("numberReady", 0)
         elif kind == "Deployment":
             old = status.get("replicas", 0) - status.get("updatedReplicas", 0)
-            ready = max(ready - old, 0)
+            if old > 0 and ready - old < wanted:
+                return f"its rollout is unfinished (ready pods: {ready}, old pods: {old})"
         return f"{ready} of {wanted} pods are ready" if ready < wanted else ""
     match obj["apiVersion"], kind:
         case "v1", "Pod":

@@ -18,9 +18,12 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, LogLine
 from k8slite.lab.journal.fault_records import MAINTENANCE, EmptyDirLost, TaskFailed
+from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.apps import pods_of
-from k8slite.lab.objects.draining import DrainStuck, drain, is_drained
-from k8slite.lab.objects.replacement import NotReplaceable, Replacer
+from k8slite.lab.objects.draining import drain, drain_in_turn, is_drained
+from k8slite.lab.objects.propagation import delayed_propagation
+from k8slite.lab.objects.replacement import NotReplaceable, Replacer, delete_pods
+from k8slite.lab.objects.stalls import Stalled
 from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.scenario.steps import MAINTENANCE_STEP, Maintenance
 from k8slite.lab.targets import tasks
@@ -55,9 +58,10 @@ class Maintainer:
     _begun: int = 0
     _replacing: set[int] = attrs.Factory(set)
     """The ids of the tasks that have made a pod go away."""
+    has_stuck_rollout: bool = False
 
-    async def perform(self, step: Maintenance) -> str:
-        """Run a task. Returns its error if it has failed although nothing has disturbed it."""
+    async def perform(self, step: Maintenance) -> tuple[str, str]:
+        """Run a task. Returns its error and the cause, if it failed without being disturbed."""
         app = step.app_among(self._apps)
         journal = self._journal
         task = app.task(step.task) if app else None
@@ -66,45 +70,63 @@ class Maintainer:
         async with self._turn, self._world.open_api(2) as client:
             id_ = self._nemesis.spare_id()
             has_run = True
-            error = ""
+            error = cause = ""
             self._begun += 1
             try:
                 if is_drain:
                     pods = await self._pods_to_drain(step, app, client)
+                elif step.task == tasks.DELETE_PODS and task is None:
+                    pods = await self._pods_to_delete(step, client)
                 else:
                     pods = await self._pods_for(step, app, client) if app else []
             except (CannotInject, *REQUEST_ERRORS) as refusal:
                 pods, has_run, error = [], False, str(refusal)
             keys = [pod.key for pod in pods]
             written = {MAINTENANCE: MAINTENANCE_STEP.write(step)}
-            text = f"{MAINTENANCE} {step.task}" + (f" {pods[0].node}" if is_drain and pods else "")
+            nodes = sorted({pod.node for pod in pods if is_drain})
+            text = f"{MAINTENANCE} {step.task} {', '.join(nodes)}".rstrip()
             journal.write(
                 FaultStarted(journal.now(), id_, MAINTENANCE, text, keys, step.name, written)
             )
             try:
                 if has_run:
-                    with trio.fail_after(seconds):
-                        await self._carry_out(step.task, id_, app, pods, client)
+                    until = self._world.host.now() + seconds
+                    async with delayed_propagation(client, step.propagation_delay, until):
+                        with trio.fail_after(seconds):
+                            await self._carry_out(step, id_, app, pods, client)
             except NotReplaceable as refusal:
                 has_run, error = False, str(refusal)
             except trio.TooSlowError:
                 error = f"it did not end within {duration_text(seconds)}"
-            except (_Failed, DrainStuck, *REQUEST_ERRORS) as failure:
+            except Stalled as stall:
+                error = str(stall)
+                cause = Cause.BROKEN.value
+            except (_Failed, *REQUEST_ERRORS) as failure:
                 error = str(failure)
             finally:
                 journal.write(FaultEnded(journal.now(), id_))
-            must_succeed = task is not None or app is None or is_drain
+            must_succeed = task is not None or app is None or is_drain or step.must_finish
             if has_run and not must_succeed and id_ not in self._replacing:
                 has_run, error = False, f"no pod was replaced: {error or 'none was running'}"
             journal.write(FaultEvidence(journal.now(), id_, error or "it succeeded", has_run, keys))
         if not (has_run and error):
-            return ""
-        is_disturbed = (self._begun > 1 and not is_drain) or await self._has_fault_begun()
+            return "", ""
+        follows_task = self._begun > 1 and not (is_drain or step.must_finish)
+        is_disturbed = follows_task or await self._has_fault_begun()
         # Pods that Kubernetes has replaced and that do not come back are the checkers' concern.
         if must_succeed and not is_disturbed:
-            return error
+            self.has_stuck_rollout = step.must_finish
+            return error, cause
         journal.write(TaskFailed(journal.now(), id_, error))
-        return ""
+        return "", ""
+
+    async def _pods_to_delete(self, step: Maintenance, client: Client) -> list[PodInfo]:
+        assert step.target is not None
+        listed = (await client.list(PODS)).items
+        real = PodInfo.all_of(pod for pod in listed if not why_no_target(pod))
+        if not (pods := await self._nemesis.draw(step.target, real)):
+            raise CannotInject(f"no running pod matches {step.target}")
+        return pods
 
     async def _pods_to_drain(
         self, step: Maintenance, app: App | None, client: Client
@@ -116,7 +138,8 @@ class Maintainer:
             chosen = await self._nemesis.select(step.target, own)
         counts = Counter(pod.node for pod in chosen)
         node = step.node or max(counts, key=counts.__getitem__, default="")
-        if not (found := [pod for pod in (own if step.app_only else pods) if pod.node == node]):
+        nodes = set(counts) if step.all_nodes else {node}
+        if not (found := [pod for pod in (own if step.app_only else pods) if pod.node in nodes]):
             raise CannotInject(
                 f"{step.target or 'the application'} has no pod that a drain would evict"
             )
@@ -144,7 +167,7 @@ class Maintainer:
         return pods[:1]
 
     async def _carry_out(
-        self, name: str, id_: int, app: App | None, pods: Sequence[PodInfo], client: Client
+        self, step: Maintenance, id_: int, app: App | None, pods: Sequence[PodInfo], client: Client
     ) -> None:
         def note_loss(pod: PodInfo) -> None:
             self._replacing.add(id_)
@@ -152,8 +175,11 @@ class Maintainer:
             if names := [each["name"] for each in volumes if "emptyDir" in each]:
                 self._journal.write(EmptyDirLost(self._journal.now(), id_, pod.key, names))
 
+        name = step.task
         if name == tasks.DRAIN and not (app and app.task(name)):
-            await drain(pods, client, note_loss)
+            await (drain_in_turn if step.all_nodes else drain)(pods, client, note_loss)
+        elif name == tasks.DELETE_PODS and app is None:
+            await delete_pods(pods, client, note_loss)
         elif app is None:
             await self._change_cluster(name)
         elif (task := app.task(name)) and task.exec:
@@ -166,7 +192,8 @@ class Maintainer:
             self._check(result)
         elif name == tasks.ROLLING_RESTART:
             stamp = datetime.fromtimestamp(self._world.host.now(), UTC).isoformat()
-            await Replacer(app, client, note_loss).restart_all(pods, stamp)
+            replacer = Replacer(app, client, note_loss)
+            await replacer.restart_all(pods, stamp, fails_fast=step.must_finish)
         elif name == tasks.EVICT:
             await Replacer(app, client, note_loss).evict(pods[0])
         else:

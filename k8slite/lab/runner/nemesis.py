@@ -17,6 +17,7 @@ import attrs
 import trio
 
 from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.kinds.network import Partition
 from k8slite.lab.faults.kinds.processes import Kill
 from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.scripted import ScriptedFault, StandIn
@@ -29,7 +30,7 @@ from k8slite.lab.runner.aiming import Aimed, aimed, questions
 from k8slite.lab.runner.scripts import Script
 from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import Target
-from k8slite.lab.targets.pods import PodInfo, Pods
+from k8slite.lab.targets.pods import PodInfo, Pods, select_pods
 from k8slite.lab.world import CannotInject, WorldError
 from raftkv.base.nursery import open_background
 
@@ -65,9 +66,9 @@ def evidence_record(t: float, id_: int, injection: Injection) -> FaultEvidence:
     """Build the journal record of a fault's evidence."""
     evidence = injection.evidence
     text = evidence.text or "no effect was seen"
-    return FaultEvidence(
-        t, id_, text, evidence.took_effect, evidence.pods, evidence.peers, evidence.sides
-    )
+    may_be_idle = isinstance(injection.fault, Partition) and injection.fault.allow_idle
+    is_effective = evidence.took_effect or (may_be_idle and bool(injection.targets))
+    return FaultEvidence(t, id_, text, is_effective, evidence.pods, evidence.peers, evidence.sides)
 
 
 @attrs.define(eq=False)
@@ -186,6 +187,12 @@ class Nemesis:
         parts = (await self._with_pods(Kill(target=target))).fault.targets()
         found = [pod for pod in pods if any(isinstance(p, Pods) and p.matches(pod) for p in parts)]
         return self._rng.sample(found, len(found))
+
+    async def draw(self, target: Target, pods: Sequence[PodInfo]) -> list[PodInfo]:
+        """Like `select`, but a target with a count or a share yields only that many pods."""
+        parts = (await self._with_pods(Kill(target=target))).fault.targets()
+        drawn = (select_pods(part, pods, self._rng) for part in parts if isinstance(part, Pods))
+        return list(dict.fromkeys(itertools.chain.from_iterable(drawn)))
 
     async def start(self, fault: Fault, name: str = "") -> RunningFault:
         """Start a fault, which ends by itself after its time. Raises WorldError.

@@ -155,10 +155,12 @@ async def _experiment(
                 await observers.begin(scenario)
                 journal.write(Phase(journal.now(), "steps"))
                 async with nemesis.in_charge():
-                    await run_steps(
+                    is_stuck = await run_steps(
                         steps, world, journal, nemesis, objects, directory, observers.apps
                     )
                 journal.write(Phase(journal.now(), "recovery"))
+                if is_stuck:
+                    scenario = attrs.evolve(scenario, recovery_timeout=MARGIN_SECONDS)
                 await _recover(scenario, observers, loads)
 
 

@@ -154,10 +154,11 @@ class _Steps:
 
     async def _maintain(self, step: s.Maintenance) -> None:
         began = self.journal.now()
-        if error := await self.maintainer.perform(step):
+        error, cause = await self.maintainer.perform(step)
+        if error:
             end = self.journal.now()
             text = describe_step(step)
-            self.journal.write(Step(began, end, text, error, "", "maintenance"))
+            self.journal.write(Step(began, end, text, error, cause, "maintenance"))
             self.nursery.cancel_scope.cancel()
             await trio.lowlevel.checkpoint()
         self.tasks.remove(step)
@@ -281,8 +282,11 @@ async def run_steps(
     objects: ObjectClient,
     directory: str,
     apps: Mapping[str, AppObserver] | None = None,
-) -> None:
-    """Run expanded steps, and let their faults run out. A step that fails ends all others."""
+) -> bool:
+    """Run expanded steps, and let their faults run out. A step that fails ends all others.
+
+    Returns whether a rollout is stuck, so that waiting for its workload would be pointless.
+    """
     declared = [each.app for each in (apps or {}).values()]
     over = trio.Event()
     maintainer = Maintainer(world, journal, nemesis, declared, directory)
@@ -297,3 +301,4 @@ async def run_steps(
         over.set()
         for ended in runner.command_ends:
             await ended.wait()
+    return maintainer.has_stuck_rollout

@@ -16,6 +16,7 @@ import attrs
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import (
     BOOLEAN,
+    DURATION,
     NAME,
     POSITIVE_DURATION,
     Invalid,
@@ -33,7 +34,15 @@ from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.ranges import DURATION_OR_RANGE, Range, drawn
 from k8slite.lab.targets.apps import App
 from k8slite.lab.targets.notation import TARGET, Host, Named, Pods, Target, parts_of
-from k8slite.lab.targets.tasks import BUILT_IN_TASKS, CLUSTER_TASKS, DRAIN, KUBERNETES_TASKS
+from k8slite.lab.targets.tasks import (
+    BUILT_IN_TASKS,
+    CLUSTER_TASKS,
+    DELETE_PODS,
+    DRAIN,
+    KUBERNETES_TASKS,
+    ROLLING_RESTART,
+)
+from k8slite.proxy.propagation import DELAY_SECONDS_MAX
 
 __all__ = [
     "Action", "Apply", "Delete", "Heal", "Inject", "Manifests", "Parallel", "Random", "Repeat",
@@ -192,8 +201,21 @@ class Maintenance:
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: the task's)", 0.0)
     name: str = option(NAME, "for `wait: {until: {ended: NAME}}`", "")
     app_only: bool = option(BOOLEAN, "for drain: evict only the application's pods", False)
+    all_nodes: bool = option(BOOLEAN, "for drain: drain the application's nodes in turn", False)
+    must_finish: bool = option(
+        BOOLEAN, "for rolling-restart: fail the run as soon as it cannot progress", False
+    )
+    propagation_delay: float = option(
+        DURATION, "how long the proxies keep routing to a pod that is no longer ready", 0.0
+    )
 
     def __attrs_post_init__(self) -> None:
+        if self.all_nodes and (self.task != DRAIN or self.target):
+            raise Invalid(f"applies only to a {DRAIN} without a target", "allNodes")
+        if self.must_finish and self.task != ROLLING_RESTART:
+            raise Invalid(f"applies only to {ROLLING_RESTART}", "mustFinish")
+        if self.propagation_delay > DELAY_SECONDS_MAX:
+            raise Invalid(f"must be at most {DELAY_SECONDS_MAX:g}s", "propagationDelay")
         if self.app_only and self.task != DRAIN:
             raise Invalid(f"applies only to {DRAIN}", "appOnly")
         names_pods = all(isinstance(each, Pods) for each in parts_of(self.target))
@@ -213,6 +235,10 @@ class Maintenance:
         if self.app and not named:
             raise Invalid(unknown("application", self.app, [app.name for app in apps]), "app")
         able = [app for app in named if app.task(self.task) or self.task in KUBERNETES_TASKS]
+        if self.task == DELETE_PODS and not able:
+            if not (self.target and all(isinstance(part, Pods) for part in parts_of(self.target))):
+                raise Invalid(f"{DELETE_PODS} needs a `target` such as pods:default/app=db")
+            return None
         if self.task == DRAIN and not able:
             if self.node and not (self.app or self.app_only):
                 return None

@@ -9,6 +9,7 @@ from typing import Any, ClassVar, Final
 
 import attrs
 
+from k8slite.grammar.fields import duration_text
 from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.leniency import leniency_caveat
@@ -48,7 +49,8 @@ class Row:
     @classmethod
     def caveat_of(cls, passed: Sequence[Row]) -> str:
         """Say what these passed tests do not show, for the suite's last line."""
-        return ""
+        names = ", ".join(row.test.name for row in passed if row.test.caveats)
+        return names and f"see the notes on {names}"
 
     @property
     def figures(self) -> list[str]:
@@ -60,6 +62,8 @@ class Row:
         checks = self.verdict.checks
         check = self.verdict.decisive or next((e for e in checks if e.group == "expect"), checks[0])
         text = check.text.replace("requests of http", "requests")
+        if self.test.propagation_delay and self.verdict.duration:
+            text += f" (propagation delay: {duration_text(self.test.propagation_delay)})"
         if self.result is Result.PASS and self.test.kind == "dependency":
             has_failed = self.verdict.check("serving/http").remark
             text = "it recovered" if has_failed else "no request failed"
@@ -86,7 +90,8 @@ class Row:
             leniency_caveat(self.verdict.leniencies),
             *(e.text for e in self.diagnoses),
         }
-        return [each for each in self.verdict.caveats if each not in told]
+        relied_on = self.test.caveats if self.result is Result.PASS else ()
+        return [each for each in (*self.verdict.caveats, *relied_on) if each not in told]
 
     def to_json(self) -> dict[str, Any]:
         return {
@@ -95,6 +100,7 @@ class Row:
             "result": self.result.value,
             "reason": self.finding,
             "diagnoses": [each.to_json() for each in self.diagnoses],
+            "notes": self.notes,
             "report": self.report,
             "verdict": self.verdict.to_json() if self.verdict.duration else None,
         }

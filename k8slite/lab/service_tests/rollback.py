@@ -9,11 +9,11 @@ import attrs
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import KIND, Kind
+from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.lab.objects.replacement import RESTARTED_AT, NotReplaceable, Replacer
+from k8slite.lab.objects.replacement import REPLICA_SETS, RESTARTED_AT, NotReplaceable, Replacer
 from k8slite.lab.objects.states import why_not_ready
 from k8slite.lab.service_tests.scenarios import APP, Backends
 from k8slite.lab.targets.apps import App
@@ -21,7 +21,6 @@ from k8slite.lab.world import World, WorldError
 
 POLL_SECONDS: Final = 0.5
 RESTORE_SECONDS: Final = 120.0
-REPLICA_SETS: Final = KIND["replicasets.apps"]
 
 
 @attrs.define
@@ -30,6 +29,10 @@ class Rollback:
 
     _workloads: list[tuple[Kind, Obj]] = attrs.Factory(list)
     _replica_sets: set[str] = attrs.Factory(set)
+
+    @property
+    def workloads(self) -> list[Obj]:
+        return [workload for _, workload in self._workloads]
 
     async def remember(self, own: Backends, client: Client) -> str:
         """Remember the workloads that a rollout changes. Returns why there can be none, or ""."""

@@ -2,31 +2,42 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+import math
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 
+from k8slite.api.meta import Obj
 from k8slite.cluster.timings import Timings
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.checkers.windows import PROPAGATION_SECONDS
-from k8slite.lab.objects.draining import is_drained
+from k8slite.lab.objects.draining import controller_of, is_drained
+from k8slite.lab.objects.replacement import min_ready_seconds
+from k8slite.lab.service_tests import waits
+from k8slite.lab.service_tests.placement import unenforced_budget, unenforced_spread
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.workloads.http import HttpLoad
+from k8slite.lab.workloads.table import LOAD
 
 QUESTIONS: Final = {
     "crash": "Does the service stay up when one pod crashes?",
     "node": "Does the service serve again once Kubernetes has noticed the loss of a node?",
     "zone": "Does the service serve again once Kubernetes has noticed the loss of a zone?",
     "dependency": "Does the service recover, without restarts, from an outage of a dependency?",
-    "drain": "Does a node drain drop requests, or never finish?",
+    "drain": "Does draining its nodes in turn drop requests, or never finish?",
     "rollout": "Does a rolling update drop requests?",
 }
 """The tests in the order in which they run. Those that move pods come last, so that the others
 find the pods where the user's manifests have put them."""
 APP: Final = "service"
 MEASURED_SECONDS: Final = 7.0
-OUTAGE_SECONDS: Final = (15.0, 120.0)
-"""The shortest and the longest outage of a dependency."""
+PROPAGATION_DELAY: Final = 2.0
+"""Long enough for many requests, and well below the usual preStop sleep of 5 seconds."""
+RACING_CONNECTIONS: Final = 15
+"""How many new connections must meet a terminating pod, if each has an even chance to miss it."""
+ROUNDS_MAX: Final = 3
+RECOVERY_SECONDS: Final = 120.0
 STRAY_ERRORS: Final = "5%"
 """After a node loss, conntrack still sends a few of the pods' own connections to dead pods."""
 NO_ERRORS: Final = {"load": "http", "max": "0%"}
@@ -61,6 +72,20 @@ class Deployed:
     """The zone of each schedulable node."""
     timings: Timings
     why_no_rollout: str = ""
+    workloads: Sequence[Obj] = ()
+    budgets: Sequence[Obj] = ()
+    """The PodDisruptionBudgets of the Service's namespace."""
+    lone_node: str = ""
+    """The node that the `node` test would kill, if the `zone` test would kill only that node."""
+
+
+@attrs.frozen(kw_only=True)
+class Demands:
+    """How hard the tests are."""
+
+    propagation_delay: float = PROPAGATION_DELAY
+    optional: Collection[str] = ()
+    """The dependencies without which no request may fail."""
 
 
 @attrs.frozen
@@ -71,32 +96,35 @@ class ServiceTest:
     kind: str
     spec: Mapping[str, Any] = attrs.field(factory=dict)
     skipped: str = ""
+    caveats: Sequence[str] = ()
+    """What a PASS would not show."""
+    propagation_delay: float = 0.0
 
 
 def plan_tests(
-    deployed: Deployed, load: Mapping[str, Any], kinds: Sequence[str]
+    deployed: Deployed,
+    load: Mapping[str, Any],
+    kinds: Sequence[str],
+    demands: Demands | None = None,
 ) -> Iterator[ServiceTest]:
     """Yield the tests of these kinds. `load` has the options of their `http` load."""
-    for kind in (each for each in QUESTIONS if each in kinds):
-        if kind == "dependency" and not deployed.dependencies:
-            yield ServiceTest(
-                kind, kind, skipped="name the Services that it needs with --depends-on"
-            )
-        for victim in deployed.dependencies if kind == "dependency" else [deployed.own]:
-            label = victim.service.removeprefix(f"{deployed.own.namespace}/").replace("/", ".")
-            name = f"{kind}-{label}" if kind == "dependency" else kind
-            if reason := _why_not(kind, deployed, victim):
-                yield ServiceTest(name, kind, skipped=reason)
-                continue
-            steps, expect = _steps_and_checks(kind, deployed, victim)
-            spec = {
-                "description": QUESTIONS[kind],
-                "apps": [{"name": APP, "pods": deployed.own.selection}],
-                "load": [{"http": dict(load)}],
-                "steps": [{"wait": "2s"}, *steps],
-                "expect": expect,
-            }
-            yield ServiceTest(name, kind, spec)
+    planner = _Planner(deployed, load, demands or Demands())
+    for kind in (kind for kind in QUESTIONS if kind in kinds):
+        if kind == "dependency":
+            yield from planner.dependency_tests()
+        elif reason := _why_not(kind, deployed, deployed.own):
+            yield ServiceTest(kind, kind, skipped=reason)
+        elif kind == "crash":
+            yield planner.crash_test()
+        elif kind in ("drain", "rollout"):
+            yield planner.maintenance_test(kind)
+        elif not (deployed.lone_node and {"node", "zone"} <= {*kinds}):
+            yield planner.loss_test(kind, [kind])
+        elif kind == "node":
+            yield planner.loss_test(kind, ["node", "zone"])
+        else:
+            reason = f"it would repeat the node test: {deployed.lone_node} is alone in its zone"
+            yield ServiceTest(kind, kind, skipped=reason)
 
 
 def _why_not(kind: str, deployed: Deployed, victim: Backends) -> str:
@@ -119,41 +147,143 @@ def _why_not(kind: str, deployed: Deployed, victim: Backends) -> str:
     )
 
 
-def _steps_and_checks(
-    kind: str, deployed: Deployed, victim: Backends
-) -> tuple[list[Any], list[Any]]:
-    def kill(target: str, seconds: float) -> dict[str, Any]:
-        return {"kill": {"target": target, "for": duration_text(seconds)}}
+@attrs.frozen
+class _Planner:
+    deployed: Deployed
+    load: Mapping[str, Any]
+    demands: Demands
 
-    noticed = {"errors": {**NO_ERRORS, "window": "noticed"}}
-    measured, timings, own = PROPAGATION_SECONDS + MEASURED_SECONDS, deployed.timings, deployed.own
-    if kind == "crash":
+    @property
+    def _http(self) -> HttpLoad:
+        http: HttpLoad = LOAD.read({"http": {"service": self.deployed.own.service, **self.load}})
+        return http
+
+    def _test(
+        self, kind: str, steps: list[Any], expect: list[Any], *caveats: str, recovery: float = 0.0
+    ) -> ServiceTest:
+        own = self.deployed.own
+        recovery = recovery or max(RECOVERY_SECONDS, waits.start_seconds(own.pods))
+        spec = {
+            "description": QUESTIONS[kind],
+            "apps": [{"name": APP, "pods": own.selection}],
+            "load": [{"http": dict(self.load)}],
+            "steps": [{"wait": "2s"}, *steps],
+            "recoveryTimeout": duration_text(recovery + self._http.timeout),
+            "expect": expect,
+        }
+        return ServiceTest(kind, kind, spec, caveats=tuple(filter(None, caveats)))
+
+    def crash_test(self) -> ServiceTest:
+        seconds = self.deployed.timings.container_poll + PROPAGATION_SECONDS + MEASURED_SECONDS
+        noticed = {"errors": {**NO_ERRORS, "window": "noticed"}}
         restart = {"errors": {"name": "restart", **NO_ERRORS, "window": "after"}}
-        return [kill(f"any:{APP}", timings.container_poll + measured)], [noticed, restart]
-    if kind in ("node", "zone"):
-        serves = {"errors": {**noticed["errors"], "max": STRAY_ERRORS}}
+        return self._test("crash", [_kill(f"any:{APP}", seconds)], [noticed, restart])
+
+    def loss_test(self, kind: str, stands_for: Sequence[str]) -> ServiceTest:
+        timings = self.deployed.timings
         # The controller sees the last heartbeat up to a period late, and the silence as well.
         detection = timings.node_grace + 2 * timings.node_monitor
-        return [kill(f"{kind}-of:{APP}", detection + measured)], [serves]
-    if kind == "dependency":
-        pods = {"ref": "pods", "namespace": own.namespace, "selector": own.selector}
-        count = {"count": len(own.pods)} if own.has_ended_pods else {}
-        ready = {"name": "ready", **pods, "condition": "Ready", **count, "within": "2m"}
-        outage = kill(f"pods:{victim.selection}", _outage_seconds(own.pods))
-        return [outage], [{"restarts": {"of": APP, "max": 0}}, {"object": ready}]
-    task = {"task": "drain", "appOnly": True} if kind == "drain" else {"task": "rolling-restart"}
-    timeout = duration_text(60.0 * max(2, len(own.pods)))
-    return [{"maintenance": {**task, "timeout": timeout}}], [{"errors": dict(NO_ERRORS)}]
+        kill = _kill(f"{kind}-of:{APP}", detection + PROPAGATION_SECONDS + MEASURED_SECONDS)
+        serves = {"errors": {**NO_ERRORS, "window": "noticed", "max": STRAY_ERRORS}}
+        caveats = (unenforced_spread(self.deployed.own.pods, place) for place in stands_for)
+        return self._test(kind, [kill], [serves], *caveats)
+
+    def maintenance_test(self, kind: str) -> ServiceTest:
+        pods = self.deployed.own.pods
+        delay = self.demands.propagation_delay
+        per_pod = waits.grace_seconds(pods) + waits.start_seconds(pods)
+        per_pod += min_ready_seconds(self.deployed.workloads)
+        task = {"task": "rolling-restart", "mustFinish": True}
+        caveat = ""
+        if kind == "drain":
+            task = {"task": "drain", "allNodes": True, "appOnly": True}
+            caveat = unenforced_budget(pods, self.deployed.budgets)
+        task["propagationDelay"] = duration_text(delay)
+        task["timeout"] = duration_text(max(RECOVERY_SECONDS, per_pod * len(pods)))
+        steps = [{"maintenance": dict(task)} for _ in range(self._rounds())]
+        test = self._test(kind, steps, [{"errors": dict(NO_ERRORS)}], caveat)
+        return attrs.evolve(test, propagation_delay=delay)
+
+    def _rounds(self) -> int:
+        """How often to replace the pods, so that even a slow load cannot miss the race."""
+        delay = self.demands.propagation_delay
+        if not delay or waits.sleep_seconds(self.deployed.own.pods) > delay:
+            return 1
+        new_connections = delay * self._http.rate / 2
+        return min(ROUNDS_MAX, math.ceil(RACING_CONNECTIONS / new_connections))
+
+    def dependency_tests(self) -> Iterator[ServiceTest]:
+        kind = "dependency"
+        deployed = self.deployed
+        if not deployed.dependencies:
+            reason = "name the Services that it needs with --depends-on"
+            yield ServiceTest(kind, kind, skipped=reason)
+        planned: dict[tuple[frozenset[PodInfo], bool], str] = {}
+        for victim in deployed.dependencies:
+            label = victim.service.removeprefix(f"{deployed.own.namespace}/").replace("/", ".")
+            name = f"{kind}-{label}"
+            is_optional = victim.service in self.demands.optional
+            first = planned.setdefault((frozenset(victim.pods), is_optional), name)
+            if reason := _why_not(kind, deployed, victim):
+                yield ServiceTest(name, kind, skipped=reason)
+            elif first != name:
+                yield ServiceTest(name, kind, skipped=f"it would repeat {first}, on the same pods")
+            else:
+                yield attrs.evolve(self._dependency_test(victim, is_optional), name=name)
+
+    def _dependency_test(self, victim: Backends, is_optional: bool) -> ServiceTest:
+        """The dependency crashes and restarts. Then it goes silent, and is replaced."""
+        own = self.deployed.own
+        target = f"pods:{victim.selection}"
+        needed = waits.outage_seconds(own.pods)
+        crash = min(needed, waits.OUTAGE_SECONDS_MAX)
+        silence = min(waits.outage_seconds(own.pods, crash), waits.OUTAGE_SECONDS_MAX)
+        if is_optional:  # a request that hangs must time out before the dependency is back
+            silence = max(silence, self._http.timeout + waits.EFFECT_SECONDS)
+        caveats = []
+        if needed > crash:
+            caveats.append(f"an outage of {duration_text(crash)} is too short to trip all probes")
+        steps = [_kill(target, crash), {"wait": duration_text(crash)}, _until_back(victim)]
+        if any(pod.obj["spec"].get("hostNetwork") for pod in victim.pods):
+            caveats.append(f"{victim.service} uses the host network, so it only crashed")
+        else:
+            steps += [
+                _until(_ready(own), waits.ready_seconds(own.pods) + waits.EFFECT_SECONDS),
+                {"wait": "5s"},  # for the connection pools to fill again
+                {"partition": {"target": target, "allowIdle": True}},
+                {"wait": duration_text(silence)},
+            ]
+            if all(map(controller_of, victim.pods)):
+                # The partition outlasts the pods, so their last FIN or RST never arrives.
+                steps.append({"maintenance": {"task": "delete-pods", "target": target}})
+            else:
+                caveats.append(f"{victim.service} kept its address, because it has a bare pod")
+            steps += [{"heal": "partition"}, _until_back(victim)]
+        recovery = waits.RECONNECT_SECONDS + waits.ready_seconds(own.pods)
+        expect = [
+            *([{"errors": dict(NO_ERRORS)}] if is_optional else []),
+            {"restarts": {"of": APP, "max": 0}},
+            {"object": {"name": "ready", **_ready(own), "within": duration_text(recovery)}},
+        ]
+        return self._test("dependency", steps, expect, *caveats, recovery=recovery)
 
 
-def _outage_seconds(pods: Sequence[PodInfo]) -> float:
-    """Choose an outage that is long enough to trip a liveness probe that needs the dependency."""
-    probes = (each.get("livenessProbe") for pod in pods for each in pod.obj["spec"]["containers"])
-    needed = (
-        each.get("initialDelaySeconds", 0)
-        + (each["failureThreshold"] + 1) * (each["periodSeconds"] + each["timeoutSeconds"])
-        for each in probes
-        if each
-    )
-    shortest, longest = OUTAGE_SECONDS
-    return float(min(longest, max([shortest, *needed])))
+def _kill(target: str, seconds: float) -> dict[str, Any]:
+    return {"kill": {"target": target, "for": duration_text(seconds)}}
+
+
+def _ready(backends: Backends) -> dict[str, Any]:
+    pods = {"ref": "pods", "namespace": backends.namespace, "selector": backends.selector}
+    count = {"count": len(backends.pods)} if backends.has_ended_pods else {}
+    return {**pods, "condition": "Ready", **count}
+
+
+def _until(state: Mapping[str, Any], seconds: float) -> dict[str, Any]:
+    timeout = duration_text(seconds)
+    return {"wait": {"until": {"object": state}, "timeout": timeout, "required": False}}
+
+
+def _until_back(dependency: Backends) -> dict[str, Any]:
+    count = len(dependency.pods)  # a StatefulSet creates its pods one after another
+    seconds = max(RECOVERY_SECONDS, count * waits.start_seconds(dependency.pods))
+    return _until({**_ready(dependency), "count": count}, seconds)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +16,8 @@ from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.scenario.steps import Manifests
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.service_tests.base import BaseSuite, in_world, scenario_of
-from k8slite.lab.service_tests.scenarios import ServiceTest, plan_tests
+from k8slite.lab.service_tests.scenarios import Demands, ServiceTest, plan_tests
+from k8slite.lab.service_tests.surroundings import with_surroundings
 from k8slite.lab.service_tests.survey import Survey
 from k8slite.lab.workloads.table import LOAD
 
@@ -29,6 +31,7 @@ class Suite(BaseSuite):
     load: Mapping[str, Any]
     """The options of the `http` load, as in a scenario."""
     dependencies: Sequence[str] = ()
+    demands: Demands = attrs.Factory(Demands)
 
     @property
     def title(self) -> str:
@@ -47,7 +50,12 @@ class Suite(BaseSuite):
         survey = Survey(LOAD.read({"http": self.load}), self.dependencies, layout.read()[0].timings)
         say(f"waiting until {self.service} serves")
         in_world(layout, survey.wait_until_serving)
-        return survey, list(plan_tests(in_world(layout, survey.read), self.load, self.kinds))
+        deployed = in_world(layout, survey.read)
+        deployed = attrs.evolve(deployed, workloads=survey.rollback.workloads)
+        deployed = in_world(layout, partial(with_surroundings, deployed))
+        if self.save:  # a saved scenario may find the pods on other nodes
+            deployed = attrs.evolve(deployed, lone_node="")
+        return survey, list(plan_tests(deployed, self.load, self.kinds, self.demands))
 
     def _check_services(self, base: Scenario) -> None:
         """Refuse a misspelt Service before a cluster starts, if only manifests can create it."""

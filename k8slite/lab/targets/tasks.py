@@ -18,7 +18,9 @@ CLUSTER_TASKS: Final = (ADD, REMOVE, REPLACE, BACKUP)
 """The maintenance of k8slite's own control plane."""
 DRAIN: Final = "drain"
 """It works on a node, so it needs no application, and a search does not use it."""
-BUILT_IN_TASKS: Final = (*KUBERNETES_TASKS, DRAIN, *CLUSTER_TASKS)
+DELETE_PODS: Final = "delete-pods"
+"""It works on its target, so it needs no application either."""
+BUILT_IN_TASKS: Final = (*KUBERNETES_TASKS, DRAIN, DELETE_PODS, *CLUSTER_TASKS)
 TASK_SECONDS: Final = 120.0
 
 

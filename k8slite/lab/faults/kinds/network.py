@@ -10,7 +10,7 @@ from typing import Any, ClassVar, Final, Self
 import attrs
 
 from k8slite.cluster.health.reasons import listed
-from k8slite.grammar.fields import Invalid, choice, duration_text, list_of, option
+from k8slite.grammar.fields import BOOLEAN, Invalid, choice, duration_text, list_of, option
 from k8slite.lab.faults.effects import LinkState, Resets
 from k8slite.lab.faults.options import DELAY, RATE, Option, bounded_duration
 from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
@@ -105,6 +105,7 @@ class Partition(NetworkFault):
     shape: str | None = option(
         choice(*SHAPES), "how to split the target (by default, the store)", None
     )
+    allow_idle: bool = option(BOOLEAN, "let a run pass even if no packet was dropped", False)
 
     def __attrs_post_init__(self) -> None:
         if len(self.groups) == 1:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Collection
 from typing import Final
 
@@ -17,6 +17,7 @@ from k8slite.lab.objects.draining import is_drained
 from k8slite.lab.objects.servers import is_probed, is_wrapped_in_shell, servers_of
 from k8slite.lab.objects.states import why_unschedulable
 from k8slite.lab.runner.observers.pods import PodObserver, containers_of
+from k8slite.lab.targets.places import nodes_to_hit
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.targets.tasks import DRAIN
@@ -202,21 +203,14 @@ class AvailabilityObserver:
         return [pod.obj for pod in left] if has_hung or self._refused >= step.t else []
 
     def nodes_to_hit(self, pods: Collection[str], *, whole_zone: bool) -> list[str]:
-        """Choose the node or zone with most of these pods, and return its nodes.
+        """Choose the node or zone with most of these pods, and return its nodes."""
 
-        It avoids the only place of another Service, whose outage would hide what the pods do.
-        """
-        places = {node: zone if whole_zone else node for node, zone in self._zones.items()}
+        def nodes_of(keys: Collection[str]) -> list[str]:
+            known = (self._pods.pods[key] for key in keys if key in self._pods.pods)
+            return [pod["spec"].get("nodeName", "") for pod in known if not meta.deleting(pod)]
 
-        def places_of(keys: Collection[str]) -> Counter[str]:
-            known = (self._pods.pods[key] for key in sorted(keys) if key in self._pods.pods)
-            nodes = (pod["spec"].get("nodeName") for pod in known if not meta.deleting(pod))
-            return Counter(places[node] for node in nodes if node in places)
-
-        own = places_of(pods)
-        others = [set(places_of(each)) for each in self._ready.values()]
-        chosen = min(own, key=lambda each: (others.count({each}), -own[each], each), default=None)
-        return [node for node, place in places.items() if place == chosen]
+        services = map(nodes_of, self._ready.values())
+        return nodes_to_hit(self._zones, nodes_of(pods), services, whole_zone=whole_zone)
 
     def _budgets_of(self, pod: Obj) -> list[Obj]:
         return [

@@ -17,7 +17,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 LABELS = {"app": "web"}
 OWNED = {"ownerReferences": [{"controller": True, "kind": "ReplicaSet"}]}
-POD = PodInfo("default", "web", "node-1", obj={"metadata": OWNED, "spec": {"containers": []}})
+SLEEPS = {"lifecycle": {"preStop": {"sleep": {"seconds": 3}}}}
+POD = PodInfo("default", "web", "node-1", obj={"metadata": OWNED, "spec": {"containers": [SLEEPS]}})
 DEPLOYED = Deployed(
     own=Backends("default/web", "app=web", [POD]),
     zones={"node-1": "a", "node-2": "b"},
@@ -31,7 +32,7 @@ def manifests(replicas=2, available=None, **spec):
     def named(version, kind, **spec):
         return {"apiVersion": version, "kind": kind, "metadata": {"name": "web"}, "spec": spec}
 
-    container = {"name": "c", "image": "x", "lifecycle": {"preStop": {"sleep": {"seconds": 2}}}}
+    container = {"name": "c", "image": "x", **SLEEPS}
     container["readinessProbe"] = {
         "tcpSocket": {"port": 80},
         "initialDelaySeconds": 3,
@@ -70,7 +71,7 @@ def run(kind, setup):
 @pytest.mark.parametrize("kind", ["drain", "crash", "node", "zone", "rollout"])
 def test_a_well_built_service_passes(kind):
     row = run(kind, manifests(available=1))
-    assert (row.result, row.notes) == ("pass", []), row.verdict.headline
+    assert (row.result, row.notes) == ("pass", [*row.test.caveats]), row.verdict.headline
 
 
 @pytest.mark.sampled(3)

@@ -1,0 +1,64 @@
+"""Says when a PASS rests on a placement that nothing enforces. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from k8slite.api.meta import Obj
+from k8slite.api.selectors import from_object
+from k8slite.lab.objects.draining import controller_of, is_drained
+from k8slite.lab.runner.observers.availability import ZONE
+from k8slite.lab.targets.pods import PodInfo
+
+HOSTNAME: Final = "kubernetes.io/hostname"
+SEPARATING_KEYS: Final = {"node": (HOSTNAME, ZONE), "zone": (ZONE,)}
+
+
+def unenforced_spread(pods: Sequence[PodInfo], place: str) -> str:
+    """Return a caveat unless a rule keeps these pods from sharing one `node` or `zone`."""
+    keys = SEPARATING_KEYS[place]
+    selectors = [pod.obj["spec"].get("nodeSelector", {}) for pod in pods]
+    is_pinned = any(len({labels.get(key) for labels in selectors} - {None}) > 1 for key in keys)
+    if is_pinned or any(key in keys for pod in pods for key in _enforced_keys(pod, pods)):
+        return ""
+    return (
+        f"nothing enforces the placement that this relied on, so all replicas may share one "
+        f"{place}: add a topology spread constraint with DoNotSchedule, or required pod "
+        f"anti-affinity, on {keys[0]}"
+    )
+
+
+def unenforced_budget(pods: Sequence[PodInfo], budgets: Sequence[Obj]) -> str:
+    """Return a caveat unless a budget keeps a drain from evicting all of these pods."""
+    binding = [budget for budget in budgets if budget.get("status", {}).get("desiredHealthy")]
+    if any(_count(budget["spec"].get("selector"), pods) for budget in binding):
+        return ""
+    if not all(map(is_drained, pods)):
+        return ""
+    return (
+        "this relied on placement and timing, because no PodDisruptionBudget keeps a drain from "
+        "evicting all replicas: run at least two, with a budget of maxUnavailable: 1"
+    )
+
+
+def _enforced_keys(pod: PodInfo, pods: Sequence[PodInfo]) -> Iterator[str]:
+    """Yield the topology keys by which the scheduler must separate a pod from another."""
+    spec = pod.obj["spec"]
+    if controller_of(pod).get("kind") == "DaemonSet":
+        yield ZONE
+    ports = (port for container in spec["containers"] for port in container.get("ports", ()))
+    if any(port.get("hostPort") for port in ports):
+        yield HOSTNAME
+    repulsion = spec.get("affinity", {}).get("podAntiAffinity", {})
+    for term in repulsion.get("requiredDuringSchedulingIgnoredDuringExecution", ()):
+        if _count(term.get("labelSelector"), [other for other in pods if other != pod]):
+            yield term["topologyKey"]
+    for rule in spec.get("topologySpreadConstraints", ()):
+        is_binding = _count(rule.get("labelSelector"), pods) > rule["maxSkew"]
+        if is_binding and rule["whenUnsatisfiable"] == "DoNotSchedule":
+            yield rule["topologyKey"]
+
+
+def _count(selector: Obj | None, pods: Sequence[PodInfo]) -> int:
+    return sum(from_object(selector).matches(pod.labels) for pod in pods)

@@ -1,0 +1,38 @@
+"""Reads the budgets and the other Services, which decide what a test can show."""
+
+from __future__ import annotations
+
+import attrs
+
+from k8slite.api import meta
+from k8slite.api.kinds import ENDPOINT_SLICES, NODES, POD_DISRUPTION_BUDGETS
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.runner.observers.availability import SERVICE_NAME, SLICES, ZONE
+from k8slite.lab.service_tests.scenarios import Deployed
+from k8slite.lab.targets.places import nodes_to_hit
+from k8slite.lab.world import World, WorldError
+
+
+async def with_surroundings(deployed: Deployed, world: World) -> Deployed:
+    """Fill in `budgets` and `lone_node`. Raises WorldError."""
+    try:
+        async with world.open_api(2) as client:
+            budgets = (await client.list(POD_DISRUPTION_BUDGETS, deployed.own.namespace)).items
+            nodes = (await client.list(NODES)).items
+            slices = (await client.list(ENDPOINT_SLICES, labels=SLICES["labels"])).items
+    except REQUEST_ERRORS as error:
+        raise WorldError(f"the cluster cannot be read: {error}") from error
+    services: dict[tuple[str, str], list[str]] = {}
+    for part in slices:
+        services.setdefault((meta.namespace(part), meta.labels(part)[SERVICE_NAME]), []).extend(
+            endpoint.get("nodeName", "")
+            for endpoint in part.get("endpoints") or ()
+            if endpoint.get("conditions", {}).get("ready") is not False
+        )
+    zones = {meta.name(node): meta.labels(node).get(ZONE, "") for node in nodes}
+    own = [pod.node for pod in deployed.own.pods]
+    node = nodes_to_hit(zones, own, services.values(), whole_zone=False)
+    zone = nodes_to_hit(zones, own, services.values(), whole_zone=True)
+    return attrs.evolve(
+        deployed, budgets=budgets, lone_node=node[0] if node and node == zone else ""
+    )
