@@ -1,10 +1,10 @@
-"""`k8slite bench quorum | gets | watch | startup | api | ...`: run a benchmark."""
+"""`k8slite bench quorum | failover | startup | api | ...`: run a benchmark."""
 
 from __future__ import annotations
 
 from typing import Any, Final
 
-from raftkv.bench.table import BENCHMARKS, Benchmark, add_benchmarks
+from raftkv.bench.table import BENCHMARKS, FOR_DEVELOPERS, Benchmark, add_benchmarks
 
 __all__ = ["add_commands"]
 
@@ -32,6 +32,9 @@ CLUSTER: Final = {
         "compare what clients see in faults on the built-in, realistic and upstream control planes",
     ),
 }
+_CLUSTER_FOR_DEVELOPERS: Final = frozenset(
+    {"churn", "fixture", "load", "judging", "kills", "controllers", "nodes", "proxy"}
+)
 
 
 def add_commands(commands: Any, *, called: bool) -> None:
@@ -42,4 +45,5 @@ def add_commands(commands: Any, *, called: bool) -> None:
         description="Run a benchmark on this machine. Nothing else should run at the same time.",
     )
     if called:
-        add_benchmarks(parser, BENCHMARKS | CLUSTER)
+        unlisted = FOR_DEVELOPERS | _CLUSTER_FOR_DEVELOPERS
+        add_benchmarks(parser, BENCHMARKS | CLUSTER, unlisted=unlisted)

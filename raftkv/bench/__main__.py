@@ -6,7 +6,7 @@ import argparse
 import sys
 
 from raftkv.bench.hosts import agent
-from raftkv.bench.table import BENCHMARKS, add_benchmarks
+from raftkv.bench.table import BENCHMARKS, FOR_DEVELOPERS, add_benchmarks
 
 __all__ = ["build_parser", "main"]
 
@@ -18,7 +18,7 @@ def build_parser() -> argparse.ArgumentParser:
         "`quorum`; see `raftkv bench quorum --help` for its flags.",
         epilog="To choose a cluster size, run: raftkv bench --sizes 3,5,7 --failures",
     )
-    add_benchmarks(parser, BENCHMARKS)
+    add_benchmarks(parser, BENCHMARKS, unlisted=FOR_DEVELOPERS)
     return parser
 
 

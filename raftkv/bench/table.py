@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import argparse
 import importlib
-from collections.abc import Mapping
-from typing import Final, NamedTuple
+from collections.abc import Collection, Mapping
+from typing import Any, Final, NamedTuple
 
 __all__ = ["BENCHMARKS", "Benchmark", "add_benchmarks"]
 
@@ -37,18 +37,27 @@ BENCHMARKS: Final = {
         f"{_HERE}.targets", "all performance targets of the store, compared with etcd"
     ),
 }
+FOR_DEVELOPERS: Final = frozenset({"gets", "watch", "start", "catchup", "promises"})
+"""The benchmarks that bench/README.md lists instead of the help."""
 
 
-def add_benchmarks(parser: argparse.ArgumentParser, benchmarks: Mapping[str, Benchmark]) -> None:
-    """Add a subcommand for each benchmark."""
+def add_benchmarks(
+    parser: argparse.ArgumentParser,
+    benchmarks: Mapping[str, Benchmark],
+    *,
+    unlisted: Collection[str] = (),
+) -> None:
+    """Add a subcommand for each benchmark. The parser's help leaves out the `unlisted` names."""
     commands = parser.add_subparsers(metavar="BENCH", required=True)
     for name, benchmark in benchmarks.items():
         module = importlib.import_module(benchmark.module)
+        # argparse lists every subcommand that is given a `help`, even None.
+        listing: dict[str, Any] = {} if name in unlisted else {"help": benchmark.purpose}
         command = commands.add_parser(
             name,
-            help=benchmark.purpose,
             description=module.__doc__,
             formatter_class=argparse.RawDescriptionHelpFormatter,
+            **listing,
         )
         module.add_arguments(command)
         command.set_defaults(run=module.run)
