@@ -39,7 +39,7 @@ FILE: Final = "joined"
 VERSION: Final = 1
 JOIN_SECONDS: Final = 30.0
 ASK_SECONDS: Final = 5.0
-"""No round trip is known yet. This allows for connecting and asking at one second each."""
+"""Time limit for asking one peer for the members, before the next peer is tried."""
 PAUSE_SECONDS: Final = 0.2
 
 

@@ -72,7 +72,7 @@ ANSWER_SHARE = 0.2
 ALARM_TOLERANCE = 0.02
 """The share by which that time may be off. Moving a trio deadline for each response is slow."""
 LOOK_AGAIN_SECONDS = 0.2
-"""A polling interval, which limits no request and so suits any network."""
+"""How often to check whether a silent member has answered or has been replaced."""
 SILENCE_SECONDS = 6.0
 """Silence after which the connection is closed in any case: several of the longest round trips."""
 HELLO = 1

@@ -36,7 +36,7 @@ SUCCESSION_SECONDS: Final = 3.0
 SUCCESSION_ELECTIONS: Final = 3
 """The same in election timeouts, if that is longer."""
 LOOK_AGAIN_SECONDS: Final = 0.2
-"""A polling interval, which limits no request and so suits any network."""
+"""How often to ask the original store for a leader before switching to its restored copy."""
 
 
 class NotOurs(OSError):

@@ -42,21 +42,19 @@ from raftkv.wire.protocol import VERSION, is_error
 log = logging.getLogger(__name__)
 
 PAUSE_SECONDS = 0.05
-"""Average pause between two attempts. It only limits their rate, so it suits any network."""
+"""Average pause between two attempts, so that retries do not flood a store without a leader."""
 ASK_SECONDS = 0.5
 """How long a member may take to answer a question, in addition to `ASK_ROUND_TRIPS`."""
 ASK_ROUND_TRIPS = 5
 """One each for TCP, `hello` and the question, and up to two for TLS."""
 KEEPALIVE_SECONDS = 10.0
-"""How often a client in use pings its connections. This depends on firewalls, not on distance."""
+"""How often a client in use pings its connections, so that firewalls do not drop them as idle."""
 AVOID_SECONDS = 2.0
 """For this time after a failed connection, hints to this leader are ignored.
 
 An announcement ends it early, so it does not depend on how long an election takes."""
 SUBSCRIBE_SECONDS = 0.05
-"""The delay before a client connects to all its endpoints, which a one-off command never needs.
-
-It only saves connections, so it suits any network."""
+"""The delay before a client connects to all its endpoints, which a one-off command never needs."""
 HEAD_START_SECONDS = 0.2
 """The further delay if no endpoint has answered yet, since the first answer decides the store.
 

@@ -43,9 +43,9 @@ log = logging.getLogger(__name__)
 
 CONNECTIONS_MAX: Final = 4_096
 ACCEPT_PAUSE_SECONDS: Final = 0.1
-"""It waits for a free file descriptor, so the network does not matter."""
+"""Pause after a failed accept, so that the loop does not spin while file descriptors run out."""
 GREETING_SECONDS: Final = 10.0
-"""No round trip is known yet. This allows for a TLS handshake at two seconds each."""
+"""Time limit for a client's first bytes. It allows for a TLS handshake at 2 s per round trip."""
 HTTP_LIMITS: Final = http.Limits(request_bytes=4 * 1024 * 1024)
 """The gateway's limits, with room for the largest request in base64."""
 

@@ -22,11 +22,11 @@ from raftkv.etcd.ranges import Arrangement
 __all__ = ["Lists"]
 
 POLL_SECONDS: Final = 0.05
-"""A polling interval, which limits no request and so suits any network."""
+"""How often a waiting large response checks whether older responses have freed enough memory."""
 RENEW_SECONDS: Final = 1.0
 """Between two renewals of a pin. A slower renewal only makes the next one follow at once."""
 STALL_SECONDS: Final = 30.0
-"""Any progress restarts this time, so a slow network does not exhaust it."""
+"""A waiting response fails if the older responses make no progress for this long."""
 RangeResponse: Final = MESSAGES["RangeResponse"]
 
 

@@ -33,9 +33,9 @@ NOSPACE: Final = 1
 GET: Final = 0
 DEACTIVATE: Final = 2
 RETRY_SECONDS: Final = 0.05
-"""A polling interval, which limits no request and so suits any network."""
+"""Pause between attempts to start a backup while a large command is half applied."""
 EXIT_SECONDS: Final = 5.0
-"""For a local child process, so the network does not matter."""
+"""How long the snapshot exporter may take to exit after its output has been read."""
 EXPORTER: Final = module_command("raftkv.cli", "snapshot", "export", "-", "-")
 
 StatusResponse: Final = MESSAGES["StatusResponse"]

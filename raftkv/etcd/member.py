@@ -55,9 +55,9 @@ __all__ = ["LOCAL", "LocalMember", "Member", "MemberNet", "Session"]
 REQUEST_SECONDS: Final = 5.0
 """Time limit of a request in addition to two election timeouts; the same as in etcd."""
 POLL_SECONDS: Final = 0.02
-"""A polling interval, which limits no request and so suits any network."""
+"""How often a request checks for the member's start, its caller's token or a new leader."""
 APPLY_SECONDS: Final = 0.001
-"""Interval of checking whether this member has caught up. It limits no request either."""
+"""How often to check whether this member has caught up. Short, as it adds to request latency."""
 WAITING_BYTES_MAX: Final = 256 * 1024 * 1024
 """Of the requests that wait for the leader. Further ones are refused."""
 REQUEST_BYTES: Final = 16 * 1024

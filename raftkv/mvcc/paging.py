@@ -9,7 +9,7 @@ import attrs
 
 COUNTS_MAX: Final = 256
 PIN_SECONDS: Final = 5.0
-"""Each page restarts this time, so it needs to cover only one round trip."""
+"""How long a list's revision stays readable after each page, despite compactions."""
 
 
 class KnownCount(NamedTuple):

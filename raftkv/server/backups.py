@@ -18,7 +18,7 @@ from raftkv.mvcc.machine import Machine
 __all__ = ["Backups"]
 
 OPEN_SECONDS = 600.0
-"""A backup ends if no piece is read for this long, which exceeds any round trip."""
+"""A backup ends if no piece is read for this long, since its client has probably gone."""
 OPEN_MAX = 4
 PIECE_BYTES = 256 * 1024
 

@@ -20,8 +20,7 @@ REST_SECONDS = 10.0
 """Limit for all pauses together. Without it, a follower could never catch up with a leader that
 writes at more than a third of the follower's own speed."""
 REST_SECONDS_MAX = 0.05
-"""Limit for one pause, as heartbeats also have to wait. Both limits only share out CPU time and
-the local disk, so the network does not matter."""
+"""Limit for one pause, as heartbeats also have to wait."""
 
 
 class Progress(Protocol):

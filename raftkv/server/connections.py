@@ -67,9 +67,9 @@ DIRECT_SESSIONS_MAX = 32_768
 EVENT_BYTES = 64
 """What an event takes besides its key and values."""
 HELLO_SECONDS = 10.0
-"""No round trip is known yet. This allows for a TLS handshake at two seconds each."""
+"""Silence limit before a client's `hello`. It allows for a TLS handshake at 2 s per round trip."""
 FAREWELL_SECONDS = 1.0
-"""For handing the last response to the kernel, which needs no round trip."""
+"""How long a closing session may take to send its last response."""
 ACCOUNTS = ("authenticate", *CHANGES)
 MEMBER_CHANGES = ("member_add", "member_remove", "member_promote", "member_update")
 CHECKED_LATER = frozenset(
@@ -253,7 +253,7 @@ class Sessions:
                     stream = await listener.accept()
                 except OSError as error:  # out of file descriptors, or the client has disconnected
                     log.warning("accept failed error=%s", error)
-                    await trio.sleep(0.1)  # a local shortage, on any network
+                    await trio.sleep(0.1)  # Do not spin while no file descriptor is free.
                     continue
                 if self._count >= SESSIONS_MAX:
                     log.warning("connection refused sessions=%d", self._count)
@@ -300,7 +300,7 @@ class Sessions:
                 await self._read_all(session, first)
                 with trio.move_on_after(FAREWELL_SECONDS):
                     while not session.outbox.idle:  # e.g. the error that ended the session
-                        await trio.sleep(0.01)  # only polls
+                        await trio.sleep(0.01)  # Let the writer task empty the outbox.
                 nursery.cancel_scope.cancel()
         finally:
             self._count -= 1

@@ -26,7 +26,7 @@ __all__ = ["Integrity", "require_log"]
 log = logging.getLogger(__name__)
 
 CHECK_SECONDS = 1.0
-"""Between two looks at the local disk, so the network does not matter."""
+"""How often a running member checks that its WAL has not been deleted."""
 
 
 def require_log(disk: Disk) -> None:

@@ -34,7 +34,7 @@ __all__ = [
 log = logging.getLogger(__name__)
 
 KEEPALIVE_SECONDS: Final = 10.0
-"""This depends on the idle timeouts of firewalls, not on distance."""
+"""Idle time after which a peer stream gets an empty frame, so that firewalls keep it open."""
 GREETING_BYTES_MAX: Final = 1024 * 1024
 TLS_RECORDS: Final = (b"\x15\x03", b"\x16\x03")
 """How an alert and a handshake begin. No greeting is so long that its frame begins like that."""

@@ -23,7 +23,7 @@ from raftkv.wire.protocol import WHO_ARE_MEMBERS
 
 ROUND_TRIP_BUCKETS: Final = exponential_buckets(0.0001, 16)
 PROBE_SECONDS_MAX: Final = 10.0
-"""The round trip is what it measures. This allows for five of them at two seconds each."""
+"""Time limit for measuring a peer's round trip, including the TCP and TLS handshakes."""
 SETTLE_SECONDS: Final = 0.05
 """Lets both sides finish their TLS handshakes, whose CPU time is not part of a round trip."""
 WAIT_SECONDS_MAX: Final = 0.1

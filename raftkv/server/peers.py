@@ -330,7 +330,7 @@ class Peers:
                     stream = await listener.accept()
                 except OSError as error:
                     log.warning("accept failed error=%s", error)
-                    await trio.sleep(0.1)  # a local shortage, on any network
+                    await trio.sleep(0.1)  # Do not spin while no file descriptor is free.
                     continue
                 nursery.start_soon(self._serve_one, secured(stream, self.encryption.listening))
 

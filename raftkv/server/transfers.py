@@ -27,9 +27,9 @@ log = logging.getLogger(__name__)
 CHUNK_BYTES: Final = 256 * 1024
 HEAD_BYTES_MAX: Final = 64 * 1024
 SILENCE_SECONDS: Final = 60.0
-"""For how long a transfer may make no progress. Each piece restarts it, so any link will do."""
+"""For how long a transfer may make no progress. After that, the peer is assumed to be gone."""
 LOADING_SECONDS: Final = 300.0
-"""For how long the receiver may take to load the snapshot, which is local work."""
+"""How long the sender waits for the receiver to load the snapshot."""
 BIN_32: Final = 0xC6
 BIN_32_HEAD_BYTES: Final = 5
 

@@ -59,7 +59,7 @@ REFERENCE_BYTES = 8
 RECEIVER_SECONDS = 0.0001
 """The pause after a round, per connection written to: 100 ms for a thousand.
 
-It shares out CPU time, so the network does not matter."""
+It leaves CPU time for requests, and lets the next round send more events per write."""
 PUSH_HEAD = b"\x95\x00"  # an array of 5 whose first item is 0
 PACKED_EVENTS = pack(EVENTS)
 
