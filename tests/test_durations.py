@@ -8,7 +8,6 @@ from datetime import timedelta
 import pytest
 
 from k8slite.cli.command import parser
-from k8slite.codegen.cli_reference import _commands
 from k8slite.grammar.fields import DURATION
 from k8slite.lab.faults.options import loosely, options_of
 from k8slite.lab.faults.vocabulary import FAULTS, make_fault
@@ -52,13 +51,26 @@ def test_a_limit_can_be_endless():
     assert (parse_seconds("inf"), parse_seconds("1m30s")) == (math.inf, 90)
 
 
+def commands_of(name, command):
+    """Yield the name and parser of each runnable command, even if the help does not list it."""
+    if deferred := command.get_default("full_parser"):
+        command = deferred()
+    groups = [a for a in command._actions if isinstance(a, argparse._SubParsersAction)]
+    if not groups:
+        yield name, command
+    for group in groups:
+        for word, child in group.choices.items():
+            if child.prog.endswith(f" {word}"):  # else it is an alias
+                yield from commands_of(word, child)
+
+
 def flags_of_times():
     for program in (parser(), build_parser()):
-        for name, _, command in _commands(program, program.prog):
+        for name, command in commands_of(program.prog, program):
             for action in command._actions:
                 named = re.search("seconds|timeout|ttl|interval", action.dest) and action.nargs != 0
                 if named or action.metavar in ("TIME", "SECONDS", "MS"):
-                    yield name.split()[-1], (action.option_strings or [action.dest])[-1], action
+                    yield name, (action.option_strings or [action.dest])[-1], action
 
 
 def test_every_flag_of_a_time_takes_several_units():
