@@ -33,12 +33,12 @@ def test_a_single_evicted_replica_needs_more_than_a_budget(budgets):
 @pytest.mark.parametrize(
     ("stop", "expected"),
     [
-        (50, [("noBudget", 9)]),
+        (50, [("noBudget", 9), ("singleReplica", 1)]),
         (51, [("noBudget", 9), ("singleReplica", 3)]),
         (56, [("singleReplica", 13), ("noBudget", 9)]),
     ],
 )
-def test_each_request_counts_once_and_rare_causes_are_left_out(stop, expected):
+def test_each_request_counts_once_and_the_most_frequent_cause_comes_first(stop, expected):
     first = [*gap(30, 34), evicted(30, A), pod(34, A)]
     second = [*gap(50, 56), *fault("kill", "node-1", start=49.9, stop=56)]
     found = diagnoses([*first, *second], (30, 34), (50, stop))

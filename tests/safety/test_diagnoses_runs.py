@@ -50,9 +50,8 @@ def test_a_restart_explains_a_workload_only_if_its_pod_is_down_or_flaps(name, st
     assert causes(verdict.check("appReady").violation.diagnoses) == expected
 
 
-@pytest.mark.parametrize(("others_fail", "expected"), [(False, "noEndpoints~"), (True, "")])
-def test_slow_requests_are_compared_with_the_failures_at_other_times(others_fail, expected):
-    ops = [op._replace(end=op.t + 5) if 30 <= op.t <= 33 else op for op in REQUESTS]
-    ops = [op._replace(outcome="fail") if others_fail and 50 < op.t < 65 else op for op in ops]
+@pytest.mark.parametrize(("start", "expected"), [(30, "noEndpoints~"), (50, "")])
+def test_an_outage_explains_only_the_slow_requests_of_its_time(start, expected):
+    ops = [op._replace(end=op.t + 5) if start <= op.t <= start + 3 else op for op in REQUESTS]
     check = check_of("latency", {"load": "http", "max": "1s"}, [*gap(), *ops])
     assert causes(check.violation.diagnoses) == expected

@@ -19,7 +19,7 @@ NO_ENDPOINT: Final = Address("", 0)
 
 @attrs.define
 class Delivery:
-    """Where one request went. `pod` and `reused` become the fields of its `Op`."""
+    """Where one request went. `pod` and `reused` are those of its `Op`."""
 
     destination: Address | None = None
     pod: str | None = None

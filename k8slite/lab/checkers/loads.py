@@ -88,19 +88,28 @@ def too_few(ops: Sequence[Op], where: str) -> str:
 
 def op_text(op: Op) -> str:
     outcome = f"{op.outcome}: {op.error}" if op.error else op.outcome
+    outcome += f" (at {op.pod.partition('/')[2]})" if op.pod else ""
     return f"due at {op.t:.3f}s, ended after {seconds(op.end - op.t)}: {outcome}"
 
 
 def errors_text(ops: Sequence[Op]) -> str:
-    """A summary of the failures, such as "15 of 304 failed (15 timeout)"; "" without any."""
-    errors = Counter(op.error or op.outcome for op in ops if op.outcome != "ok")
-    common = [f"{count:,} {error[:60]}" for error, count in errors.most_common(3)]
+    """A summary of the failures, such as "15 of 304 failed (timeout)"; "" without any."""
+    failed = [op for op in ops if op.outcome != "ok"]
+    return f"{len(failed):,} of {len(ops):,} failed ({common_errors(failed)})" if failed else ""
+
+
+def common_errors(failed: Sequence[Op]) -> str:
+    """List the most frequent errors. Those that look alike once they are shortened count as one."""
+    errors = Counter(_shortened(op.error or op.outcome) for op in failed)
     if len(errors) == 1:
-        common = [error[:60] for error in errors]
-    listed = "; ".join(common)
-    if len(errors) > len(common):
-        listed += "; ..."
-    return f"{errors.total():,} of {len(ops):,} failed ({listed})" if errors else ""
+        return next(iter(errors))
+    common = [f"{count:,} {error}" for error, count in errors.most_common(3)]
+    return "; ".join(common) + ("; ..." if len(errors) > len(common) else "")
+
+
+def _shortened(error: str) -> str:
+    """Cut out the middle of a long error, because its reason usually comes last."""
+    return error if len(error) <= 80 else f"{error[:30]}...{error[-47:]}"
 
 
 def succeeded(op: Op) -> bool:

@@ -76,7 +76,13 @@ class Loading:
         self._records = [*{e.app: e for e in self._records if isinstance(e, r.AppState)}.values()]
         try:
             async with open_loads(
-                loads, self._world, journal, 0, scenario.directory, scenario.apps
+                loads,
+                self._world,
+                journal,
+                0,
+                scenario.directory,
+                scenario.apps,
+                pod_at=self._observers.pod_at,
             ) as running:
                 self._problem = ""
                 await self._asked.wait()

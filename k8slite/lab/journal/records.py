@@ -54,6 +54,9 @@ from k8slite.lab.journal.operator_records import (
 )
 from k8slite.lab.journal.realism_records import ApiClients, ClusterSettings, VolumeMoved
 from k8slite.lab.journal.service_records import (
+    NEW_CONNECTION,
+    REUSED_CONNECTION,
+    UNROUTED,
     ContainerRestarted,
     ContainerStopping,
     DrainBlocked,
@@ -253,10 +256,26 @@ class Op(NamedTuple):
     """Which connection or program of the load's client sent it."""
     held: float = 0.0
     """For how long the runner's own limits delayed it. `t` is later than planned by so much."""
-    pod: str | None = None
-    """The pod that an `http` request went to; "" if the proxy had no endpoint; None if unknown."""
-    reused: bool = False
-    """Whether an `http` request was sent on a connection that an earlier request had opened."""
+
+    # Programs unpack an `Op`, so it cannot gain fields. An `http` request has no other use for its
+    # `key` and `value`, which hold its pod and how it got there.
+
+    @property
+    def pod(self) -> str | None:
+        """The pod of an `http` request; "" if the proxy had no endpoint; None if it is unknown."""
+        if self.value in (NEW_CONNECTION, REUSED_CONNECTION):
+            return self.key or None
+        return "" if self.value == UNROUTED else None
+
+    @property
+    def reused(self) -> bool:
+        """Whether an `http` request was sent on the connection of an earlier request."""
+        return self.value == REUSED_CONNECTION
+
+    def delivered_to(self, pod: str | None, *, reused: bool = False) -> Op:
+        """Return the request with this `pod` and `reused`."""
+        connection = REUSED_CONNECTION if reused else NEW_CONNECTION
+        return self._replace(key=pod or "", value=UNROUTED if pod == "" else connection)
 
     @property
     def is_write(self) -> bool:

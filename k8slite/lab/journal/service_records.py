@@ -9,6 +9,12 @@ REFUSED: Final = "Connection refused"
 LOST: Final = "connection lost"
 STATUS: Final = "status "
 """The errors of the `http` load. `STATUS` is followed by the status code."""
+NEW_CONNECTION: Final = "new connection"
+REUSED_CONNECTION: Final = "reused connection"
+UNROUTED: Final = "no endpoint"
+"""The values of an `Op` of the `http` load."""
+NOT_ATTACHED: Final = "FailedAttachVolume"
+"""The reason of the Event of a pod that waits for a volume."""
 TRACKS_PODS: Final = "tracksPods"
 """The option in `LoadStarted` of a load that records `Op.pod` wherever the proxy can tell."""
 
@@ -38,7 +44,7 @@ class PodTerminating(NamedTuple):
 
 
 class PodSettings(NamedTuple):
-    """The parts of an endpoint's manifest that decide which fix would help it."""
+    """The parts of a pod's manifest that decide which fixes and caveats apply to it."""
 
     t: float
     pod: str
@@ -50,6 +56,8 @@ class PodSettings(NamedTuple):
     """The containers whose command is a shell script without `exec` or `trap`."""
     claims: Sequence[str] = ()
     """The claims that only one node can use at a time, and that its replicas would share."""
+    stateless: bool = False
+    """Whether it is no part of a StatefulSet, and has no volume for data."""
 
 
 class ContainerStopping(NamedTuple):

@@ -279,6 +279,8 @@ class Verdict:
     """What a reader might wrongly take the result to show."""
     leniencies: Sequence[Leniency] = ()
     """How the cluster spared the user's software. A pass repeats them in its caveats."""
+    concerns_control_plane: bool = True
+    """False if the run tests only the user's software, and k8slite's own checks have passed."""
 
     @property
     def result(self) -> Result:

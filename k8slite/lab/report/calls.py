@@ -2,6 +2,7 @@
 
 A lane is named `calls/APP/POD`, or `marks/APP/POD` for the calls that a check has marked, such as
 lost writes. POD is the own pod of the clients, and empty in a history that another tool recorded.
+The HTTP requests that a pod got are in `requests//POD`.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
 from k8slite.lab.checkers.histories.history import call_text
-from k8slite.lab.journal import Call, ClientStarted, Journal, LoadStarted, Record
+from k8slite.lab.journal import Call, ClientStarted, Journal, LoadStarted, Op, Record
 from k8slite.lab.journal.verdict import Cause, Check
 from k8slite.lab.report.requests import Requests
 
@@ -46,6 +47,8 @@ class Lanes:
                 self._early.setdefault(record.load, deque(maxlen=EARLY_MAX)).append(record)
             case Call():
                 return self._add("calls", record, "")
+            case Op() if record.pod:  # it is in the lane of its load too, which fills sooner
+                self._lane(f"requests//{record.pod}").add(record)
         return None
 
     def mark(self, journal: Journal, checks: Iterable[Check]) -> list[dict[str, Any]]:
@@ -91,9 +94,11 @@ class Lanes:
         return self._apps.get(call.load) or call.load, self._pods.get((call.load, call.process), "")
 
     def _add(self, prefix: str, call: Call, label: str) -> Requests:
-        name = "/".join((prefix, *self._place(call)))
-        lane = self._requests.get(name)
-        if lane is None:
-            lane = self._requests[name] = Requests(name)
+        lane = self._lane("/".join((prefix, *self._place(call))))
         lane.append(call.t, call.end, (call.f, call.outcome, label))
         return lane
+
+    def _lane(self, name: str) -> Requests:
+        if name not in self._requests:
+            self._requests[name] = Requests(name)
+        return self._requests[name]

@@ -69,13 +69,14 @@ def whole_run(journal: Journal, verdict: Verdict) -> dict[str, Any]:
             drawn += journal.of(kind)
     requests = {name: Requests(name, ops) for name, ops in journal.ops.items()}
     lanes = Lanes(requests)
-    for kind in (records.LoadStarted, records.ClientStarted, records.Call):
+    for kind in (records.LoadStarted, records.ClientStarted, records.Call, records.Op):
         for record in journal.of(kind):
             lanes.add(record)
     proofs = lanes.mark(journal, verdict.checks)
     return {
         "proofs": proofs,
         "work": list(_work(journal)),
+        "controlPlaneLast": not verdict.concerns_control_plane,
         "fresh": True,
         "start": 0,
         "end": journal.duration,

@@ -149,7 +149,7 @@ class Sender:
         held = round(held, 6) if held >= HELD_SECONDS_MIN else 0.0
         delivery = current_delivery()
         if delivery.pod is not None or delivery.reused:
-            op = op._replace(pod=delivery.pod, reused=delivery.reused)
+            op = op.delivered_to(delivery.pod, reused=delivery.reused)
         self._journal.write(op._replace(t=op.t + held, sent=sent, end=end, held=held))
 
 

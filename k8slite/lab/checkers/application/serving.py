@@ -9,6 +9,7 @@ from typing import Final
 
 from attrs import evolve
 
+from k8slite.lab.checkers.application.replicas import broken_replicas, replicas_of
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import crash_in_app, crashes
 from k8slite.lab.checkers.limits.limit import Outage
@@ -16,10 +17,12 @@ from k8slite.lab.checkers.loads import Scope, errors_text, load_subject, loads_n
 from k8slite.lab.journal import AppState, Health, Journal, LoadEnded, LoadStarted, Op
 from k8slite.lab.journal.application_records import LastError
 from k8slite.lab.journal.records import NOT_SENT
+from k8slite.lab.journal.service_records import TRACKS_PODS, ServiceEndpoints
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject, Violation
 
 STREAK_MAX: Final = 10
 STREAK_SECONDS: Final = 3.0
+PODS_UNKNOWN: Final = "this proxy mode does not tell which pod got a request"
 
 
 def streak_of(rate: float) -> int:
@@ -53,8 +56,12 @@ class Serving(Checker):
         for load in journal.of(LoadStarted):
             ops = Scope(journal, load.load, ()).ops
             if ops:  # the check of the run's load tells of one that sent nothing
+                check = self._check_load(journal, load, ops)
+                if load.options.get(TRACKS_PODS) and not any(op.pod for op in ops):
+                    is_relevant = journal.hit_pods or any(op.outcome != "ok" for op in ops)
+                    check = evolve(check, caveat=PODS_UNKNOWN) if is_relevant else check
                 yield evolve(
-                    self._check_load(journal, load, ops),
+                    check,
                     name=f"{self.kind}/{load.load}",
                     subject=load_subject(journal, load.load),
                     remark=errors_text(ops),
@@ -75,10 +82,17 @@ class Serving(Checker):
                 "", (), measured, "no request was due after healing; raise the rate"
             )
         good = [op.outcome == "ok" for op in after]
+        ready = _ready_pods(journal, load)
+        broken = broken_replicas(_seen_before_stop(journal, load, after), ready) if ready else []
+        if any(op.outcome != "ok" and op.end < (journal.phase("steps") or 0.0) for op in ops):
+            # A service that has always had some errors need not become flawless.
+            broken = [replica for replica in broken if replica.streaks == [0]]
         # Journals of earlier releases end soon after the first success.
-        if has_recovered(after, load.rate) or (good[-1] and good == sorted(good)):
+        if not broken and (has_recovered(after, load.rate) or (good[-1] and good == sorted(good))):
             check = self.conclude(f"{load.load} succeeds again after healing", (), measured)
-            # With one broken replica among several, a streak of successes can be chance.
+            if untested := [pod for pod, got in replicas_of(after, ready) if not got]:
+                count = f"{len(untested)} of {len(ready)} ready pods"
+                check = evolve(check, caveat=f"{count} got no request after healing")
             last = good[-streak_of(load.rate) :]
             caveat = f"requests of {load.load} were still failing at the end"
             return check if last == sorted(last) else evolve(check, caveat=caveat)
@@ -89,11 +103,16 @@ class Serving(Checker):
         count = f"{len(failed):,} of {len(after):,} requests"
         explanation, cause = _explanation(journal, load, failed)
         text = f"{count} failed after healing: {explanation}"
-        if cause is None and _failed_after_stop(journal, load, after):
+        if pods := [replica.pod.partition("/")[2] for replica in broken if replica.pod]:
+            who = pods[0] if len(pods) == 1 else f"{len(pods)} of {len(ready)} ready pods"
+            text += f"; {who} did not serve again"
+        if cause is None and not broken and _failed_after_stop(journal, load, after):
             doubt = f"it had recovered, but its very last requests failed: {explanation}"
             return self.conclude("", (), measured, doubt)
+        # What failed only at first, while a dependency was returning, is not why this check fails.
+        lasting = [op for _, got in broken for op in got[len(got) // 2 :] if op.outcome != "ok"]
         violation = Violation(
-            ops[first].end, text, [op_text(ops[first])], cause=cause, requests=failed
+            ops[first].end, text, [op_text(ops[first])], cause=cause, requests=lasting or failed
         )
         check = self.conclude("", [violation], measured)
         if not journal.completed or any(each.problems for each in journal.of(Health)[-1:]):
@@ -102,9 +121,28 @@ class Serving(Checker):
         return check
 
 
+def _stop_of(journal: Journal, load: LoadStarted) -> float:
+    return next((ended.t for ended in journal.of(LoadEnded) if ended.load == load.load), math.inf)
+
+
+def _ready_pods(journal: Journal, load: LoadStarted) -> Sequence[str]:
+    """The endpoints of a load's Service when the load stopped. Runs of 1.4 did not await them."""
+    service = load.options.get(TRACKS_PODS) and load.options.get("service")
+    stopped = _stop_of(journal, load)
+    states = [s for s in journal.of(ServiceEndpoints) if s.service == service and s.t <= stopped]
+    return states[-1].pods if states else ()
+
+
+def _seen_before_stop(journal: Journal, load: LoadStarted, ops: Sequence[Op]) -> list[Op]:
+    """The requests on which the runner has based its decision to stop."""
+    stopped = _stop_of(journal, load)
+    oldest = min((op.t for op in ops if op.end > stopped), default=math.inf)
+    return [op for op in ops if op.t < oldest]
+
+
 def _failed_after_stop(journal: Journal, load: LoadStarted, ops: Sequence[Op]) -> bool:
     """Whether the load had recovered when it was stopped, so that it got no time to do so again."""
-    stopped = next((each.t for each in journal.of(LoadEnded) if each.load == load.load), math.inf)
+    stopped = _stop_of(journal, load)
     oldest = min((op.t for op in ops if op.end > stopped), default=math.inf)
     return has_recovered([op for op in ops if op.end <= stopped], load.rate, oldest)
 

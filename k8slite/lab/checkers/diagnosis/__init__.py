@@ -1,11 +1,13 @@
 """Finds the causes of availability failures in a journal.
 
-    restarts.py    restarts that no fault requested
-    episodes.py    the periods in which something was wrong with a Service
-    outages.py     the episodes in which a Service had no ready endpoint, and why
-    turnover.py    the episodes in which pods started or terminated
-    explaining.py  matches a violation's requests with the episodes
+The cause of a failed request is what was happening to the pod that got it.
 
-A wrong cause is worse than none, so each diagnosis needs an event that coincides with the failures.
-A missing setting only decides between the explanations of such an event.
+    explaining.py  adds the causes to a failed check
+    rules.py       the rules for one request at one pod; start here
+    turnover.py    the rules for a terminating pod
+    outages.py     why a Service had no ready endpoint
+    restarts.py    why a container restarted
+    episodes.py    looks up the state of a Service or pod at a time
+
+A wrong cause is worse than none. The manifest never makes a cause; it only chooses the fix.
 """

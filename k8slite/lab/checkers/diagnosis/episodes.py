@@ -1,35 +1,22 @@
-"""The history of a Service, and the periods in which something was wrong with it. Pure."""
+"""Looks up the state of a Service, a pod or a node at a time. Pure."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
-from k8slite.lab.checkers.windows import Interval
-from k8slite.lab.journal import FaultSpan, Journal, Op, Readiness
+from k8slite.lab.journal import FaultSpan, Journal, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.failovers import STOPS
-from k8slite.lab.journal.service_records import ServiceEndpoints, Unschedulable
+from k8slite.lab.journal.service_records import PodSettings, ServiceEndpoints, Unschedulable
 
 LAG_SECONDS: Final = 1.5
 """How long a change usually takes to reach the API from a kubelet, or a proxy from the API."""
+ROUTED_SECONDS: Final = 2 * LAG_SECONDS
+"""For how long a proxy may still act on endpoints that have changed."""
 POD_SUFFIX: Final = re.compile(r"(-[4-9bcdf]{6,10})?-\w{5}$|-\d+$")
 """What a controller appends to its own name: a template's hash and a random part, or an ordinal."""
-
-
-class Episode(NamedTuple):
-    """A period that accounts for failed requests. Without diagnoses, it only rules out others."""
-
-    start: float
-    stop: float
-    diagnoses: Sequence[Diagnosis] = ()
-    symptom: Callable[[Op], bool] = lambda op: True
-    """Whether a request failed in a way that this episode can cause."""
-
-    @property
-    def interval(self) -> Interval:
-        return Interval(self.start, self.stop + 1e-6)
 
 
 class ServiceHistory(NamedTuple):
@@ -46,10 +33,10 @@ class ServiceHistory(NamedTuple):
         earlier = (each for each in reversed(self.states) if each.t <= t)
         return next(earlier, ServiceEndpoints(t, self.name, 0))
 
-    def removal_of(self, pod: str, t: float) -> float:
-        """When the pod was first seen outside of the ready endpoints from `t` on, or infinity."""
-        later = (e.t for e in self.states if e.t >= t and pod not in e.pods)
-        return next(later, float("inf")) if pod in self.at(t).pods else t
+    def pods_between(self, start: float, stop: float) -> set[str]:
+        """The pods that were ready endpoints at any moment of a period."""
+        later = (state.pods for state in self.states if start < state.t <= stop)
+        return set(self.at(start).pods).union(*later)
 
 
 def services_of(journal: Journal) -> dict[str, ServiceHistory]:
@@ -85,6 +72,23 @@ def state_at(journal: Journal, name: str, t: float) -> Readiness:
     return next(earlier, Readiness(t, "pod", name, "gone"))
 
 
+def settings_of(journal: Journal, pod: str) -> PodSettings:
+    """What a pod's manifest says. Journals of 1.4 do not record it."""
+    own = (settings for settings in reversed(journal.of(PodSettings)) if settings.pod == pod)
+    return next(own, PodSettings(0.0, pod))
+
+
+def faults_on(journal: Journal, pod: str) -> list[FaultSpan]:
+    """The faults that hit this pod, or a node while the pod was on it."""
+    found = []
+    for span in journal.faults:
+        nodes = {state_at(journal, pod, t).place for t in (span.start, span.end)}
+        hit = span.fault.aims.union(*(evidence.pods for evidence in span.evidence))
+        if hit & {pod, *nodes}:
+            found.append(span)
+    return found
+
+
 def siblings_at(journal: Journal, pods: Collection[str], t: float) -> list[Readiness]:
     """The states of all pods that are named after the same workloads as these pods."""
     stems = {POD_SUFFIX.sub("", pod) for pod in pods}
@@ -106,6 +110,8 @@ def unschedulable(journal: Journal, pods: Collection[str], t: float) -> list[Dia
         if is_related and state.state != "gone" and not state.place:
             text = f"{short(each.pod)} could not be scheduled ({each.text.rstrip('.')})"
             fix = "keep spare capacity, or relax the constraint that the scheduler names"
+            if "pod anti-affinity" in each.text:
+                fix = "make the pod anti-affinity preferred instead of required, or add a node"
             return [Diagnosis("unschedulable", text, fix)]
     return []
 

@@ -8,9 +8,10 @@ from typing import Final, NamedTuple
 
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
-    Episode,
+    ROUTED_SECONDS,
     ServiceHistory,
     lost_nodes,
+    settings_of,
     short,
     siblings_at,
     state_at,
@@ -19,20 +20,37 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     was_ready_between,
 )
 from k8slite.lab.checkers.diagnosis.restarts import (
+    SLOW_PROBE,
     SPARES_CONTAINERS,
     causes_of,
     unrequested_restarts,
 )
-from k8slite.lab.journal import FaultSpan, Journal, PodEvent, Readiness
+from k8slite.lab.checkers.windows import Interval, merged
+from k8slite.lab.journal import FaultSpan, Journal, Op, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.failovers import STOPS
 from k8slite.lab.journal.fault_records import MAINTENANCE
-from k8slite.lab.journal.service_records import PodTerminating, Unschedulable
+from k8slite.lab.journal.service_records import PodSettings, PodTerminating, Unschedulable
 from k8slite.lab.journal.verdict import seconds
 
-REPLICATE: Final = "run at least two replicas"
 SPREAD: Final = "spread the replicas over {}s with topologySpreadConstraints or pod anti-affinity"
 BUDGET: Final = "add a PodDisruptionBudget with maxUnavailable: 1"
+
+
+class Outage(NamedTuple):
+    """A time in which a Service had lost all of its `pods`."""
+
+    service: str
+    pods: frozenset[str]
+    start: float
+    stop: float
+    diagnoses: Sequence[Diagnosis]
+
+    def covers(self, op: Op) -> bool:
+        """Whether a request falls into it. The proxies learn of its end a little later."""
+        if op.pod:
+            return self.start <= op.end and op.t <= self.stop + ROUTED_SECONDS
+        return self.start <= op.t <= self.stop + LAG_SECONDS
 
 
 class _Gap(NamedTuple):
@@ -45,6 +63,7 @@ class _Gap(NamedTuple):
     """The ready pods after each of the departures that led to it, the earliest first."""
     replicas: int
     """How many endpoints the Service usually has."""
+    settings: PodSettings
 
     @property
     def seen(self) -> float:
@@ -71,37 +90,69 @@ class _Gap(NamedTuple):
         return f"{self.who(pods)} {'was' if len(pods) == 1 else 'were'}"
 
 
-def outages(journal: Journal, service: ServiceHistory) -> Iterator[Episode]:
-    """Yield an episode for each time that the Service lost all of its pods."""
+def outages(journal: Journal, service: ServiceHistory) -> Iterator[Outage]:
+    """Yield each time that the Service lost all of its pods."""
     gaps = list(_gaps(journal, service))
     for span in journal.faults:
         if diagnosis := _all_in_one_place(journal, service, span):
             stop = max([span.end, *(e.stop for e in gaps if span.start <= e.start <= span.end)])
             pending = _pending(journal, service.pods, span.start, stop)
-            yield Episode(span.start, stop + LAG_SECONDS, [diagnosis, *pending])
+            pods = frozenset(service.at(span.start).pods)
+            yield Outage(service.name, pods, span.start, stop, [diagnosis, *pending])
     for gap in gaps:
         why = [*_reasons(journal, gap), *_pending(journal, gap.leavers[0], gap.start, gap.stop)]
-        yield Episode(gap.start - LAG_SECONDS, gap.stop + LAG_SECONDS, why)
+        start = gap.start - LAG_SECONDS  # a pod stops working before it leaves the endpoints
+        yield Outage(service.name, frozenset(gap.leavers[0]), start, gap.stop, why)
+
+
+def dependency_outages(journal: Journal, service: ServiceHistory) -> Iterator[Outage]:
+    """Yield the outages of a Service as its clients see them, even if it kept its endpoints.
+
+    If a fault was aimed at all of its pods, the test is about the clients, and so is the fix.
+    """
+    lost = list(outages(journal, service))
+    aimed = [
+        Interval(span.start, span.end + LAG_SECONDS)
+        for span in journal.faults
+        if span.fault.kind in (*STOPS, "partition")
+        and set() < set(service.at(span.start).pods) <= span.fault.aims
+    ]
+    text = f"requests needed {service.name}, which was down"
+    fix = f"call {service.name} with a short timeout, and answer without it if the call fails"
+    for start, stop in merged([*aimed, *(Interval(o.start, o.stop + LAG_SECONDS) for o in lost)]):
+        if any(start <= fault.start < stop for fault in aimed):
+            causes: Sequence[Diagnosis] = [Diagnosis("needsDependency", text, fix)]
+        else:
+            causes = next(outage.diagnoses for outage in lost if start <= outage.start < stop)
+        yield Outage(service.name, frozenset(service.pods), start, stop - LAG_SECONDS, causes)
+
+
+def replicate(settings: PodSettings) -> str:
+    """Say how to get a second replica of a pod."""
+    for claim in settings.claims:
+        return f"replace the ReadWriteOnce claim {claim} with shared storage, and run two replicas"
+    return "run at least two replicas"
 
 
 def _gaps(journal: Journal, service: ServiceHistory) -> Iterator[_Gap]:
     leavers = list[set[str]]()
     start = None
     replicas = usual_count(journal, service)
+    settings = settings_of(journal, min(service.pods, default=""))
     for is_up, same in groupby(service.states, key=lambda each: each.ready > 0):
         states = list(same)
         if not is_up:
             start = states[0].t if leavers else None
             continue
         if start is not None:
-            yield _Gap(service, start, states[0].t, leavers, replicas)
+            yield _Gap(service, start, states[0].t, leavers, replicas, settings)
         leavers, start = [], None
         for pods in (set(each.pods) for each in reversed(states)):
             if not pods or (leavers and not leavers[0] <= pods):
                 break
             leavers.insert(0, pods)
     if start is not None:
-        yield _Gap(service, start, journal.duration, leavers, replicas)
+        yield _Gap(service, start, journal.duration, leavers, replicas, settings)
 
 
 def _all_in_one_place(
@@ -112,14 +163,14 @@ def _all_in_one_place(
     # If other replicas were down already, the placement of the remaining ones is not the mistake.
     if not pods or len(pods) < usual_count(journal, service) or nodes - lost_nodes(journal, span):
         return None
+    settings = settings_of(journal, pods[0])
     if len(pods) == 1:
         text = f"the only replica of {service.name} ran on {min(nodes)}, which was lost"
-        return Diagnosis("singleReplica", text, f"{REPLICATE}, on different nodes")
+        return Diagnosis("singleReplica", text, f"{replicate(settings)}, on different nodes")
     text = f"all {len(pods)} replicas of {service.name} ran"
     if len(nodes) == 1:
-        return Diagnosis(
-            "sameNode", f"{text} on {min(nodes)}, which was lost", SPREAD.format("node")
-        )
+        fix = replicate(settings) if settings.claims else SPREAD.format("node")
+        return Diagnosis("sameNode", f"{text} on {min(nodes)}, which was lost", fix)
     zones = {state_at(journal, node, span.start).place for node in nodes}
     all_zones = {each.place for each in journal.of(Readiness) if each.kind == "node" and each.place}
     if len(zones) == 1 and zones < all_zones:
@@ -185,7 +236,7 @@ def _evicted(gap: _Gap, ends: Sequence[PodTerminating]) -> Diagnosis | None:
     if not ends or not all(each.evicted for each in ends):
         return None
     evicted = f"{gap.who_was([each.pod for each in ends])} evicted"
-    first = "" if max(gap.replicas, len(ends)) > 1 else f"{REPLICATE}, and "
+    first = "" if max(gap.replicas, len(ends)) > 1 else f"{replicate(gap.settings)}, and "
     if budgets := ends[-1].budgets:
         reason = f"{evicted}, which the PodDisruptionBudget {budgets[0]} allowed"
         return gap.because(reason, f"{first}make the budget keep one replica", "weakBudget")
@@ -196,7 +247,12 @@ def _deleted(gap: _Gap, ends: Sequence[PodTerminating]) -> Diagnosis | None:
     if not ends or any(each.evicted for each in ends):
         return None
     reason = f"{gap.who_was([e.pod for e in ends])} terminated before a replacement was ready"
-    fix = "use a rolling update with maxUnavailable: 0, or more replicas in a StatefulSet"
+    if gap.settings.claims:  # a rolling update would wait for the volume forever
+        fix = f"accept the downtime, or {replicate(gap.settings)} with the RollingUpdate strategy"
+    elif gap.settings.owner == "StatefulSet":
+        fix = replicate(gap.settings) if gap.replicas == 1 else ""
+    else:
+        fix = "use a rolling update with maxUnavailable: 0"
     return gap.because(reason, fix)
 
 
@@ -208,7 +264,7 @@ def _hit(
         if all(each & span.fault.aims for each in places):
             reason = f"{gap.who_was(pods)} hit by the {span.fault.kind} fault"
             if gap.replicas == len(pods) == 1:
-                return gap.because(reason, REPLICATE, "singleReplica", slow=span.once)
+                return gap.because(reason, replicate(gap.settings), "singleReplica", slow=span.once)
             return gap.because(reason, slow=True)
     return None
 
@@ -220,10 +276,12 @@ def _marked_unready(journal: Journal, gap: _Gap, pods: set[str]) -> Diagnosis | 
         return gap.because(f"{gap.who(pods)} ran on {names}, which became NotReady", slow=True)
     # An Event that repeats has only the time of its last occurrence.
     events = (e for e in journal.of(PodEvent) if e.reason == "Unhealthy" and e.t >= gap.start - 2)
-    if pods <= {each.pod for each in events if each.text.startswith("Readiness")}:
+    failures = [e for e in events if e.pod in pods and e.text.startswith("Readiness")]
+    if pods == {event.pod for event in failures}:
+        is_slow = all(SLOW_PROBE.search(event.text) for event in failures)
         fix = "keep shared dependencies out of the readiness probe, if it checks any"
         reason = f"{gap.who(pods)} failed the readiness probe"
-        return gap.because(reason, fix, "readinessProbe", slow=True)
+        return gap.because(reason, fix, "readinessProbe", slow=is_slow)
     return None
 
 

@@ -7,8 +7,14 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from k8slite.lab.checkers.diagnosis.episodes import LAG_SECONDS, short, state_at, was_ready_between
-from k8slite.lab.journal import FaultSpan, Journal, PodEvent
+from k8slite.lab.checkers.diagnosis.episodes import (
+    LAG_SECONDS,
+    faults_on,
+    short,
+    state_at,
+    was_ready_between,
+)
+from k8slite.lab.journal import Journal, PodEvent
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import ContainerRestarted
 from k8slite.lab.targets.tasks import BUILT_IN_TASKS
@@ -96,7 +102,7 @@ def _by_probe(journal: Journal, kill: PodEvent, name: str) -> Diagnosis:
     events = (e for e in journal.of(PodEvent) if (e.pod, e.reason) == (kill.pod, "Unhealthy"))
     failures = [each.text for each in events if each.text.lower().startswith(probe)]
     text = f"{name} was restarted because its {probe} probe failed"
-    for span in _faults_on(journal, kill.pod):
+    for span in faults_on(journal, kill.pod):
         if span.fault.kind == "pause" and span.start - 1 <= kill.t <= span.end + LAG_SECONDS:
             return Diagnosis(f"{probe}Probe", f"{text} while it was frozen")  # as a probe should
     is_slow = probe == "startup" or all(map(SLOW_PROBE.search, failures))
@@ -105,7 +111,7 @@ def _by_probe(journal: Journal, kill: PodEvent, name: str) -> Diagnosis:
 
 def _was_requested(journal: Journal, restart: ContainerRestarted, previous: float) -> bool:
     """Whether a fault may have ended the container on purpose, after its `previous` restart."""
-    for span in _faults_on(journal, restart.pod):
+    for span in faults_on(journal, restart.pod):
         task = span.fault.step.get("maintenance")
         task = task.get("task") if isinstance(task, dict) else task
         if span.fault.kind in SPARES_CONTAINERS or task in BUILT_IN_TASKS:
@@ -118,14 +124,6 @@ def _was_requested(journal: Journal, restart: ContainerRestarted, previous: floa
         if span.start <= restart.t and previous < max(span.start, span.end - 1) and not has_worked:
             return True
     return False
-
-
-def _faults_on(journal: Journal, pod: str) -> Iterator[FaultSpan]:
-    """The faults that hit this pod, or a node while the pod was on it."""
-    for span in journal.faults:
-        nodes = {state_at(journal, pod, t).place for t in (span.start, span.end)}
-        if not span.fault.aims.union(*(e.pods for e in span.evidence)).isdisjoint({pod, *nodes}):
-            yield span
 
 
 def causes_of(restarts: Iterable[Restart]) -> Sequence[Diagnosis]:

@@ -1,98 +1,202 @@
-"""Finds the periods in which requests could reach a terminating or a starting pod. Pure.
-
-A rolling update starts one pod at the moment that it ends another, and both mistakes refuse
-connections. They differ in when the old pod exits, and in how long the refusals go on.
-"""
+"""Explains a request that failed at a terminating pod, from the kubelet's reports. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import pairwise
+import math
+from collections.abc import Sequence
 from typing import Final
 
-from k8slite.lab.checkers.diagnosis.episodes import LAG_SECONDS, Episode, ServiceHistory, short
-from k8slite.lab.journal import Journal, Op
+import attrs
+
+from k8slite.lab.checkers.diagnosis.episodes import LAG_SECONDS, ROUTED_SECONDS, settings_of, short
+from k8slite.lab.journal import Journal, Op, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import (
     LOST,
-    REFUSED,
     STATUS,
-    ContainerRestarted,
+    ContainerStopping,
     PodStopped,
     PodTerminating,
 )
+from k8slite.lab.journal.verdict import seconds
 
 KILLED: Final = 137
 SKEW_SECONDS: Final = 0.5
-"""How much later than a kubelet or proxy the runner may learn of a change."""
+"""How much later than a kubelet the runner may learn of a deletion."""
+SHORT_HOOK_SECONDS: Final = 2.0
+"""A preStop hook that ends sooner is too short for the proxies, however idle the machine is."""
+REACTION_SECONDS: Final = 1.0
+"""A server that still takes requests so long after SIGTERM has not reacted to it."""
 SLEEP: Final = "add a preStop sleep of 5s, and finish open requests on SIGTERM"
-PROBE: Final = "add a readiness probe on the serving port"
 FINISH: Final = "on SIGTERM, finish open requests and close connections within the grace period"
 
 
-def turnover(journal: Journal, service: ServiceHistory, failed: Sequence[Op]) -> list[Episode]:
-    """List the episodes of the Service's terminating and starting pods, the most certain first."""
-    starts = list(_starts(journal, service, [op.t for op in failed if _is_refused(op)]))
-    ends = [e for e in journal.of(PodTerminating) if e.pod in service.at(e.t - SKEW_SECONDS).pods]
-    return [*(each for end in ends for each in _ending(journal, service, end, starts)), *starts]
+@attrs.define
+class Stop:
+    """When each stage in stopping a container came, or infinity if it did not."""
+
+    container: str
+    """Its name, or "" if the stages are estimated for the whole pod."""
+    hook: float = math.inf
+    only_sleeps: bool = False
+    hook_error: str = ""
+    hook_timed_out: bool = False
+    signal: float = math.inf
+    deadline: float = math.inf
+    """The end of the grace period."""
+    exit: float = math.inf
+    code: int = 0
+
+    def was_signalled(self, op: Op) -> bool:
+        """Whether SIGTERM came before the request ended. An estimate may put it too late."""
+        may_be_late = not self.container and op.error == LOST and self.hook <= op.end
+        return self.signal <= op.end or may_be_late
 
 
-def _starts(
-    journal: Journal, service: ServiceHistory, refusals: Sequence[float]
-) -> Iterator[Episode]:
-    """Yield the unbroken run of refusals that follows each start of a pod without a probe."""
-    starts = [
-        (b.t, pod) for a, b in pairwise(service.states) for pod in b.unprobed if pod not in a.pods
-    ]
-    restarts = journal.of(ContainerRestarted)
-    starts += [(e.t, e.pod) for e in restarts if e.pod in service.at(e.t).unprobed]
-    for start, pod in starts:
-        stop = start + SKEW_SECONDS
-        for t in refusals:
-            stop = t if stop < t <= stop + LAG_SECONDS else stop
-        text = f"requests reached {short(pod)}, which was Ready but not yet listening"
-        yield Episode(
-            start - SKEW_SECONDS, stop, [Diagnosis("notListening", text, PROBE)], _is_refused
+@attrs.frozen
+class Shutdown:
+    """The termination of one pod. From `until` on, its name belongs to a new pod."""
+
+    pod: str
+    until: float
+    stops: Sequence[Stop]
+    servers: Sequence[str]
+    shells: Sequence[str]
+
+
+def shutdowns(journal: Journal) -> list[Shutdown]:
+    found = []
+    for deleted in journal.of(PodTerminating):
+        pod = deleted.pod
+        ready = [s.t for s in journal.of(Readiness) if s.name == pod and s.state == "ready"]
+        since = max((t for t in ready if t <= deleted.t), default=-math.inf)
+        until = min((t for t in ready if t > deleted.t), default=math.inf)
+        reports = [r for r in journal.of(ContainerStopping) if r.pod == pod and since < r.t < until]
+        stops = _reported(reports) or [_estimated(journal, deleted)]
+        settings = settings_of(journal, pod)
+        servers = settings.servers if reports and settings.servers else [s.container for s in stops]
+        found.append(Shutdown(pod, until, stops, servers, settings.shells))
+    return found
+
+
+def _reported(reports: Sequence[ContainerStopping]) -> list[Stop]:
+    stops: dict[str, Stop] = {}
+    for report in reports:
+        stop = stops.setdefault(report.container, Stop(report.container))
+        match report.stage:
+            case "sleep" | "hook":
+                stop.hook = min(stop.hook, report.t)
+                stop.only_sleeps = report.stage == "sleep"
+            case "hookFailed":
+                stop.hook_error = " ".join(report.text.split())
+            case "hookTimedOut":
+                stop.hook_timed_out = True
+            case "signal":
+                stop.signal = min(stop.signal, report.t)
+                stop.deadline = report.t + report.grace
+            case "exit":
+                stop.exit = report.t
+                stop.code = report.code
+    return list(stops.values())
+
+
+def _estimated(journal: Journal, deleted: PodTerminating) -> Stop:
+    """Fill in the stages from the pod's status and Events, for the kubelets of 1.4."""
+    stop = Stop("", signal=deleted.t - SKEW_SECONDS, only_sleeps=True)
+    exits = (e for e in journal.of(PodStopped) if e.pod == deleted.pod and e.t >= deleted.t)
+    if ended := next(exits, None):
+        stop.exit = ended.t
+        stop.code = ended.code
+        stop.deadline = ended.t - ROUTED_SECONDS
+    if deleted.pre_stop:
+        stop.hook = stop.signal
+        stop.signal = max(stop.hook, stop.exit - LAG_SECONDS)
+        events = (event for event in journal.of(PodEvent) if event.pod == deleted.pod)
+        stop.hook_error = next((e.reason for e in events if e.reason == "FailedPreStopHook"), "")
+    return stop
+
+
+def explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | None:
+    """Say how a shutdown has made `op` fail, if it has. `requests` are all that the pod got."""
+    name = short(shutdown.pod)
+    servers = [stop for stop in shutdown.stops if stop.container in shutdown.servers]
+    signalled = [stop for stop in servers if stop.was_signalled(op)]
+    if early := _stopped_first(shutdown, op):
+        return _failed_hook(name, early) or Diagnosis(
+            "containerExitedFirst",
+            f"the container {early.container} of {name} stopped while the pod was still serving",
+            f"make {early.container} a sidecar, which stops last: "
+            "move it to initContainers, with restartPolicy: Always",
         )
+    if signalled:
+        stop = min(signalled, key=lambda stop: stop.signal)
+        later = [other for other in requests if stop.signal < other.sent < shutdown.until]
+        if stop.code == KILLED and op.end >= stop.deadline and not stop.hook_timed_out:
+            return _killed(name, stop, later, is_shell=stop.container in shutdown.shells)
+        return _failed_hook(name, stop) or _stopped_early(name, stop, op, later)
+    if any(stop.hook <= op.end and not stop.only_sleeps for stop in servers):
+        first = min(stop.hook for stop in servers)
+        # Only a pod that never answers a new connection again was stopped by its hook.
+        served = (o.sent for o in requests if o.outcome == "ok" and not o.reused)
+        if op.pod and not any(max(first, op.end) < t < shutdown.until for t in served):
+            text = f"{name} stopped serving while its preStop hook ran"
+            return Diagnosis("terminatingPod", text, "begin the preStop hook with a sleep of 5s")
+    return None
 
 
-def _ending(
-    journal: Journal, service: ServiceHistory, end: PodTerminating, starts: Sequence[Episode]
-) -> Iterator[Episode]:
-    exit_ = next((e for e in journal.of(PodStopped) if e.pod == end.pod and e.t >= end.t), None)
-    start = end.t - SKEW_SECONDS
-    removed = service.removal_of(end.pod, end.t)
-    has_rival = any(each.start < removed + LAG_SECONDS and each.stop > start for each in starts)
-    routed_until = removed + (LAG_SECONDS if has_rival else 2 * LAG_SECONDS)
-    text = f"requests reached {short(end.pod)} while it was terminating"
-    if exit_ and exit_.t - LAG_SECONDS < routed_until:
-        fix = "lengthen the preStop sleep and the grace period" if end.pre_stop else SLEEP
-        found = Diagnosis("terminatingPod", text, fix, end.pre_stop)
-        first = max(start, exit_.t - LAG_SECONDS) if end.pre_stop else start
-        yield Episode(first, routed_until, [found], _is_unserved)
-    elif not end.pre_stop and not (has_rival and exit_ and exit_.code == KILLED):
-        # It ran on, but may have closed its port. One that needs SIGKILL has ignored SIGTERM.
-        found = Diagnosis("terminatingPod", text, SLEEP)
-        if has_rival:
-            text = "requests reached pods that were either terminating or not yet listening"
-            found = Diagnosis("podTurnover", text, f"{PROBE}, and a preStop sleep of 5s")
-        yield Episode(start, routed_until, [found], _is_unserved)
-    if exit_:
-        text = f"{short(end.pod)} dropped open requests while it was terminating"
-        last = exit_.t
-        first = max(start, exit_.t - 2 * LAG_SECONDS)
-        found = Diagnosis("droppedRequests", text, FINISH)
-        yield Episode(
-            start - 2 * LAG_SECONDS,
-            last,
-            [found],
-            lambda op: op.error == LOST and first <= op.end <= last,
-        )
+def _stopped_first(shutdown: Shutdown, op: Op) -> Stop | None:
+    """Find a container that was stopped before the one that has answered with an error."""
+    first = min(shutdown.stops, key=lambda stop: stop.exit)
+    others = [s for s in shutdown.stops if s is not first and s.container in shutdown.servers]
+    if not others or first.signal > op.end:
+        return None
+    is_answered = op.error.startswith(STATUS)
+    if all(stop.signal > op.end for stop in others):
+        return first if is_answered or first.container not in shutdown.servers else None
+    # A server that has got SIGTERM itself has its own reason to answer 503.
+    return first if is_answered and op.error != f"{STATUS}503" else None
 
 
-def _is_refused(op: Op) -> bool:
-    return op.error == REFUSED
+def _failed_hook(name: str, stop: Stop) -> Diagnosis | None:
+    if stop.hook_timed_out:
+        text = f"the preStop hook of {name} used up its grace period"
+        fix = "raise terminationGracePeriodSeconds above the hook's time plus the longest request"
+        return Diagnosis("gracePeriod", text, fix)
+    if stop.hook_error:
+        text = f"the preStop hook of {name} failed ({stop.hook_error})"
+        fix = "repair the hook, or use preStop: {sleep: {seconds: 5}}, which needs no program"
+        return Diagnosis("hookFailed", text, fix)
+    return None
 
 
-def _is_unserved(op: Op) -> bool:
-    return op.outcome != "ok" and (not op.error.startswith(STATUS) or op.error == f"{STATUS}503")
+def _killed(name: str, stop: Stop, later: Sequence[Op], *, is_shell: bool) -> Diagnosis:
+    """Explain a request that SIGKILL has cut off. `later` were sent to the pod after SIGTERM."""
+    killed = f"until it was killed at the end of its grace period (exit code {KILLED})"
+    taken = (op for op in later if op.outcome == "ok" or op.error == LOST)
+    if any(stop.signal + REACTION_SECONDS < op.sent < stop.deadline for op in taken):
+        fix = "on SIGTERM, finish open requests, close connections and exit"
+        shell = "start the server with `exec`, because a shell does not forward SIGTERM"
+        fix = shell if is_shell else f"{fix}; an entrypoint script must `exec` the server"
+        fix += "; also add a preStop sleep of 5s" if math.isinf(stop.hook) else ""
+        return Diagnosis("ignoredSigterm", f"{name} ignored SIGTERM {killed}", fix)
+    fix = "raise terminationGracePeriodSeconds above the preStop sleep plus the longest request"
+    return Diagnosis("gracePeriod", f"{name} had open requests {killed}", fix)
+
+
+def _stopped_early(name: str, stop: Stop, op: Op, later: Sequence[Op]) -> Diagnosis:
+    """Tell a pod that proxies still chose after SIGTERM from one that cut open requests."""
+    # Closing a port also resets the connections in its backlog, which were opened before.
+    was_chosen = any(other.outcome != "ok" and not other.reused for other in later)
+    was_open = op.error == LOST or (op.pod is not None and op.sent < stop.signal)
+    has_hook = not math.isinf(stop.hook)
+    if op.reused or (was_open and not was_chosen):
+        text = f"{name} dropped open requests while it was terminating"
+        return Diagnosis("droppedRequests", text, FINISH)
+    text = f"requests reached {name} while it was terminating"
+    if not has_hook:
+        return Diagnosis("terminatingPod", text, SLEEP)
+    lasted = stop.signal - stop.hook
+    text += f", after a preStop hook of {seconds(lasted)}" if stop.container else ""
+    fix = f"lengthen the preStop sleep to {round(lasted) + 5}s, and the grace period by as much"
+    is_slow = lasted >= SHORT_HOOK_SECONDS or not stop.container
+    return Diagnosis("terminatingPod", text, fix, is_slow)

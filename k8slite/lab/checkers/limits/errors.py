@@ -6,7 +6,7 @@ from attrs import frozen
 
 from k8slite.grammar.fields import PERCENT, option
 from k8slite.lab.checkers.limits.limit import Limit
-from k8slite.lab.checkers.loads import Scope, op_text, too_few
+from k8slite.lab.checkers.loads import Scope, common_errors, op_text, too_few
 from k8slite.lab.checkers.windows import due_in, window_text
 from k8slite.lab.journal.verdict import Check, Measurement, Violation
 
@@ -26,9 +26,11 @@ class Errors(Limit):
         measured = (
             [Measurement("errors", len(failed) / len(ops), "share", self.share)] if ops else []
         )
-        text = f"{len(failed):,} of {len(ops):,} requests of {where} failed"
+        text = f"{len(failed):,} of {len(ops):,} requests of {scope.load} failed"
+        text += window_text(self.window)
         found = []
         if measured and not measured[0].holds:
+            text += f" ({common_errors(failed)})"
             found.append(
                 Violation(failed[0].end, text, [op_text(op) for op in failed[:3]], requests=failed)
             )

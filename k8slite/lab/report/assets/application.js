@@ -10,6 +10,7 @@ import { faultTitle } from "./story.js";
 const APP_PODS_MAX = 9;
 const BUCKET_PIXELS = 4;
 const MARKED = 3;
+const REQUESTS = "requests//";
 /** From the bottom of a bar to its top. Red is kept for the calls that a check has marked. */
 const LAYERS = [
   { index: MARKED, colour: "fail", opacity: 1, words: "lost or wrong" },
@@ -38,7 +39,8 @@ function effectOn(pod, fault, run) {
 /** A pod: faults as the background, its role at the top, and the calls of its clients below. */
 class PodRow extends Row {
   constructor(run, app, pod) {
-    const [calls, marks] = ["calls", "marks"].map((kind) => run.lanes.get(`${kind}/${app}/${pod}`));
+    const requests = run.lanes.get(REQUESTS + pod);
+    const calls = run.lanes.get(`calls/${app}/${pod}`) ?? requests;
     const hint =
       "The pod's role, and below it the responses to its clients. Ticks mark log lines.";
     // A label has no room for a ReplicaSet's hash, and the suffix is what tells pods apart.
@@ -46,7 +48,9 @@ class PodRow extends Row {
     super(pod ? label : "calls", { height: calls ? 74 : 42, hint, strong: true });
     this.run = run;
     this.calls = calls;
-    this.marks = marks;
+    this.marks = run.lanes.get(`marks/${app}/${pod}`);
+    /** Whether its calls are HTTP requests, of which all failures are drawn in red. */
+    this.isHttp = Boolean(requests) && calls === requests;
     this.role = roleRow(run, app, pod);
     this.lines = run.podLines.get(pod)?.states ?? [];
     this.effects = run.faults
@@ -65,6 +69,8 @@ class PodRow extends Row {
       lane ? lane.ended(this.first, this.width, buckets) : new Uint32Array(3 * buckets),
     );
     this.buckets = Array.from({ length: buckets }, (_, bucket) => {
+      const [ok, failed, unknown] = all.subarray(3 * bucket, 3 * bucket + 3);
+      if (this.isHttp) return [ok, 0, 0, failed + unknown];
       const wrong = [...marked.subarray(3 * bucket, 3 * bucket + 3)];
       const rest = wrong.map((number, outcome) => Math.max(0, all[3 * bucket + outcome] - number));
       return [...rest, total(wrong)];
@@ -81,9 +87,11 @@ class PodRow extends Row {
       const label = this.marks.kinds[kind][2];
       labels.set(label, (labels.get(label) ?? 0) + 1);
     }
+    if (this.isHttp && failuresOf(this.calls)) labels.set("failed", failuresOf(this.calls));
     this.verdict = [...labels].map(([label, number]) => `${count(number)} ${label}`).join(", ");
     const room = paint.left - 8;
-    paint.text(`${count(this.calls.size)} calls`, 0, this.top + 32, { room });
+    const noun = this.isHttp ? "requests" : "calls";
+    paint.text(`${count(this.calls.size)} ${noun}`, 0, this.top + 32, { room });
     paint.text(this.verdict, 0, this.top + 49, { colour: "fail", weight: 700, size: 13, room });
   }
 
@@ -144,7 +152,7 @@ class PodRow extends Row {
     const bucket = Math.floor((time - this.first) / this.width);
     const numbers = this.buckets[bucket] ?? [];
     const answers = LAYERS.filter(({ index }) => numbers[index]).map(
-      ({ index, words }) => `${count(numbers[index])} ${words}`,
+      ({ index, words }) => `${count(numbers[index])} ${this.isHttp && index === MARKED ? "failed" : words}`,
     );
     const from = this.first + bucket * this.width;
     const faults = this.effects.filter(({ fault }) => fault.t <= time && time < fault.end);
@@ -152,6 +160,7 @@ class PodRow extends Row {
     return [
       `${this.label}${answers.length ? `: ${answers.join(", ")}` : ""}`,
       answers.length ? interval(from, from + this.width) : moment(time),
+      ...(this.isHttp ? this.calls.errorsBetween(from, from + this.width) : []),
       ...faults.map(({ fault }) => faultTitle(fault)),
       ...lines.slice(0, 6).map((line) => shorten(`${moment(line.t)} ${line.text}`, 180)),
       lines.length > 6 && `and ${count(lines.length - 6)} more lines`,
@@ -160,6 +169,23 @@ class PodRow extends Row {
 }
 
 const total = (numbers) => numbers.reduce((sum, number) => sum + number, 0);
+const failuresOf = (lane) => lane.outcome.filter((outcome) => outcome !== OK).length;
+
+/** List the pods at which HTTP requests have failed. */
+function failingPods(run) {
+  return [...run.lanes]
+    .filter(([name, lane]) => name.startsWith(REQUESTS) && failuresOf(lane))
+    .map(([name]) => name.slice(REQUESTS.length));
+}
+
+/** Return rows for the pods with failed requests that belong to no application. */
+export function failingPodRows(run) {
+  const shown = new Set(run.apps.sorted.flatMap(({ states }) => states.flatMap(({ pods }) => pods)));
+  return failingPods(run)
+    .filter((pod) => !shown.has(pod))
+    .slice(0, APP_PODS_MAX)
+    .map((pod) => new PodRow(run, "", pod));
+}
 
 /** Make the bars of a pod's role. Equal states that follow each other are one bar. */
 function roleRow(run, app, pod) {
@@ -301,8 +327,9 @@ export function applicationRows(run, app) {
   const prefix = `calls/${app}/`;
   const served = [...run.lanes.keys()].filter((name) => name.startsWith(prefix));
   const all = run.apps.get(app)?.states.flatMap((state) => [...state.leaders, ...state.pods]) ?? [];
-  // Of many pods, those with clients and the leaders are the ones to show.
-  const pods = [...new Set([...served.map((name) => name.slice(prefix.length)), ...all])];
+  const failing = failingPods(run).filter((pod) => all.includes(pod));
+  // Of many pods, those with clients or failed requests and the leaders are the ones to show.
+  const pods = [...new Set([...served.map((name) => name.slice(prefix.length)), ...failing, ...all])];
   const rows = pods
     .slice(0, APP_PODS_MAX)
     .sort(byName)

@@ -83,6 +83,16 @@ export class Load {
     return { counts, slowest, totals, cells };
   }
 
+  /** List the different errors of the requests that ended in an interval. */
+  errorsBetween(start, end) {
+    const errors = new Set();
+    for (let index = 0; index < this.size; index++) {
+      const time = this.due[index] + this.latency[index];
+      if (time >= start && time < end) errors.add(this.kinds[this.kind[index]][2]);
+    }
+    return [...errors].filter(Boolean).slice(0, 3);
+  }
+
   /** Count the requests that ended in each of `buckets` intervals, with three numbers for each. */
   ended(start, width, buckets) {
     const counts = new Uint32Array(3 * buckets);

@@ -1,6 +1,6 @@
 // The rows of the timeline. Each draws itself, and describes what is under the pointer.
 
-import { applicationRows } from "./application.js";
+import { applicationRows, failingPodRows } from "./application.js";
 import { BarRow, failoverRows, trackRow } from "./bars.js";
 import { byName, count, moment, some } from "./basics.js";
 import { LatencyRow, RateRow } from "./charts.js";
@@ -260,19 +260,29 @@ export function rowsOf(run) {
   if (leases.length > LEASES_MAX)
     leases.sort((a, b) => b.states.length - a.states.length).length = LEASES_MAX;
   const loads = [...run.loads.values()].sort((a, b) => byName(a.name, b.name));
+  const isOurs = (load) => ["api", "store"].includes(run.kindOfLoad.get(load.name));
+  const charts = (load) => [new LatencyRow(run, load), new RateRow(run, load)];
   const loadRows = (app) =>
-    loads
-      .filter((load) => (run.appOfLoad.get(load.name) ?? "") === app)
-      .map((load) => [new LatencyRow(run, load), new RateRow(run, load)]);
+    loads.filter((load) => !isOurs(load) && (run.appOfLoad.get(load.name) ?? "") === app).map(charts);
+  const leaseRows = (ours) =>
+    leases
+      .filter((track) => track.name.startsWith("kube-system/kube-") === ours)
+      .flatMap((track) => [leaseRow(run, track), ...failoverRows(run, track.name)]);
+  const controlPlane = [
+    [
+      ...run.roles.sorted.map((track) => memberRow(run, track)),
+      ...failoverRows(run, "raft"),
+      ...leaseRows(true),
+    ],
+    ...loads.filter(isOurs).map(charts),
+  ];
   const groups = [
     faultRows(run),
     serviceRows(run),
     ...run.appNames.flatMap((app) => [...applicationRows(run, app), ...loadRows(app)]),
-    [
-      ...run.roles.sorted.map((track) => memberRow(run, track)),
-      ...failoverRows(run, "raft"),
-      ...leases.flatMap((track) => [leaseRow(run, track), ...failoverRows(run, track.name)]),
-    ],
+    failingPodRows(run),
+    leaseRows(false),
+    ...(run.controlPlaneLast ? [] : controlPlane),
     ...loadRows(""),
     [
       ...healthRows(run),
@@ -280,6 +290,7 @@ export function rowsOf(run) {
       ...readinessRows(run, "Nodes", run.nodes),
       ...readinessRows(run, "Pods", run.pods),
     ],
+    ...(run.controlPlaneLast ? controlPlane : []),
   ].filter((group) => group.length);
   for (const group of groups.slice(1)) group[0].gap = GROUP_GAP;
   return groups.flat();

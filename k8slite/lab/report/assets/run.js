@@ -59,6 +59,7 @@ export class Run {
   proofs = [];
   /** What the pods of leader-elected applications did. Only a finished run has it. */
   work = [];
+  controlPlaneLast = false;
   loads = new Map();
   /** The calls of applications' clients, as `report/calls.py` names them. */
   lanes = new Map();
@@ -81,6 +82,7 @@ export class Run {
     this.loads = loads;
     this.lanes = lanes;
     this.proofs = proofs;
+    this.controlPlaneLast = update.controlPlaneLast ?? false;
     this.work = update.work ?? [];
     this.start = start;
     this.end = end;
@@ -100,6 +102,7 @@ export class Run {
     this.expiries = new Tracks();
     this.apps = new Tracks();
     this.appOfLoad = new Map();
+    this.kindOfLoad = new Map();
     /** By pod, its log lines and events. */
     this.podLines = new Tracks();
     this.nodes = new Tracks();
@@ -145,6 +148,7 @@ export class Run {
           .of(record.app)
           .states.push({ pods: [], leaders: [], unknown: [], ...record });
       case "loadStarted":
+        this.kindOfLoad.set(record.load, record.kind);
         return this.appOfLoad.set(record.load, record.app ?? "");
       case "podEvent":
         return this.podLines.of(record.pod).states.push(record);

@@ -19,7 +19,8 @@ from k8slite.api.selectors import from_object, parse_labels
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.checkers import Checker
-from k8slite.lab.checkers.application.serving import has_recovered
+from k8slite.lab.checkers.application.replicas import all_serve
+from k8slite.lab.checkers.application.serving import has_recovered, streak_of
 from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.journal import (
@@ -31,6 +32,7 @@ from k8slite.lab.journal import (
     Record,
     WorkloadState,
 )
+from k8slite.lab.journal.service_records import TRACKS_PODS, ServiceEndpoints
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.journal.work_records import LEASES, PodWrite
 from k8slite.lab.objects.client import kind_named
@@ -99,6 +101,9 @@ class ApplicationObserver:
         self._last_success: dict[str, float] = {}
         self._after_healing: dict[str, list[Op]] = {}
         """By load, the requests after healing, in the order in which they were due."""
+        self._services: dict[str, str] = {}
+        """The Service of each load whose pods must all serve again."""
+        self._endpoints: dict[str, Sequence[str]] = {}
         self._lease_holders: set[str] = set()
         self._deadlines: dict[str, float] = {}
         self.recorded_until: Callable[[str], float] = lambda load: math.inf
@@ -113,6 +118,10 @@ class ApplicationObserver:
         elif type(record) is LoadStarted:
             if not any(each.load in ("", record.load, record.kind) for each in self._outages):
                 self._rates[record.load] = record.rate
+            if record.options.get(TRACKS_PODS):
+                self._services[record.load] = record.options["service"]
+        elif type(record) is ServiceEndpoints:
+            self._endpoints[record.service] = record.pods
         elif type(record) is FaultEnded:
             self._healed = record.t
         elif type(record) is PodWrite and record.resource == LEASES:
@@ -209,7 +218,14 @@ class ApplicationObserver:
         oldest = self.recorded_until(load)
         is_stalled = oldest < since and self._last_success.get(load, 0.0) < since
         ops = self._after_healing.get(load, ())
-        return is_stalled or not has_recovered(ops, self._rates[load], oldest)
+        if is_stalled or not has_recovered(ops, self._rates[load], oldest):
+            return True
+        if load not in self._services:
+            return False
+        ready = self._endpoints.get(self._services[load], ())
+        return not all_serve(
+            [op for op in ops if op.t < oldest], ready, streak_of(self._rates[load])
+        )
 
     async def wait_for_workloads(self, seconds: float) -> None:
         """Wait until all workloads are ready, and have stayed so for a while."""

@@ -24,6 +24,7 @@ from k8slite.lab.journal import (
     Record,
 )
 from k8slite.lab.journal.cluster_records import TERMINATED, ContainerExit
+from k8slite.lab.journal.service_records import NOT_ATTACHED
 from k8slite.lab.world import World
 
 __all__ = ["PodObserver", "containers_of"]
@@ -130,7 +131,8 @@ class PodObserver:
         time = event.get("lastTimestamp") or event.get("eventTime")
         key = meta.make_key(about.get("namespace", ""), about.get("name", ""))
         t = self.time_of(time) if time else -1.0
-        if about.get("kind") == "Pod" and key in self._noted and t >= 0:
+        is_wanted = key in self._noted or event.get("reason") == NOT_ATTACHED
+        if about.get("kind") == "Pod" and is_wanted and t >= 0:
             count = event.get("count", 1)
             if (meta.uid(event), count) in self._events:
                 return

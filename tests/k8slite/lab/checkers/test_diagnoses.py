@@ -1,4 +1,4 @@
-"""A verdict names a cause only if the failed requests coincide with its evidence."""
+"""If the pods of requests are unknown, a verdict names a cause only where one pod fits."""
 
 import pytest
 
@@ -62,12 +62,13 @@ DB_DOWN = [endpoints(t, *pods, service="default/db") for t, pods in ((0, [DB]), 
 @pytest.mark.parametrize(
     ("records", "failures", "causes"),
     [
+        (rollout(5.5), (5, 6, "status 500"), ["terminatingPod"]),
         (rollout(5.5), (5, 6), ["terminatingPod"]),
-        (rollout(5.5, probed=False), (5, 6), ["terminatingPod"]),
-        (rollout(5.5, probed=False), (5, 10), ["notListening", "terminatingPod"]),
+        (rollout(5.5, probed=False), (5, 6), []),
+        (rollout(5.5, probed=False), (5, 10), ["notListening"]),
         (rollout(11, probed=False, pre_stop=True), (5, 6), ["notListening"]),
-        (rollout(15, 137, probed=False), (5, 6), ["notListening"]),
-        (rollout(15, probed=False), (5, 6), ["podTurnover"]),
+        (rollout(15, 137, probed=False), (5, 6), []),
+        (rollout(15, probed=False), (5, 6), []),
         (rollout(11, pre_stop=True), (10, 10.5, LOST), ["droppedRequests"]),
         ([*LIVENESS, *GAP], (5, 9), ["livenessProbe", "noEndpoints"]),
         ([ContainerRestarted(6, OLD, "c", 137, "OOMKilled")], (5, 6), ["oomKilled"]),
@@ -75,7 +76,6 @@ DB_DOWN = [endpoints(t, *pods, service="default/db") for t, pods in ((0, [DB]), 
         (DB_DOWN, (3, 99, "status 500", 1), ["noReconnect", "noEndpoints"]),
         # The events are at another time, cannot cause this error, or make no difference.
         (rollout(5.5, probed=False), (12, 14), []),
-        (rollout(5.5), (5, 6, "status 500"), []),
         (rollout(5.5), (0, 99, REFUSED, 20), []),
         (rollout(11, pre_stop=True), (5, 6), []),
         ([ContainerRestarted(6, DB, "c", 137, "OOMKilled")], (5, 6), []),

@@ -1,12 +1,15 @@
 """What the `http` load sends, and which responses it accepts."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 import trio.testing
 
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.journal import Readiness
 from k8slite.lab.journal.hiding import Passwords
+from k8slite.lab.workloads.connection_pool import ConnectionPool
 from k8slite.lab.workloads.http import POOL_SIZE
 from k8slite.lab.workloads.table import LOAD
 from tests.k8slite.lab.workloads.test_load import send
@@ -79,3 +82,44 @@ def test_credentials_in_headers_are_hidden_everywhere(header):
     passwords = Passwords(load)
     shown = json.dumps(passwords.hide_document(load)) + passwords.hide("denied czNjcjN0")
     assert ("czNjcjN0" in shown, "text/plain" in shown) == (False, True)
+
+
+async def test_a_mixed_load_opens_and_reuses_connections_in_turn(nursery, autojump_clock):
+    ops = await send(Server(nursery), 1, "http", connections="mixed")
+    assert [op.reused for op in ops[:6]] == [False, True] * 3
+
+
+class Quitter(Server):
+    """Closes each connection some time after its second request, which it may have read."""
+
+    def __init__(self, nursery, seconds, has_read):
+        super().__init__(nursery)
+        self.seconds, self.has_read = seconds, has_read
+
+    async def serve(self, stream):
+        if await stream.receive_some():
+            await stream.send_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+        await stream.receive_some()
+        await trio.sleep(self.seconds)
+        await (stream.send_eof() if self.has_read else stream.aclose())
+
+
+@pytest.mark.parametrize(
+    ("seconds", "has_read", "is_blamed"),
+    [(0.01, True, False), (0.3, False, False), (0.3, True, True), (2, False, True)],
+)
+async def test_a_dropped_request_is_an_error_but_a_closed_idle_connection_is_not(
+    seconds, has_read, is_blamed, nursery, autojump_clock
+):
+    found = await errors(Quitter(nursery, seconds, has_read), connections="mixed", concurrency=512)
+    assert found - {""} == ({"connection lost"} if is_blamed else set())
+
+
+async def test_connections_to_a_terminating_pod_are_reused_first(autojump_clock):
+    pool = ConnectionPool(least=1, per_pod=1)
+    for pod in "aabc":
+        stream, _ = trio.testing.memory_stream_pair()
+        await pool.put(SimpleNamespace(reusable=True, stream=stream, aclose=stream.aclose), pod)
+    pool.saw_record(Readiness(0, "pod", "c", "unready", "Terminating"))
+    assert [(await pool.take()).pod for _ in range(3)] == ["c", "a", "b"]
+    assert await pool.take() is None
