@@ -1,7 +1,7 @@
 """Measures how often verdicts about leaders are right, on programs whose behavior is known.
 
-    make accuracy                                   # 60 runs with a new seed
-    make accuracy ARGS="--seed 7 --only 12 31"      # repeat two of them
+    make accuracy-leaders                                   # 60 runs with a new seed
+    make accuracy-leaders ARGS="--seed 7 --only 12 31"      # repeat two of them
 
 It needs containers. Each kind of cluster runs its cases one after another, beside the other kinds.
 """

@@ -1,0 +1,129 @@
+"""Measures how often the verdicts of `k8slite chaos service` are right.
+
+    make accuracy-services                               # 60 runs with a new seed
+    make accuracy-services ARGS="--seed 7 --only 12"     # repeat one pair of them
+
+Each pair of runs tests a service with one bug, and then the same service with the printed fixes.
+"""
+
+import argparse
+import json
+import secrets
+import shutil
+import subprocess
+import sys
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
+from pathlib import Path
+
+import yaml
+
+from k8slite.lab.scenario.values import WantedCluster
+from k8slite.lab.worlds.processes import clusters
+from raftkv.base.cli.table import format_table
+from raftkv.base.python import module_command
+from tests.accuracy.cases import CLUSTERS
+from tests.accuracy.services.cases import BUGS, NODES, draw, fixed, mistakes_of
+from tests.accuracy.services.manifests import objects_of
+
+MISTAKES = ("wrong PASS", "wrong FAIL", "inconclusive", "wrong cause", "no cause")
+PROGRAMS = ("gunicorn", "node", "nginx", "redis-server")
+FLAGS = {
+    "dependency": ["--only", "dependency", "--depends-on", "db"],
+    "optional": ["--only", "dependency", "--optional", "db"],
+}
+
+
+def call(*words):
+    ran = subprocess.run(words, capture_output=True, text=True)
+    assert ran.returncode == 0, ran.stderr
+
+
+def build_images(cluster, programs):
+    for program in programs:
+        words = ["build-rootfs", f"{program}:1", "--program", program]
+        if program in ("python", "gunicorn"):
+            words = ["build-python", f"{program}:1", str(Path(__file__).with_name("server.py"))]
+            words += ["--program", "sh", "--program", "sleep"]
+        if program == "gunicorn":
+            python = Path(shutil.which(program)).with_name("python3")
+            words += ["--python", str(python), "--package", program]
+        call(*module_command("k8slite.cli.main", "image", *words, "--name", cluster))
+
+
+def run_test(service, test, layout, directory):
+    """Deploy and test a service, and return its row. Its files stay in the directory."""
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+    namespace = directory.name
+    (directory / "app.yaml").write_text(yaml.safe_dump_all(objects_of(service)))
+    kubectl = partial(call, "kubectl", "--kubeconfig", layout.kubeconfig, "-n", namespace)
+    kubectl("create", "namespace", namespace)
+    kubectl("apply", "--validate=false", "-f", directory / "app.yaml")
+    kubectl("wait", "deployments", "--all", "--for=condition=Available", "--timeout=3m")
+    flags = [*FLAGS.get(test, ["--only", test]), "--name", layout.read()[0].name, "-o", "json"]
+    flags += ["--report", str(directory / "report")]
+    flags += ["--timeout", "20s", "--rate", "5"] if service.latency > 1 else []
+    command = module_command("k8slite.cli.main", "chaos", "service", f"{namespace}/web", *flags)
+    with (directory / "log").open("w") as log:
+        ran = subprocess.run(command, stdout=subprocess.PIPE, stderr=log)
+    kubectl("delete", "deployments,services", "--all")
+    kubectl("delete", "pods", "--all", "--now")
+    failure = {"result": "error", "reason": "see its log", "diagnoses": []}
+    return json.loads(ran.stdout or "{}").get("tests", [failure])[0]
+
+
+def run_pair(case, layout, directory):
+    """Yield the mistakes in the verdicts on a broken service and on its fixed version."""
+    service = case.service
+    for name, cause in ((case.name, BUGS[case.bug].cause), (f"{case.name}-fixed", "")):
+        row = run_test(service, case.test, layout, directory / name)
+        causes = [diagnosis["cause"] for diagnosis in row["diagnoses"]]
+        mistakes = mistakes_of(cause, row["result"], causes)
+        line = f"{name} {' '.join(case[1:4])} {service.server}: {row['result']} {' '.join(causes)}"
+        print(f"{line}\n    {mistakes[0]}: {row['reason']}" if mistakes else line, flush=True)
+        yield mistakes
+        service = fixed(service, [diagnosis["fix"] for diagnosis in row["diagnoses"]])
+        if service == case.service:  # its mistake is counted already, unless the fix was useless
+            yield from [] if mistakes else [["wrong FAIL"]]
+            return
+
+
+def run_on_cluster(directory, programs, cases):
+    options = {} if cases[0].cluster == "default" else {cases[0].cluster: True}
+    spec = clusters.plan_cluster(WantedCluster(control_planes=1, nodes=NODES, **options))
+    with clusters.open_new_cluster(spec, False, print) as layout:
+        build_images(spec.name, programs)
+        return [mistakes for case in cases for mistakes in run_pair(case, layout, directory)]
+
+
+def main():
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("--seed", type=int, default=secrets.randbelow(1_000_000))
+    parser.add_argument("--runs", type=int, default=60)
+    parser.add_argument("--only", type=int, nargs="+", metavar="NUMBER")
+    parser.add_argument("--clusters", choices=CLUSTERS, nargs="+", default=CLUSTERS)
+    parser.add_argument("--bugs", choices=BUGS, nargs="+", default=BUGS)
+    options = parser.parse_args()
+    directory = Path(f"build/accuracy/services-{options.seed}").absolute()
+    programs = ["python", *filter(shutil.which, PROGRAMS)]
+    numbers = options.only or range(options.runs // 2)
+    cases = [draw(options.seed, number, programs, options.bugs) for number in numbers]
+    groups = {kind: [case for case in cases if case.cluster == kind] for kind in options.clusters}
+    if not (groups := {kind: group for kind, group in groups.items() if group}):
+        parser.error("these options select no run")
+    print(f"Seed {options.seed}, with {', '.join(programs)}. Reports: {directory}", flush=True)
+    with ProcessPoolExecutor(len(groups)) as pool:
+        done = pool.map(partial(run_on_cluster, directory, programs), groups.values())
+        results = dict(zip(groups, done, strict=True))
+    results["all"] = [mistakes for runs in results.values() for mistakes in runs]
+    rows = [
+        [kind, str(len(runs)), *(str(runs.count([mistake])) for mistake in MISTAKES)]
+        for kind, runs in results.items()
+    ]
+    print(f"\n{format_table(('CLUSTER', 'RUNS', *map(str.upper, MISTAKES)), rows)}", end="")
+    sys.exit(any(results["all"]))
+
+
+if __name__ == "__main__":
+    main()

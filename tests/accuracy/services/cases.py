@@ -1,0 +1,122 @@
+"""Draws services with one known bug each, and applies the fixes that a verdict prints."""
+
+import random
+from typing import NamedTuple
+
+from tests.accuracy.cases import CLUSTERS
+from tests.accuracy.services.manifests import Service
+
+NODES = 3
+ALL = ("python", "gunicorn", "node", "nginx")
+DIRECT = ("python", "gunicorn", "node")
+WSGI = ("python", "gunicorn")
+REPLACING = ("rollout", "drain")
+
+
+class Bug(NamedTuple):
+    cause: str
+    settings: dict
+    tests: tuple[str, ...] = REPLACING
+    """The tests that must fail. `optional` is `dependency` with an optional dependency."""
+    servers: tuple[str, ...] = ALL
+
+
+BUGS = {
+    "no-sleep": Bug("terminatingPod", {"sleep": 0}),
+    "short-sleep": Bug("terminatingPod", {"sleep": 1}),
+    "broken-hook": Bug("hookFailed", {"hook": "/usr/local/bin/sleep 5"}),
+    "abrupt-exit": Bug(
+        "droppedRequests", {"graceful": False, "latency": 0.5}, servers=("python", "node", "nginx")
+    ),
+    "shell": Bug("ignoredSigterm", {"execs": False, "latency": 0.5, "grace": 10}, servers=DIRECT),
+    "short-grace": Bug("gracePeriod", {"latency": 8, "grace": 6}, servers=DIRECT),
+    "backend": Bug("containerExitedFirst", {"has_sidecar": False}, servers=("nginx",)),
+    "no-probe": Bug("notListening", {"readiness": "", "start_up": 4}, ("rollout", "crash")),
+    "tcp-probe": Bug("notServing", {"readiness": "tcp", "warm_up": 6}, ("rollout", "crash"), WSGI),
+    "one-replica": Bug("singleReplica", {"replicas": 1}, ("crash",)),
+    "one-node": Bug("sameNode", {"placement": "together"}, ("node",)),
+    "no-budget": Bug("noBudget", {"replicas": 1, "unavailable": None, "start_up": 8}, ("drain",)),
+    "strict-budget": Bug("drainBlocked", {"unavailable": 0}, ("drain",)),
+    "recreate": Bug("noEndpoints", {"strategy": "Recreate", "start_up": 2}, ("rollout",)),
+    "no-room": Bug("unschedulable", {"replicas": NODES, "placement": "apart"}, ("rollout",)),
+    "one-disk": Bug(
+        "multiAttach",
+        {"replicas": 1, "placement": "apart", "access_mode": "ReadWriteOnce"},
+        ("rollout",),
+    ),
+    "deep-liveness": Bug(
+        "livenessProbe", {"client": "good", "liveness": "/deep"}, ("dependency",), WSGI
+    ),
+    "pins-address": Bug("noReconnect", {"client": "pins-address"}, ("dependency",), WSGI),
+    "no-timeout": Bug("noReconnect", {"client": "no-timeout"}, ("dependency",), WSGI),
+    "deep-readiness": Bug(
+        "readinessProbe", {"client": "optional", "readiness": "/deep"}, ("optional",), WSGI
+    ),
+    "no-fallback": Bug("needsDependency", {"client": "good"}, ("optional",), WSGI),
+}
+FIXES = {
+    "add a preStop sleep of 5s": {"sleep": 5},
+    "lengthen the preStop sleep to 6s": {"sleep": 6},
+    "{sleep: {seconds: 5}}": {"hook": "", "sleep": 5},
+    "finish open requests": {"graceful": True},
+    "`exec`": {"execs": True},
+    "raise terminationGracePeriodSeconds": {"grace": 30},
+    "make backend a sidecar": {"has_sidecar": True},
+    "add a readiness probe": {"readiness": "/healthz"},
+    "use an httpGet readiness probe": {"readiness": "/healthz"},
+    "two replicas": {"replicas": 2},
+    "spread the replicas": {"placement": "spread"},
+    "maxUnavailable: 1": {"unavailable": 1},
+    "let the budget allow one disruption": {"unavailable": 1},
+    "use a rolling update": {"strategy": "RollingUpdate"},
+    "anti-affinity preferred": {"placement": "spread"},
+    "with shared storage": {"access_mode": "ReadWriteMany"},
+    "liveness probe check only the process": {"liveness": "/healthz"},
+    "look up its name and connect again": {"client": "good"},
+    "out of the readiness probe": {"readiness": "/healthz"},
+    "answer without it": {"client": "optional"},
+}
+"""What a user would change after reading these words in a fix."""
+
+
+class Case(NamedTuple):
+    name: str
+    bug: str
+    test: str
+    cluster: str
+    service: Service
+
+
+def draw(seed, number, programs, bugs=BUGS):
+    """Draw one case of a series, which tries every bug before it repeats any."""
+    possible = [name for name in bugs if set(BUGS[name].servers) & set(programs)]
+    random.Random(f"{seed}/{number // len(possible)}/bugs").shuffle(possible)
+    name = possible[number % len(possible)]
+    bug = BUGS[name]
+    rng = random.Random(f"{seed}/{number}")
+    server = rng.choice([server for server in bug.servers if server in programs])
+    service = Service(server, "redis-server" in programs, replicas=rng.choice((2, 2, 3)))
+    cluster = CLUSTERS[number % len(CLUSTERS)]
+    if bug.cause == "multiAttach" and cluster == "default":  # whose nodes share volumes
+        cluster = "realistic"
+    test = rng.choice(bug.tests)
+    return Case(f"run{number}", name, test, cluster, service._replace(**bug.settings))
+
+
+def fixed(service, printed):
+    """Apply the printed fixes, and nothing else."""
+    for words, change in FIXES.items():
+        if any(words in fix for fix in printed):
+            service = service._replace(**change)
+    return service
+
+
+def mistakes_of(cause, result, causes):
+    """Compare a verdict with the truth. A service without a bug has no `cause`."""
+    if result not in ("pass", "fail"):
+        return ["inconclusive"]
+    if (result == "fail") != bool(cause):
+        return [f"wrong {result.upper()}"]
+    if cause and not causes:
+        return ["no cause"]
+    return ["wrong cause"] if set(causes) - {cause} else []
