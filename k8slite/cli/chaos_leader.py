@@ -45,7 +45,10 @@ def add_commands(actions: Any) -> None:
     add("--work", metavar="COMMAND", help=words)
     words = "a regular expression for log lines that show work outside the API"
     add("--work-log", metavar="PATTERN", help=words)
-    words = "the longest time without a leader (default: twice the Lease's duration)"
+    words = (
+        "the longest time without a leader, except in control-plane (default: twice the Lease's "
+        "duration, and at least 10s more than that duration)"
+    )
     add("--max-failover", metavar="TIME", type=seconds, help=words)
     words = "a limit below the Lease's duration on how long a frozen leader works after waking"
     add("--max-overlap", metavar="TIME", type=seconds, help=words)
@@ -65,7 +68,8 @@ def _run(arguments: argparse.Namespace) -> int:
         except Invalid as error:
             raise UsageError(f"{flag}: {error.message}") from None
 
-    lease = arguments.lease if "/" in arguments.lease else f"default/{arguments.lease}"
+    lease = chaos_suites.qualified(arguments.lease, arguments)
+    lease = lease if "/" in lease else f"default/{lease}"
     check_rule("the Lease", lease=lease)
     if arguments.work_log is not None:
         check_rule("--work-log", lease=lease, logs=arguments.work_log)

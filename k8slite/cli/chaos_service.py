@@ -83,6 +83,7 @@ def _load(arguments: argparse.Namespace) -> dict[str, Any]:
     from k8slite.grammar.fields import duration_text
 
     load = {key: getattr(arguments, key) for key in ("service", *LOAD_FLAGS)}
+    load["service"] = chaos_suites.qualified(arguments.service, arguments)
     if arguments.timeout is not None:
         load["timeout"] = duration_text(arguments.timeout)
     load |= {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import re
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from k8slite.cli.chaos_run import whole_number
 from k8slite.cli.output import UsageError, print_json
+from raftkv.base.cli.parser import seconds
 
 if TYPE_CHECKING:
     from k8slite.lab.service_tests.base import BaseSuite
@@ -17,8 +19,21 @@ if TYPE_CHECKING:
 EXIT_CODES: Final = (
     "exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error"
 )
-TEMPORARY: Final = ("filename", "setup", "nodes", "zones", "upstream")
+TEMPORARY: Final = ("filename", "recursive", "setup", "nodes", "zones", "upstream")
 """The flags that describe the temporary cluster."""
+
+
+def _namespace(text: str) -> str:
+    if not re.fullmatch(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?", text):
+        raise argparse.ArgumentTypeError(
+            "must have at most 63 lower-case letters, digits and dashes"
+        )
+    return text
+
+
+def qualified(name: str, arguments: argparse.Namespace) -> str:
+    """Put the namespace of -n before a name that has none."""
+    return f"{arguments.namespace}/{name}" if arguments.namespace and "/" not in name else name
 
 
 def add_cluster_flags(parser: argparse.ArgumentParser, tests: Sequence[str], nodes: int) -> None:
@@ -33,10 +48,16 @@ def add_cluster_flags(parser: argparse.ArgumentParser, tests: Sequence[str], nod
         return names
 
     add = parser.add_argument
-    words = "deploy this manifest, directory or kustomization; repeatable"
+    words = "deploy this manifest, directory or kustomization, or - for standard input; repeatable"
     add("-f", "--filename", metavar="PATH", action="append", help=words)
+    add("-R", "--recursive", action="store_true", help="also read the subdirectories of -f")
+    words = "the namespace for manifests and names that have none (default: default)"
+    add("-n", "--namespace", type=_namespace, help=words)
     words = "run this first in the temporary cluster, such as `helm install`; repeatable"
     add("--setup", metavar="COMMAND", action="append", help=words)
+    words = "how long each command and the pods' start may take (default: 2m plus probe delays)"
+    add("--setup-timeout", metavar="TIME", type=seconds, help=words)
+    add("--dry-run", action="store_true", help="only check the manifests, without a cluster")
     words = f"nodes of the temporary cluster (default: {nodes})"
     add("--nodes", metavar="N", type=whole_number, help=words)
     words = "zones of the temporary cluster (default: 3)"
@@ -66,6 +87,10 @@ def check_flags(arguments: argparse.Namespace, noun: str) -> None:
         )
     if not (arguments.name or arguments.filename or arguments.setup):
         raise UsageError(f"give the {noun}'s manifests with -f, or its running cluster with --name")
+    if arguments.dry_run and (arguments.name or not arguments.filename):
+        raise UsageError("--dry-run checks manifests: give them with -f")
+    if arguments.setup_timeout is not None and arguments.setup_timeout <= 0:
+        raise UsageError("--setup-timeout must be longer than 0s")
     if arguments.save and (arguments.report or arguments.output == "json"):
         raise UsageError("--save runs no test, so it cannot be combined with --report or -o json")
     for flag in ("report", "save"):
@@ -75,7 +100,7 @@ def check_flags(arguments: argparse.Namespace, noun: str) -> None:
 
 def repeated_flags(arguments: argparse.Namespace, own: Iterable[str]) -> Iterator[str]:
     """Rebuild the shared flags and a command's `own`, except those for tests and outputs."""
-    for key in (*TEMPORARY, "name", *own):
+    for key in (*TEMPORARY, "name", "namespace", "setup_timeout", *own):
         flag = f"--{key.replace('_', '-')}"
         given = getattr(arguments, key)
         for value in given if isinstance(given, list) else [given]:
@@ -103,6 +128,11 @@ def suite_fields(
         },
         "commands": arguments.setup or (),
         "files": arguments.filename or (),
+        "namespace": arguments.namespace or "",
+        "is_recursive": arguments.recursive,
+        "may_add_nodes": not arguments.nodes,
+        "setup_timeout": arguments.setup_timeout,
+        "is_dry_run": arguments.dry_run,
         "report": arguments.report,
         "save": arguments.save,
         "as_json": arguments.output == "json",
@@ -115,12 +145,19 @@ def run_suite(suite: BaseSuite) -> int:
     from k8slite.lab.experiments.batch import UsageProblem, as_usage_problem
     from k8slite.lab.experiments.experiment import problem_of
     from k8slite.lab.journal.verdict import Result
+    from k8slite.lab.preflight.findings import Obstructed
     from raftkv.base.own_files import ForeignFile
 
     passwords = suite.passwords
     try:
         with as_usage_problem(passwords):
             return suite.run()
+    except Obstructed as error:
+        if suite.as_json:
+            result = {"result": "error", "exitCode": 2, "headline": error.headline}
+            setup = passwords.hide_data(error.findings.to_json())
+            print_json({suite.row.subject: suite.title, **result, "setup": setup})
+        raise UsageError(passwords.hide_data(str(error))) from None
     except (Invalid, UsageProblem, ForeignFile) as error:
         raise UsageError(
             passwords.hide(error.message if isinstance(error, Invalid) else str(error))

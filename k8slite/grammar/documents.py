@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import IO, Any, Final
 
 import attrs
 import yaml
@@ -94,24 +94,34 @@ def _bad(file: str, text: str, line: int, message: str) -> BadFile:
 def read_documents(path: Path) -> list[Document]:
     """Read a file's non-empty YAML documents. Raises BadFile or OSError."""
     with path.open("rb") as file:
-        data = file.read(FILE_BYTES_MAX + 1)
+        return parse_documents(read_text(file, str(path)), str(path))
+
+
+def read_text(file: IO[bytes], name: str) -> str:
+    """Read and decode a file or a pipe. Raises BadFile or OSError."""
+    data = file.read(FILE_BYTES_MAX + 1)
     if len(data) > FILE_BYTES_MAX:
-        raise BadFile(f"{path}: the file is larger than {FILE_BYTES_MAX >> 20} MiB")
+        raise BadFile(f"{name}: the file is larger than {FILE_BYTES_MAX >> 20} MiB")
     try:
-        text = decode_text(data, str(path))
+        return decode_text(data, name)
     except ValueError as error:
-        raise BadFile(f"{path}: {error}") from None
-    return parse_documents(text, str(path))
+        raise BadFile(f"{name}: {error}") from None
 
 
-def parse_documents(text: str, file: str) -> list[Document]:
-    """Parse a string's non-empty YAML documents. Raises BadFile."""
+def parse_documents(text: str, file: str, repeated: list[str] | None = None) -> list[Document]:
+    """Parse a string's non-empty YAML documents. Raises BadFile.
+
+    A repeated key is an error, unless there is a list to collect it. Its last value then counts.
+    """
     documents = []
     try:
         for root, construct in yaml_codec.compose_all(text):
             for key in _repeated_keys(root, set()):
-                message = f"{key.value!r} is given twice, so one of them would be lost"
-                raise _bad(file, text, key.start_mark.line + 1, message)
+                line = key.start_mark.line + 1
+                if repeated is None:
+                    message = f"{key.value!r} is given twice, so one of them would be lost"
+                    raise _bad(file, text, line, message)
+                repeated.append(f"{file}:{line}: {key.value!r}")
             documents.append(Document(file, construct(), root, text))
     except yaml.MarkedYAMLError as error:
         raise _syntax_error(file, text, error) from None

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
-from pathlib import Path
 
 import attrs
 
 from k8slite.cluster.layout import Layout
 from k8slite.lab.experiments.progress import say
-from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.leader_tests.results import LeaderRow
 from k8slite.lab.leader_tests.scenarios import Options, plan_tests
 from k8slite.lab.leader_tests.survey import Survey, try_work
-from k8slite.lab.scenario.steps import Apply, Manifests
-from k8slite.lab.scenario.values import Scenario
-from k8slite.lab.service_tests.base import BaseSuite, from_directory, in_world, scenario_of
+from k8slite.lab.service_tests.base import BaseSuite, in_world
+from k8slite.lab.service_tests.deployment import from_directory
 from k8slite.lab.service_tests.scenarios import ServiceTest
 
 
@@ -25,6 +23,7 @@ class LeaderSuite(BaseSuite):
 
     row = LeaderRow
     audits_pods = True
+    awaits_pods = False  # some standbys are never ready
 
     lease: str
     """The Lease, as NAMESPACE/NAME."""
@@ -35,18 +34,11 @@ class LeaderSuite(BaseSuite):
         return self.lease
 
     @property
-    def passwords(self) -> Passwords:
-        return Passwords(self.options.work, *self.commands)
-
-    def _deployment(self) -> Scenario:
-        # A setup would wait until all pods are ready, but some standbys never are.
-        base = scenario_of("setup", self._setup(Path()))
-        commands = tuple(entry for entry in base.setup if not isinstance(entry, Manifests))
-        steps = tuple(Apply(entry) for entry in base.setup if isinstance(entry, Manifests))
-        return attrs.evolve(base, setup=commands, steps=steps)
+    def _sensitive(self) -> Sequence[str]:
+        return [self.options.work]
 
     def _plan(self, layout: Layout) -> tuple[Survey, list[ServiceTest]]:
-        survey = Survey(self.lease, layout.read()[0])
+        survey = Survey(self.lease, layout.read()[0], self._waiter())
         say(f"waiting until a pod holds {self.lease}")
         controller = in_world(layout, survey.find)
         options = self.options

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from functools import partial
 from typing import Final
 
 import attrs
@@ -13,17 +14,23 @@ from k8slite.api.kinds import LEASES, PODS, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.api.status import NOT_FOUND, ignoring
 from k8slite.client.client import Client
-from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.grammar.fields import Invalid, unknown
-from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.work import DEFAULT_LEASE_SECONDS
 from k8slite.lab.journal.work_records import LEASES as LEASE_RESOURCE
 from k8slite.lab.journal.work_records import PodWrite
 from k8slite.lab.leader_tests.scenarios import Controller
+from k8slite.lab.objects.startup import RBAC, WORKLOADS, list_all
 from k8slite.lab.objects.states import why_not_started
+from k8slite.lab.objects.templates import (
+    creators_of,
+    startup_seconds,
+    templates_in,
+    wanted_replicas,
+)
 from k8slite.lab.service_tests.rollback import Rollback
 from k8slite.lab.service_tests.scenarios import Backends
+from k8slite.lab.service_tests.waiting import Waiter
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import is_identity_of
 from k8slite.lab.targets.system_pods import why_no_target
@@ -31,8 +38,7 @@ from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import InspectsPods, World
 
 POLL_SECONDS: Final = 0.5
-NOTE_SECONDS: Final = 15.0
-READY_SECONDS: Final = 120.0
+SUBJECT: Final = "the controller"
 WORK_SECONDS: Final = 30.0
 STANDBY_SECONDS: Final = 20.0
 """How long a running pod may be unready, before it counts as a standby that never gets ready."""
@@ -52,9 +58,12 @@ class Survey:
 
     _lease: str
     _spec: ClusterSpec
+    _waiter: Waiter = attrs.Factory(Waiter)
     rollback: Rollback = attrs.Factory(Rollback)
     _replicas: Backends = attrs.Factory(lambda: Backends(""))
     _wanted: int = 1
+    _candidates: set[str] = attrs.Factory(set)
+    """The workloads that may turn out to be the controller."""
 
     async def find(self, world: World) -> Controller:
         """Wait until a pod holds the Lease and its replicas run. Raises NotReady and Invalid."""
@@ -63,40 +72,42 @@ class Survey:
         if inspector is None:
             raise Invalid("this cluster's pods are fake, so no controller can run in them")
         writes: list[PodWrite] = []
-        problem = "the API does not answer"
-        note_at = trio.current_time() + NOTE_SECONDS
+
+        async def attempt() -> Controller:
+            writes.extend(w for w in inspector.new_writes() if w.resource == LEASE_RESOURCE)
+            if not self._candidates:
+                await self._note_candidates(client)
+            return await self._read(client, world, writes)
+
         async with world.open_api(2) as client:
-            with trio.move_on_after(READY_SECONDS):
-                while True:
-                    writes += [w for w in inspector.new_writes() if w.resource == LEASE_RESOURCE]
-                    try:
-                        return await self._read(client, world, writes)
-                    except (NotReady, *REQUEST_ERRORS) as error:
-                        problem = str(error)
-                    if trio.current_time() > note_at:
-                        note_at += NOTE_SECONDS
-                        say(f"waiting: {problem}")
-                    await trio.sleep(POLL_SECONDS)
-        raise NotReady(f"the controller does not work before the fault: {problem}")
+            return await self._waiter.until(attempt, client, self._is_awaited, subject=SUBJECT)
+
+    async def _note_candidates(self, client: Client) -> None:
+        objects = await list_all(client, (*WORKLOADS, *RBAC))
+        templates = creators_of(["leases"], objects) or templates_in(objects)
+        self._candidates = {meta.key(template.owner) for template in templates}
+        self._waiter.startup = startup_seconds(templates)
+
+    def _is_awaited(self, workload: Obj) -> bool:
+        return meta.key(workload) in self._candidates
 
     async def _read(self, client: Client, world: World, writes: list[PodWrite]) -> Controller:
         leases = {meta.key(lease): lease for lease in (await client.list(LEASES)).items}
         pods = PodInfo.of(pod for pod in (await client.list(PODS)).items if not why_no_target(pod))
-        starting = (f"; {pod.name}: {why}" for pod in pods if (why := why_not_started(pod.obj)))
-        hint = next(starting, "")
+        is_starting = any(why_not_started(pod.obj) for pod in pods)
         if self._lease not in leases:
             others = [write.name for write in writes if write.succeeded]
-            if len(others) > OTHER_RENEWALS_MAX and not hint:
+            if len(others) > OTHER_RENEWALS_MAX and not is_starting:
                 raise Invalid(unknown("Lease", self._lease, dict.fromkeys(others)))
-            hint = hint or ": check its name, and look for denied requests in the pods' logs"
-            raise NotReady(f"there is no Lease {self._lease}{hint}")
+            hint = ": check its name, and look for denied requests in the pods' logs"
+            raise NotReady(f"there is no Lease {self._lease}{'' if is_starting else hint}")
         spec = leases[self._lease].get("spec") or {}
         identity = spec.get("holderIdentity") or ""
         renewers = [write.pod for write in writes if write.renews(self._lease)][-1:]
         holders = [pod for pod in pods if pod.key in renewers]
         holders = holders or [pod for pod in pods if is_identity_of(identity, pod.name)]
         if not (identity and holders):
-            raise NotReady(f"no pod renews {self._lease}, whose holder is {identity!r}{hint}")
+            raise NotReady(f"no pod renews {self._lease}, whose holder is {identity!r}")
         await self._note_workload(max(holders, key=lambda pod: len(pod.name)), client)
         await self._check_replicas(client, world)
         return Controller(
@@ -128,7 +139,10 @@ class Survey:
                 selector += ",{}!={}".format(*others[0])
         self._replicas = Backends(meta.key(workload), selector)
         scheduled = workload.get("status", {}).get("desiredNumberScheduled", 1)
-        self._wanted = workload["spec"].get("replicas", scheduled)
+        autoscalers = await list_all(client, ["horizontalpodautoscalers.autoscaling"])
+        is_scaled = "replicas" in workload["spec"]
+        self._wanted = wanted_replicas(workload, autoscalers) if is_scaled else scheduled
+        self._candidates = {meta.key(workload)}
 
     async def _check_replicas(self, client: Client, world: World) -> None:
         """Read the replicas. Raises NotReady unless they all run."""
@@ -141,24 +155,15 @@ class Survey:
             statuses = pod.obj["status"].get("containerStatuses") or ()
             running = [status["state"].get("running") for status in statuses]
             if not (pod.running and running and all(running)):
-                raise NotReady(
-                    f"{pod.name} is not running ({why_not_started(pod.obj) or 'see its log'})"
-                )
+                raise NotReady(f"{pod.name} is not running")
             age = world.host.now() - max(meta.parse_time(state["startedAt"]) for state in running)
             if age < STANDBY_SECONDS and not meta.condition_is(pod.obj, "Ready"):
                 raise NotReady(f"{pod.name} is not ready")
 
     async def wait_until_serving(self, world: World) -> None:
-        problem = "the API does not answer"
         async with world.open_api(2) as client:
-            with trio.move_on_after(READY_SECONDS):
-                while True:
-                    try:
-                        return await self._check_replicas(client, world)
-                    except (NotReady, *REQUEST_ERRORS) as error:
-                        problem = str(error)
-                    await trio.sleep(POLL_SECONDS)
-        raise NotReady(f"the controller does not work before the fault: {problem}")
+            attempt = partial(self._check_replicas, client, world)
+            await self._waiter.until(attempt, client, self._is_awaited, subject=SUBJECT)
 
     async def reset(self, world: World) -> None:
         """Replace all replicas, since a broken former leader would pass for a busy standby."""

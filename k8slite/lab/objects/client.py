@@ -18,9 +18,12 @@ from k8slite.api.status import ApiError
 from k8slite.client.client import Client, error_of
 from k8slite.client.errors import REQUEST_ERRORS, ClientError
 from k8slite.lab.objects import requests as r
+from k8slite.lab.objects.blockers import why_not_scaled
 from k8slite.lab.objects.ownership import claim_patterns
 from k8slite.lab.objects.requests import label_of
+from k8slite.lab.objects.startup import Startup
 from k8slite.lab.objects.states import is_running_job, why_not_ready, why_not_started
+from k8slite.lab.objects.templates import AUTOSCALER, of_kind
 
 __all__ = ["ObjectClient", "ManifestRefused", "kind_named"]
 
@@ -56,7 +59,13 @@ class ObjectClient:
         for obj in sorted(objects, key=lambda each: each["kind"] not in FIRST):
             if self.tracks_claims and self._earlier_claims is None and _is_stateful(obj):
                 self._earlier_claims = set(map(meta.uid, await self._claims()))
-            status, stored = await self._send(obj, _apply)
+            try:
+                status, stored = await self._send(obj, _apply)
+            except ManifestRefused as error:
+                # `kubectl apply` accepts a repeated variable or port. Server-side apply does not.
+                if "duplicate entries for key" not in str(error):
+                    raise
+                status, stored = await self._send(obj, _create)
             applied.append(stored)
             if status == 201:
                 self.created.append(stored)
@@ -95,8 +104,24 @@ class ObjectClient:
     async def problem_of(self, obj: Obj) -> str:
         """Why an object is not ready, or "" if it is. Raises ManifestRefused."""
         _, stored = await self._send(obj, _get)
+        if of_kind([obj], AUTOSCALER):
+            return await self._problem_of_target(stored)
         problem = why_not_ready(stored)
         return problem and f"{label_of(obj)}: {problem}"
+
+    async def _problem_of_target(self, autoscaler: Obj) -> str:
+        target = autoscaler["spec"]["scaleTargetRef"]
+        if (kind := by_gvk(target.get("apiVersion", ""), target["kind"])) is None:
+            return ""
+        try:
+            workload = await self._client.get(kind, target["name"], meta.namespace(autoscaler))
+        except REQUEST_ERRORS as error:
+            return "" if isinstance(error, ApiError) and error.code == 404 else str(error)
+        problem = why_not_scaled(workload, [autoscaler])
+        return problem and f"{label_of(workload)}: {problem}"
+
+    def startup(self, is_awaited: Callable[[Obj], bool]) -> Startup:
+        return Startup(self._client, is_awaited)
 
     async def pod_problem(self, namespace: str | None) -> str:
         """Return the reported reason why a pod in the namespace is not starting, if any."""
@@ -137,6 +162,11 @@ def _is_stateful(obj: Obj) -> bool:
 
 def _apply(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
     return resource.apply(obj, namespace, MANAGER)
+
+
+def _create(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
+    path = f"{resource.path(namespace)}?fieldManager={MANAGER}&fieldValidation=Strict"
+    return r.Request("POST", path, obj)
 
 
 def _delete(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import AsyncIterator, Sequence
 from typing import Final
 
@@ -12,25 +13,29 @@ import trio
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import Invalid, duration_text
+from k8slite.lab.base.command_field import command_text
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.journal import JournalWriter, Note
 from k8slite.lab.journal.cluster_records import JobRunning
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.objects.requests import label_of
+from k8slite.lab.objects.startup import HOPELESS, Startup
 from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.steps import describe_step, run_command
 from k8slite.lab.scenario.steps import Manifests, Run, WaitUntil
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import World
+from raftkv.base.nursery import open_background
 
 __all__ = ["Setup", "set_up"]
 
 POLL_SECONDS: Final = 0.2
 REAL_POLL_SECONDS: Final = 0.05
 """The pause between the first polls on real time, which is shorter as the user waits too."""
-NOTE_SECONDS: Final = 10.0
+ONLY_WAITS: Final = re.compile(r"helm\s[^;&|\n]*--(wait|atomic)\b[^;&|\n]*")
+"""A command that will not create what its pods lack. Any other command still might."""
 PROMPT_SECONDS: Final = 10.0
 """A command that fails so soon has a mistake, for which a busy machine is no excuse."""
 
@@ -43,12 +48,19 @@ class Setup:
     _world: World
     _objects: ObjectClient
     _journal: JournalWriter
+    _is_for_suite: bool = False
+    """Whether flags describe the setup. It then also ends early if waiting cannot help."""
     _began: float = attrs.field(init=False, factory=trio.current_time)
     _applied: list[Obj] = attrs.field(init=False, factory=list)
     _problem: str = attrs.field(init=False, default="the API does not answer")
     _index: int = attrs.field(init=False, default=0)
     _known_jobs: set[str] = attrs.field(init=False, factory=set)
     """The uids of the Jobs that are not the setup's, or were recorded as running."""
+    _command_began: float = attrs.field(init=False, default=float("inf"))
+    _startup: Startup = attrs.field(init=False)
+
+    def __attrs_post_init__(self) -> None:
+        self._startup = self._objects.startup(self._is_awaited)
 
     async def carry_out(self) -> None:
         """Run the setup entries in order. Also raises Invalid if the API rejects a manifest.
@@ -72,7 +84,8 @@ class Setup:
                 prompt = trio.current_time() + min(PROMPT_SECONDS, entry.timeout)
                 if error := await doing:
                     cause = Cause.BROKEN if trio.current_time() < prompt else None
-                    raise NotReady(f"{describe_step(entry)}: {error}", cause=cause)
+                    self._problem = f"{describe_step(entry)}: {error}"
+                    raise NotReady(await self._why(), cause=cause)
 
     async def finish(self) -> None:
         """Wait until all objects are ready."""
@@ -89,11 +102,23 @@ class Setup:
         except ManifestRefused as error:
             raise Invalid(f"the API refuses {error}", "spec", "setup", self._index) from None
         if limit.cancelled_caught:
-            raise NotReady(f"{await self._why()}, after {duration_text(seconds)} (setupTimeout)")
+            setting = "--setup-timeout" if self._is_for_suite else "setupTimeout"
+            raise NotReady(f"{await self._why()}, after {duration_text(seconds)} ({setting})")
 
     async def _run(self, entry: Run) -> str:
         before = await self._running_jobs()
-        error = await run_command(entry, self._world, self._journal, self._scenario.directory)
+        self._command_began = int(self._world.host.now())
+        error = "its pods cannot start"
+
+        async def follow() -> None:
+            while not (await self._is_hopeless() and ONLY_WAITS.fullmatch(text)):
+                await trio.sleep(POLL_SECONDS)
+            nursery.cancel_scope.cancel()
+
+        text = command_text(entry.command)
+        async with open_background() as nursery:
+            nursery.start_soon(follow)
+            error = await run_command(entry, self._world, self._journal, self._scenario.directory)
         if before:  # one that has ended meanwhile may be what the command has waited for
             still = set(map(meta.uid, await self._running_jobs()))
             self._record([job for job in before if meta.uid(job) in still])
@@ -137,23 +162,28 @@ class Setup:
 
     async def _until_ready(self) -> None:
         began = trio.current_time()
-        note_at = began + NOTE_SECONDS
         for obj in self._applied:
             while lacking := await self._objects.problem_of(obj):
                 self._problem = lacking
-                if trio.current_time() > note_at:
-                    note_at += NOTE_SECONDS
-                    text = f"waiting for {await self._why()}"
-                    self._journal.write(Note(self._journal.now(), text))
+                if await self._is_hopeless():
+                    raise NotReady(f"{self._startup.explain(lacking)}, {HOPELESS}")
                 is_early = self._world.kind == "processes" and trio.current_time() < began + 2
                 await trio.sleep(REAL_POLL_SECONDS if is_early else POLL_SECONDS)
 
+    async def _is_hopeless(self) -> bool:
+        """Tell the user now and then what the setup waits for, and return whether to give up."""
+        if await self._startup.is_time_to_tell():
+            text = f"waiting for {self._startup.explain(self._problem)}"
+            self._journal.write(Note(self._journal.now(), text))
+        return self._is_for_suite and self._startup.is_hopeless
+
+    def _is_awaited(self, workload: Obj) -> bool:
+        is_new = meta.parse_time(workload["metadata"]["creationTimestamp"]) >= self._command_began
+        return is_new or meta.uid(workload) in map(meta.uid, self._applied)
+
     async def _why(self) -> str:
-        namespaces = (obj["metadata"].get("namespace") for obj in self._applied)
-        for namespace in filter(None, dict.fromkeys(namespaces)):
-            if cause := await self._objects.pod_problem(namespace):
-                return f"{self._problem} ({cause})"
-        return self._problem
+        await self._startup.look()
+        return self._startup.explain(self._problem)
 
 
 def _is_scheduled(job: Obj) -> bool:

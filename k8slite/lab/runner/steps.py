@@ -35,6 +35,8 @@ LOOK_SECONDS: Final = 0.2
 GLANCE_SECONDS: Final = 0.03
 NOTE_SECONDS: Final = 10.0
 OUTPUT_LINES_MAX: Final = 50
+ERROR_LINES_MAX: Final = 20
+ERROR: Final = re.compile(r"[Ee]rror: |Error from server|resource mapping not found")
 NAMED_MAX: Final = 3
 SILENCING: Final = ("kill", "pause", "restart", "power-loss", "partition", "lose-disk", "corrupt")
 CROSSED: Final = re.compile(r"(?m)^ *✗ (?:'[^'\n]+' \S+=|[\w{][^\n]*?\.{2,}: ).*")
@@ -90,7 +92,14 @@ def _recorded(result: CommandResult, journal: JournalWriter) -> str:
     if result.stopped:
         crossed = CROSSED.search(result.output)
         return f"a threshold was crossed: {' '.join(crossed[0].split())}" if crossed else ""
-    return ": ".join([f"exit code {result.code}", *lines[-1:]]) if result.code else ""
+    return ": ".join([f"exit code {result.code}", *_error_in(lines)]) if result.code else ""
+
+
+def _error_in(lines: Sequence[str]) -> Sequence[str]:
+    """Return the last line, or the whole last error of helm or kubectl, which may span several."""
+    recent = lines[-ERROR_LINES_MAX:]
+    starts = [number for number, line in enumerate(recent) if ERROR.match(line)]
+    return [" ".join(map(str.strip, recent[starts[0] :]))] if starts else lines[-1:]
 
 
 @attrs.define

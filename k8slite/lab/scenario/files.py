@@ -38,6 +38,8 @@ __all__ = [
 SHIPPED: Final = Path(__file__).resolve().parent / "shipped"
 SHIPPED_PREFIX: Final = "shipped:"
 """Names the manifests of shipped scenarios, so that a copy of one runs in any directory."""
+RECURSIVE: Final = "**"
+"""As the last part of a path: the directory with all its subdirectories."""
 SUFFIXES: Final = (".yaml", ".yml", ".json")
 
 
@@ -84,8 +86,9 @@ def include_from(
     if name.startswith(SHIPPED_PREFIX):
         paths = {SHIPPED_PREFIX + each.stem: each for each in _files_in(SHIPPED / "manifests")}
         path = paths[choice(*paths).read(name)]
-    is_built = _is_or_has(path, *KUSTOMIZATIONS)
-    if not is_built and (_is_or_has(path, "Chart.yaml") or path.suffix == ".tgz"):
+    if is_recursive := path.name == RECURSIVE:
+        path = path.parent
+    if is_chart(path):
         chart = shlex.quote(os.path.join(".", name.removesuffix("Chart.yaml")))
         raise Invalid(
             f"{name} is a Helm chart: install it with a setup command, such as "
@@ -93,9 +96,10 @@ def include_from(
         )
     found = []
     try:
-        if is_built:
-            return _built(path, read, parameters)
-        for file in _files_in(path) if path.is_dir() else [path]:
+        for file in paths_in(path, recursive=is_recursive):
+            if is_kustomization(file):
+                found += _built(file, read, parameters)
+                continue
             for document in read_documents(file):
                 with document.located():
                     data, is_quoted = document.data, document.is_quoted
@@ -108,6 +112,25 @@ def include_from(
     if not found:
         raise Invalid(f"there is no manifest in {path}")
     return found
+
+
+def paths_in(path: Path, *, recursive: bool = False) -> list[Path]:
+    """Return the files that a path stands for. A kustomization or a chart counts as one file."""
+    if not os.path.isdir(path) or is_kustomization(path) or is_chart(path):
+        return [path]
+    found = [file for file in _files_in(path) if not os.path.isdir(file)]
+    for child in path.glob("[!.]*") if recursive else ():
+        if os.path.isdir(child) and not child.is_symlink():
+            found += paths_in(child, recursive=True)
+    return sorted(found)
+
+
+def is_kustomization(path: Path) -> bool:
+    return _is_or_has(path, *KUSTOMIZATIONS)
+
+
+def is_chart(path: Path) -> bool:
+    return not is_kustomization(path) and (_is_or_has(path, "Chart.yaml") or path.suffix == ".tgz")
 
 
 def _is_or_has(path: Path, *names: str) -> bool:

@@ -28,7 +28,7 @@ from k8slite.lab.faults import vocabulary
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.scenario import steps as s
-from k8slite.lab.scenario.manifests import is_chaos_mesh, objects_of
+from k8slite.lab.scenario.manifests import Selection, is_chaos_mesh, objects_of
 from k8slite.lab.scenario.parameters import allowing_references
 from k8slite.lab.scenario.ranges import DURATION_OR_RANGE, with_ranges
 from k8slite.lab.scenario.references import check_references
@@ -52,11 +52,13 @@ Include = Callable[[str, Callable[[Any], Any]], list[Any]]
 
 _RUN: Final = record(s.Run, short="command")
 _MANIFEST: Final = {"type": "object", "required": ["apiVersion", "kind"]}
+_SELECTION: Final = record(Selection)
 _FILES: Final = {
     "anyOf": [
         {"type": "string", "description": "a file or directory, relative to this file"},
         _MANIFEST,
-        {"type": "array", "items": {"anyOf": [{"type": "string"}, _MANIFEST]}},
+        _SELECTION.schema,
+        {"type": "array", "items": {"anyOf": [{"type": "string"}, _MANIFEST, _SELECTION.schema]}},
     ]
 }
 
@@ -72,6 +74,9 @@ def _each_manifest(value: Any, include: Include, read: Callable[[Any], Any]) -> 
     """Apply `read` to a manifest, to those of a file, or to a list of either."""
     if isinstance(value, str):
         return include(TEXT.read(value), read)
+    if isinstance(value, Mapping) and "file" in value and "kind" not in value:
+        selection = _SELECTION.read(value)
+        return [read(obj) for some in include(selection.file, selection.objects_of) for obj in some]
     if not isinstance(value, list | tuple) or not value:
         return [read(value or None)]
     found = []
@@ -248,7 +253,7 @@ def _setup(include: Include) -> Type:
     keyed = one_of("entry", {"run": _RUN, "wait": wait, "apply": manifests}, _key_of)
 
     def read(value: Any) -> Any:
-        is_keyed = isinstance(value, Mapping) and len(value) == 1
+        is_keyed = isinstance(value, Mapping) and len(value) == 1 and "file" not in value
         entry = (keyed if is_keyed else manifests).read(value)
         if isinstance(entry, s.Run) and entry.background:
             raise Invalid("a command in the background must be a step", "run", "background")

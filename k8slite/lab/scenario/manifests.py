@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
+import attrs
+
 from k8slite.api import schema
 from k8slite.api.kinds import KINDS, by_gvk
 from k8slite.api.meta import Obj
-from k8slite.grammar.fields import TEXT, Invalid, at, mapping, shown, unknown
+from k8slite.grammar.fields import TEXT, Invalid, at, list_of, mapping, option, shown, unknown
 
 __all__ = ["CHAOS_MESH", "is_chaos_mesh", "objects_of"]
 
@@ -46,6 +48,36 @@ def objects_of(manifest: Any) -> list[Obj]:
     if kind := by_gvk(manifest["apiVersion"], manifest["kind"]):
         _check_fields(schema.type_of(kind), manifest)
     return [dict(manifest)]
+
+
+@attrs.frozen
+class Selection:
+    """Manifests from a file or directory, with a namespace or without some of the objects."""
+
+    file: str = option(TEXT, "a file, a directory, or DIRECTORY/** to include subdirectories")
+    namespace: str = option(TEXT, "the namespace of objects that name none, as with kubectl -n", "")
+    skip: tuple[str, ...] = option(list_of(TEXT), "objects to leave out, as KIND.GROUP/NAME", ())
+
+    def objects_of(self, manifest: Any) -> list[Obj]:
+        kept = (obj for obj in objects_of(manifest) if skip_name(obj) not in self.skip)
+        return [in_namespace(obj, self.namespace) for obj in kept]
+
+
+def skip_name(obj: Obj) -> str:
+    kind = f"{obj['kind']}.{obj['apiVersion'].rpartition('/')[0]}".rstrip(".")
+    return f"{kind}/{obj['metadata'].get('name') or obj['metadata']['generateName']}"
+
+
+def in_namespace(obj: Obj, namespace: str) -> Obj:
+    """Put an object into a namespace, if one is given, as `kubectl -n` does. Raises Invalid."""
+    kind = by_gvk(obj["apiVersion"], obj["kind"])
+    if not namespace or (kind and not kind.namespaced):
+        return obj
+    own = obj["metadata"].get("namespace") or namespace
+    if kind and own != namespace:  # a custom kind may be skipped, or have no namespace at all
+        message = f"{own!r} does not match the namespace {namespace!r}: leave out one of the two"
+        raise Invalid(message, "metadata", "namespace")
+    return {**obj, "metadata": {**obj["metadata"], "namespace": own}}
 
 
 def _check_fields(struct: schema.Type | None, value: Any) -> None:

@@ -7,6 +7,8 @@ suite.py      connects these two with base.py
 `lab/leader_tests` shares the other modules:
 
 base.py       provides the cluster, and passes the scenarios to the runner
+deployment.py deploys the manifests that `lab/preflight` has checked
+waiting.py    waits until a test can begin
 rollback.py   undoes the rollout afterwards
 results.py    the table, the JSON and the page
 """

@@ -10,6 +10,7 @@ import shutil
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, ClassVar, Final, Protocol, TypeVar
 
@@ -21,19 +22,23 @@ from k8slite.cluster.layout import Layout
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.termination import terminating_like_ctrl_c
 from k8slite.lab.base.user_code import first_error
-from k8slite.lab.experiments.experiment import plan, problem_of
+from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, plan, problem_of
 from k8slite.lab.experiments.progress import run_with_progress, say
-from k8slite.lab.journal import Note, Record, Step
 from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.journal.verdict import Result
+from k8slite.lab.preflight.findings import Findings
+from k8slite.lab.preflight.sources import Source
 from k8slite.lab.report.directory import check_report, report_files
 from k8slite.lab.report.results import write_junit
-from k8slite.lab.scenario.files import SHIPPED_PREFIX, scenario_in
+from k8slite.lab.report.results.summary import printable
+from k8slite.lab.scenario.files import scenario_in
 from k8slite.lab.scenario.format import API_VERSION, KIND, dump
 from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.service_tests.deployment import Deployment, this_machine
 from k8slite.lab.service_tests.results import Results, Row
 from k8slite.lab.service_tests.rollback import Rollback
 from k8slite.lab.service_tests.scenarios import ServiceTest
+from k8slite.lab.service_tests.waiting import Waiter
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import World, WorldError
 from k8slite.lab.worlds.processes import clusters
@@ -59,12 +64,14 @@ class Subject(Protocol):
         ...
 
 
-@attrs.frozen(kw_only=True)
+@attrs.frozen(kw_only=True, slots=False)
 class BaseSuite(ABC):
     """The cluster, the output and the clean-up of a suite. Its fields are the command's flags."""
 
     row: ClassVar[type[Row]] = Row
     audits_pods: ClassVar[bool] = False
+    awaits_pods: ClassVar[bool] = True
+    """Whether the deployment ends only when all pods are ready."""
 
     kinds: Sequence[str]
     name: str = ""
@@ -72,6 +79,11 @@ class BaseSuite(ABC):
     cluster: Mapping[str, Any] = attrs.field(factory=dict)
     commands: Sequence[str] = ()
     files: Sequence[str] = ()
+    namespace: str = ""
+    is_recursive: bool = False
+    may_add_nodes: bool = False
+    setup_timeout: float | None = None
+    is_dry_run: bool = False
     report: Path | None = None
     save: Path | None = None
     as_json: bool = False
@@ -83,9 +95,40 @@ class BaseSuite(ABC):
     def title(self) -> str:
         """The Service or Lease under test, as NAMESPACE/NAME."""
 
-    @abstractmethod
-    def _deployment(self) -> Scenario:
-        """Return the scenario that deploys the software. Raises Invalid and BadFile."""
+    @property
+    def _services(self) -> Sequence[str]:
+        """The Services that must exist. The first one gets the load."""
+        return ()
+
+    @property
+    def _loads(self) -> list[Any]:
+        """The loads that the cluster must support, as in a scenario."""
+        return []
+
+    @cached_property
+    def _deployment(self) -> Deployment | None:
+        """Read and check the manifests, unless the cluster is the user's. Raises Obstructed."""
+        if self.name:
+            return None
+        names = dict.fromkeys(self.files)
+        sources = [Source(name, self.namespace, self.is_recursive).read() for name in names]
+        self.passwords.learn([m.written for source in sources for m in source.manifests])
+        size = self.cluster.get("nodes", 2), self.cluster.get("zones", 1)
+        hardware = this_machine(*size, may_grow=self.may_add_nodes)
+        return Deployment(sources, self.commands, self._services, hardware, self.setup_timeout)
+
+    @property
+    def _findings(self) -> Findings:
+        return self._deployment.findings if self._deployment else Findings()
+
+    @property
+    def _cluster(self) -> dict[str, Any]:
+        return (
+            {**self.cluster, "nodes": self._deployment.nodes.settings} if self._deployment else {}
+        )
+
+    def _waiter(self) -> Waiter:
+        return Waiter(self.setup_timeout, self.passwords)
 
     @abstractmethod
     def _plan(self, layout: Layout) -> tuple[Subject, list[ServiceTest]]:
@@ -94,31 +137,37 @@ class BaseSuite(ABC):
     def run(self) -> int:
         """Run or save the tests, and return the exit code.
 
-        Raises Invalid, BadFile, NoSuchCluster, WorldError and OSError.
+        Raises Obstructed, Invalid, BadFile, NoSuchCluster, WorldError and OSError.
         """
-        base = self._deployment()
+        scenario_of("flags", {"cluster": dict(self.cluster)})  # refuses impossible sizes
+        base = scenario_of("setup", {"cluster": self._cluster, "load": self._loads})
+        if self.is_dry_run:
+            return self._show_check()
+        if self._deployment:
+            base = attrs.evolve(base, setup=(self._deployment.manifests,))
         if self.report:
             self.report.mkdir(parents=True, exist_ok=True)
             check_report(self.report).remove("report.html", "junit.xml")
         with terminating_like_ctrl_c(), self._open_cluster(base) as layout:
             try:
-                self._deploy(base, layout)
+                self._deploy(layout)
                 subject, tests = self._plan(layout)
             except NotReady as error:
                 tests = [ServiceTest(kind, kind) for kind in self.kinds]
-                return self._show(
-                    [self.row.not_run(e, Result.INCONCLUSIVE, str(error)) for e in tests]
-                )
+                why = self.passwords.hide(str(error))
+                return self._show([self.row.not_run(t, Result.INCONCLUSIVE, why) for t in tests])
             return (
                 self._save(tests, self.save) if self.save else self._run_all(tests, layout, subject)
             )
 
-    def _setup(self, directory: Path) -> dict[str, Any]:
-        """The `cluster` and `setup` of a scenario in this directory, unless it has --name."""
-        here = os.path.relpath(Path.cwd(), directory.resolve())
-        files = (e if e.startswith(SHIPPED_PREFIX) else str(Path(here, e)) for e in self.files)
-        setup = [*({"run": from_directory(directory, line)} for line in self.commands), *files]
-        return {} if self.name else {"cluster": dict(self.cluster), "setup": setup}
+    def _show_check(self) -> int:
+        headline = "the manifests have no obstacles"
+        if self.as_json:
+            result = {self.row.subject: self.title, "exitCode": 0, "headline": headline}
+            print(json.dumps({**result, "setup": self._findings.to_json()}, indent=2))
+        else:
+            print(*map(printable, self._findings.lines()), f"{self.title}: {headline}", sep="\n")
+        return 0
 
     @contextlib.contextmanager
     def _open_cluster(self, base: Scenario) -> Iterator[Layout]:
@@ -132,24 +181,18 @@ class BaseSuite(ABC):
         with clusters.open_new_cluster(spec, False, say, audits_pods=self.audits_pods) as layout:
             yield layout
 
-    def _deploy(self, base: Scenario, layout: Layout) -> None:
-        """Run the setup once for all tests. Raises NotReady."""
-
-        def tell(record: Record) -> None:
-            if isinstance(record, Note):
-                say(record.text)
-
-        if not (base.setup or base.steps):
+    def _deploy(self, layout: Layout) -> None:
+        """Run the setup once for all tests. Raises NotReady, Obstructed and Invalid."""
+        self.passwords.learn(dict(os.environ))  # commands inherit it, and may print it
+        if self._deployment is None:
             return
+        if layout.read()[0].runtime == "process":
+            say(f"note: {PLAIN_PROCESSES}; see `k8slite doctor`")
         say(f"deploying {self.title}")
-        scenario = attrs.evolve(base, checks_cluster=False)
-        outcome = plan(scenario, name=layout.read()[0].name, keep=True).run(None, [tell])
-        if outcome.is_interrupted:
-            raise KeyboardInterrupt
-        for step in (each for each in outcome.journal.of(Step) if each.error):
-            raise NotReady(f"the setup failed: {step.error}")
-        if outcome.verdict.result is Result.ERROR:
-            raise WorldError(outcome.verdict.reason)
+        try:
+            in_world(layout, partial(self._deployment.deploy, self.passwords, self.awaits_pods))
+        except NotReady as error:
+            raise NotReady(f"the setup failed: {error}") from None
 
     def _run_all(self, tests: Sequence[ServiceTest], layout: Layout, subject: Subject) -> int:
         rows: list[Row] = []
@@ -168,7 +211,7 @@ class BaseSuite(ABC):
         except KeyboardInterrupt:
             why, is_interrupted = "the tests were interrupted", True
         except (NotReady, Invalid, *REQUEST_ERRORS) as error:
-            why = str(error)
+            why = self.passwords.hide(str(error))
         finally:
             if self.name and any(e.kind == "rollout" and e.spec for e in tests[: len(rows) + 1]):
                 say("rolling back to the original pod template")
@@ -198,14 +241,21 @@ class BaseSuite(ABC):
         return self.row(test, outcome.verdict, outcome.verdict.result, page)
 
     @property
+    def _sensitive(self) -> Sequence[Any]:
+        """The flags of this suite that may contain passwords."""
+        return ()
+
+    @cached_property
     def passwords(self) -> Passwords:
-        return Passwords(*self.commands)
+        return Passwords(*self._sensitive, *self.commands)
 
     def _command(self, kinds: Sequence[str]) -> str:
         return shlex.join([*map(self.passwords.hide, self.words), "--only", ",".join(kinds)])
 
     def _show(self, rows: Sequence[Row], is_interrupted: bool = False) -> int:
-        results = Results(self.title, self._command(self.kinds), rows, is_interrupted, self.row)
+        setup = attrs.evolve(self._findings, expected=())
+        command = self._command(self.kinds)
+        results = Results(self.title, command, rows, is_interrupted, self.row, setup)
         page = None
         if self.report:
             write_junit([row.verdict for row in rows], self.report)
@@ -220,25 +270,32 @@ class BaseSuite(ABC):
 
     def _save(self, tests: Sequence[ServiceTest], directory: Path) -> int:
         files = {directory / f"{each.name}.yaml": each for each in tests if not each.skipped}
-        for path in filter(os.path.lexists, files):
+        setup: dict[str, Any] = {}
+        copies = {}
+        if self._deployment:
+            setup = {"cluster": self._cluster, **self._deployment.as_fields(directory)}
+            copies = {directory / name: copy for name, copy in self._deployment.copies().items()}
+        for path in filter(os.path.lexists, [*files, *copies]):
             raise Invalid(f"--save would overwrite {path}: delete it, or choose another directory")
-        directory.mkdir(parents=True, exist_ok=True)
+        for line in self._findings.lines():
+            say(line)
+        for path, copy in copies.items():
+            self._write(path, copy)
         for test in (each for each in tests if each.skipped):
             say(f"{test.name} is skipped: {test.skipped}")
         for path, test in files.items():
-            document = _document(test.name, {**self._setup(directory), **test.spec})
-            if (hidden := self.passwords.hide_document(document)) != document:
-                say(f"note: put your credentials in place of [hidden] in {path}")
-            path.write_text(dump(hidden), encoding="utf-8")
+            self._write(path, _document(test.name, {**setup, **test.spec}))
             flags = ["--name", self.name] if self.name else []
             print(shlex.join(["k8slite", "chaos", "run", str(path), *flags]))
         return 0 if files else Result.INCONCLUSIVE.exit_code
 
-
-def from_directory(directory: Path, command: str) -> str:
-    """Rewrite a command so that it still runs here when a scenario in `directory` starts it."""
-    here = os.path.relpath(Path.cwd(), directory.resolve())
-    return command if here == "." else f"cd {shlex.quote(here)} && {command}"
+    def _write(self, path: Path, document: Mapping[str, Any]) -> None:
+        # A Secret's harmless values, such as a host name, must stay where other objects have them.
+        passwords = Passwords(*self._sensitive, *self.commands)
+        if (hidden := passwords.hide_document(document)) != document:
+            say(f"note: put your credentials in place of [hidden] in {path}")
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(dump(hidden), encoding="utf-8")
 
 
 def _document(name: str, spec: Mapping[str, Any]) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.leniency import leniency_caveat
 from k8slite.lab.journal.verdict import GRAVEST_FIRST, Check, Result, Subject, Verdict
+from k8slite.lab.preflight.findings import Findings
 from k8slite.lab.report.results.summary import COLOURS, printable
 from k8slite.lab.service_tests.scenarios import QUESTIONS, ServiceTest
 from raftkv.base.cli.colour import colour
@@ -115,6 +116,7 @@ class Results:
     rows: Sequence[Row]
     is_interrupted: bool = False
     kind: type[Row] = Row
+    setup: Findings = attrs.Factory(Findings)
 
     @property
     def result(self) -> Result:
@@ -134,7 +136,8 @@ class Results:
         text = f"{len(passed)} of {len(self.rows) - skipped} tests passed"
         text += f" ({skipped} skipped)" if skipped else ""
         caveat = leniency_caveat(each for row in passed for each in row.verdict.leniencies)
-        caveats = "; ".join(filter(None, [self.kind.caveat_of(passed), caveat]))
+        warned = "see the warnings about the setup" if passed and self.setup.warnings else ""
+        caveats = "; ".join(filter(None, [self.kind.caveat_of(passed), caveat, warned]))
         return f"{text}, but {caveats}" if caveats else text
 
     def to_json(self) -> dict[str, Any]:
@@ -144,6 +147,7 @@ class Results:
             "exitCode": self.exit_code,
             "headline": self.headline,
             "command": self.command,
+            "setup": self.setup.to_json(),
             "tests": [row.to_json() for row in self.rows],
             "k8slite": VERSION,
         }
@@ -156,8 +160,10 @@ class Results:
             max(TEXT_WIDTH_MIN, width - used), subsequent_indent="  ", break_on_hyphens=False
         )
         cells: list[tuple[str, ...]] = []
-        for row in self.rows:
-            texts = [row.finding]
+        for above, row in zip([None, *self.rows], self.rows, strict=False):
+            is_unrun = row.result is Result.INCONCLUSIVE and not row.verdict.duration
+            is_repeated = is_unrun and above and above.finding == row.finding
+            texts = ["as above" if is_repeated else row.finding]
             for each in row.diagnoses:
                 texts += [f"cause: {each.text}", each.fix and f"fix: {each.fix}"]
             texts += [f"note: {each}" for each in row.notes]
@@ -167,7 +173,8 @@ class Results:
         headings = ("TEST", "RESULT", *map(str.upper, self.kind.columns), "FINDING")
         shown = format_table(headings, cells, colours={1: COLOURS})
         word = colour(self.result.upper(), COLOURS[self.result])
-        return f"{shown}\n{word} {self.service}: {self.headline}"
+        setup = map(printable, self.setup.lines())
+        return "\n".join([shown, *setup, f"{word} {self.service}: {self.headline}"])
 
     def as_page(self) -> str:
         def cells(row: Row) -> list[Child]:
@@ -184,9 +191,11 @@ class Results:
 
         headings = ("Test", "Result", *self.kind.columns, "Finding", "Cause", "Usual fix")
         listed = table(headings, map(cells, self.rows))
+        setup = [tag("div", line) for line in self.setup.lines()]
         return page(
             f"{self.result.value}: {self.service}",
             banner(self.result.value, self.service, tag("strong", f"{self.headline}.")),
             section("Tests", listed, note="Each test links to its timeline.", anchor="tests"),
+            *([section("Setup", setup, anchor="setup")] if setup else []),
             section("Repeat these tests", command(self.command), anchor="repeat"),
         )

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 import attrs
@@ -15,22 +15,29 @@ from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.timings import Timings
-from k8slite.grammar.fields import Invalid, unknown
+from k8slite.grammar.fields import Invalid, duration_text, unknown
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.service_records import STATUS
-from k8slite.lab.objects.states import why_not_started
+from k8slite.lab.journal.verdict import Cause
+from k8slite.lab.objects.requests import label_of
+from k8slite.lab.objects.startup import WORKLOADS, list_all
+from k8slite.lab.objects.templates import REPLICATED, Template, startup_seconds, templates_in
+from k8slite.lab.preflight.policies import blocking, opening
+from k8slite.lab.preflight.references import as_flag
 from k8slite.lab.runner.observers.availability import ZONE
 from k8slite.lab.service_tests.rollback import Rollback
 from k8slite.lab.service_tests.scenarios import Backends, Deployed
+from k8slite.lab.service_tests.waiting import Waiter
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
-from k8slite.lab.workloads.http import HttpLoad
+from k8slite.lab.workloads.http import GOOD_REQUESTS, HttpLoad
 from k8slite.lab.workloads.loads import open_clients
 from k8slite.lab.workloads.workload import Failed, NotReady, NotSent
 from k8slite.lab.world import World, WorldError
+from k8slite.lab.worlds.services import port_of
 
-POLL_SECONDS: Final = 0.5
-READY_SECONDS: Final = 60.0
+RECOVERY_SECONDS: Final = 60.0
+"""The usual wait between tests, when no image has to be pulled any more."""
 ATTEMPTS: Final = 6
 """How often the Service may reject a request before the request is taken to be wrong."""
 
@@ -43,6 +50,11 @@ class Survey:
     dependencies: Sequence[str]
     timings: Timings
     rollback: Rollback = attrs.Factory(Rollback)
+    waiter: Waiter = attrs.Factory(Waiter)
+    awaits_services: bool = False
+    """Whether an operator may still create the Services."""
+    _workloads: Sequence[Template] = ()
+    _rejections: int = 0
 
     @property
     def _service(self) -> str:
@@ -50,22 +62,55 @@ class Survey:
 
     async def wait_until_serving(self, world: World) -> None:
         """Wait for ready pods and good responses. Raises NotReady, and Invalid for a wrong flag."""
-        problem, rejections = "the API does not answer", 0
+        self._rejections = 0
         async with world.open_api(2) as client:
-            with trio.move_on_after(READY_SECONDS):
-                while rejections < ATTEMPTS:
-                    with contextlib.suppress(*REQUEST_ERRORS):
-                        problem = _why_unready(*await self._backends(client))
-                        error = ""
-                        if not problem and not (error := await self._try_requests(world)):
-                            return
-                        problem = (
-                            problem or f"{self.load.method} {self.load.path} fails with {error}"
-                        )
-                        rejections += error.startswith(STATUS) and error < f"{STATUS}500"
-                    await trio.sleep(POLL_SECONDS)
-                raise Invalid(f"{problem} before any fault: set --path, --header or --status")
-        raise NotReady(f"{self._service} does not work before the fault: {problem}")
+            await self.waiter.until(
+                partial(self._attempt, client, world),
+                client,
+                lambda obj: any(meta.uid(obj) == meta.uid(w.owner) for w in self._workloads),
+                subject=self._service,
+                request_seconds=GOOD_REQUESTS * self.load.timeout,
+            )
+        self.waiter.usual = RECOVERY_SECONDS
+
+    async def _attempt(self, client: Client, world: World) -> None:
+        backends = await self._backends(client)
+        services = {meta.key(obj): obj for obj in (await client.list(SERVICES)).items}
+        self._workloads = [
+            template
+            for template in templates_in(await list_all(client, WORKLOADS))
+            if any(template.is_behind(services[found.service]) for found in backends)
+        ]
+        self.waiter.startup = startup_seconds(self._workloads)
+        if problem := _why_unready(*backends) or _why_too_few(self._workloads):
+            raise NotReady(problem)
+        request = f"{self.load.method} {self.load.path}"
+        try:
+            error = await self._try_requests(world)
+        except trio.TooSlowError:
+            await self._check_policies(services[self._service], client)
+            limit = duration_text(self.load.timeout)
+            raise NotReady(f"{request} gets no response within {limit} (--timeout)") from None
+        problem = f"{request} fails with {error}"
+        self._rejections += error.startswith(STATUS) and error < f"{STATUS}500"
+        if self._rejections >= ATTEMPTS:
+            raise Invalid(f"{problem} before any fault: set --path, --header or --status")
+        if error:
+            raise NotReady(problem)
+
+    async def _check_policies(self, service: Obj, client: Client) -> None:
+        """Raise NotReady if a NetworkPolicy drops the load, which comes from the nodes."""
+        policies = await list_all(client, ["networkpolicies.networking.k8s.io"])
+        port = port_of(service, self.load.address[2])["targetPort"]
+        for pod in (pod for pod in self._workloads if pod.is_behind(service)):
+            node = pod.owner.get("status", {}).get("hostIP")
+            if node and (found := blocking(pod, port, node, policies)):
+                raise NotReady(
+                    f"NetworkPolicy {', '.join(map(meta.key, found))} does not admit the load, "
+                    f"which comes from the nodes, to port {port}. To admit it, deploy or apply "
+                    f"{as_flag(opening(found[0], port))}",
+                    cause=Cause.BROKEN,
+                )
 
     async def reset(self, world: World) -> None:
         """Do nothing: `wait_until_serving` notices a Service that a test has left broken."""
@@ -74,8 +119,8 @@ class Survey:
         async with open_clients([self.load], world, JournalWriter(None, trio.current_time)) as made:
             try:
                 await made[0].prepare()
-            except (Failed, NotSent, trio.TooSlowError) as error:
-                return str(error) or "a timeout"
+            except (Failed, NotSent) as error:
+                return str(error) or "an error"
         return ""
 
     async def _backends(self, client: Client) -> list[Backends]:
@@ -83,7 +128,8 @@ class Survey:
         found = []
         for key in (self._service, *self.dependencies):
             if key not in services:
-                raise Invalid(unknown("Service", key, services))
+                problem = unknown("Service", key, services)
+                raise NotReady(problem) if self.awaits_services else Invalid(problem)
             selector = ",".join(map("=".join, services[key]["spec"].get("selector", {}).items()))
             if key == self._service and not selector:
                 raise Invalid(f"the Service {key} has no selector, so it has no pods to test")
@@ -117,8 +163,18 @@ def _is_usable(node: Obj, own: Backends) -> bool:
     return not effects or any(pod.node == meta.name(node) for pod in own.pods)
 
 
+def _why_too_few(workloads: Sequence[Template]) -> str:
+    """Explain which workload has fewer pods than it, or its autoscaler's minimum, asks for."""
+    for workload in workloads:
+        obj = workload.owner
+        ready = obj.get("status", {}).get("readyReplicas", 0)
+        if obj["kind"] in REPLICATED and ready < workload.replicas:
+            return f"{label_of(obj)} has {ready} of {workload.replicas} ready pods"
+    return ""
+
+
 def _why_unready(own: Backends, *others: Backends) -> str:
     for pod in (pod for each in (own, *others) for pod in each.pods):
         if not meta.condition_is(pod.obj, "Ready"):
-            return f"{pod.name} is not ready ({why_not_started(pod.obj) or 'see its log'})"
+            return f"{pod.name} is not ready"
     return "" if own.pods else f"no pod matches its selector {own.selector}"

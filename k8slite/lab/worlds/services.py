@@ -6,7 +6,9 @@ from typing import Final
 
 import trio
 
+from k8slite.api import meta
 from k8slite.api.kinds import SERVICES
+from k8slite.api.meta import Obj
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import unknown
 from k8slite.lab.world import World, WorldError
@@ -19,23 +21,38 @@ LOOKUP_SECONDS: Final = 10.0
 
 async def service_address(world: World, namespace: str, name: str, port: str) -> Address:
     """The cluster IP and a port: by name, by number, or for "" the first. Raises WorldError."""
+    service = await find_service(world, namespace, name)
+    if service["spec"].get("clusterIP", "None") == "None":
+        raise WorldError(f"the Service {namespace}/{name} has no cluster IP")
+    return Address(service["spec"]["clusterIP"], port_of(service, port)["port"])
+
+
+async def find_service(world: World, namespace: str, name: str) -> Obj:
+    """Raises WorldError."""
     try:
         with trio.fail_after(LOOKUP_SECONDS):
             async with world.open_api() as client:
                 services = (await client.list(SERVICES)).items
     except (*REQUEST_ERRORS, trio.TooSlowError) as error:
         raise WorldError(f"the Services cannot be read: {error}") from error
-    specs = {"{namespace}/{name}".format(**s["metadata"]): s["spec"] for s in services}
-    spec = specs.get(f"{namespace}/{name}")
-    if spec is None:
-        raise WorldError(unknown("Service", f"{namespace}/{name}", specs))
-    if spec.get("clusterIP", "None") == "None":
-        raise WorldError(f"the Service {namespace}/{name} has no cluster IP")
+    known = {meta.key(service): service for service in services}
+    if f"{namespace}/{name}" not in known:
+        raise WorldError(unknown("Service", f"{namespace}/{name}", known))
+    return known[f"{namespace}/{name}"]
+
+
+def port_of(service: Obj, port: str) -> Obj:
+    """Return an entry of `ports`: by name, by number, or for "" the first. Raises WorldError."""
+    entries: list[Obj] = service["spec"].get("ports") or []
+    if not entries:  # allowed for a headless Service
+        if not port.isdecimal() or not 0 < int(port) < 2**16:
+            raise WorldError(f"the Service lists no ports: write {meta.key(service)}:PORT")
+        return {"port": int(port), "targetPort": int(port)}
     ports = {
-        str(word): each["port"]
-        for each in spec["ports"]
-        for word in filter(None, (each["port"], each.get("name")))
+        str(word): entry
+        for entry in entries
+        for word in filter(None, (entry["port"], entry.get("name")))
     }
     if port and port not in ports:
         raise WorldError(unknown("port", port, ports))
-    return Address(spec["clusterIP"], ports[port] if port else spec["ports"][0]["port"])
+    return ports[port] if port else entries[0]

@@ -8,7 +8,7 @@ import itertools
 import os
 import socket
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from pathlib import Path
 from typing import Any, Final, TypeVar
@@ -36,12 +36,13 @@ from k8slite.lab.world import (
     Report,
     WorldError,
 )
+from k8slite.lab.worlds.headless import HeadlessService
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
 from k8slite.lab.worlds.processes.destinations import Destinations
 from k8slite.lab.worlds.processes.inspecting import ProcessInspector
 from k8slite.lab.worlds.processes.node_sockets import NodeSockets, open_node_sockets
 from k8slite.lab.worlds.processes.source_ports import connect_from_fresh_port
-from k8slite.lab.worlds.services import service_address
+from k8slite.lab.worlds.services import find_service, port_of, service_address
 from raftkv import client as store
 from raftkv.base.host import Address, Tls
 from raftkv.base.linux.host import OsHost, load_tls
@@ -187,16 +188,29 @@ class ProcessWorld:
     async def reach_service(self, namespace: str, name: str, port: str) -> Connect:
         key = namespace, name, port
         if key not in self._services:
-            address = await service_address(self, namespace, name, port)
-            family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
-            if self.spec.bridged:
-                self._services[key] = await self._from_nodes(address, family)
-            else:
-                self._services[key] = lambda: open_brief_stream(socket.socket(family), address)
+            self._services[key] = await self._reach(namespace, name, port)
         return self._services[key]
 
-    async def _from_nodes(self, address: Address, family: int) -> Connect:
-        """Create a function that connects to `address` from each fault-free node in turn."""
+    async def _reach(self, namespace: str, name: str, port: str) -> Connect:
+        service = await find_service(self, namespace, name)
+        if service["spec"].get("clusterIP") != "None":
+            address = await service_address(self, namespace, name, port)
+            return functools.partial(await self._dialer(address), address)
+        endpoints = HeadlessService(self, service, port_of(service, port))
+        await endpoints.refresh()
+        dial = await self._dialer(None)
+
+        async def connect() -> trio.abc.Stream:
+            return await dial(await endpoints.next_address())
+
+        return connect
+
+    async def _dialer(
+        self, cluster_ip: Address | None
+    ) -> Callable[[Address], Awaitable[trio.abc.Stream]]:
+        """Create a function that connects from each fault-free node in turn."""
+        if not self.spec.bridged:
+            return lambda address: open_brief_stream(socket.socket(_family(address)), address)
         if self._node_sockets is None:
             rows = (await self.status())["components"].values()
             pids = {r["node"]: r["pid"] for r in rows if r["role"] == "kubelet" and r["pid"]}
@@ -208,20 +222,24 @@ class ProcessWorld:
         nodes, sockets = self._node_sockets
         turns = itertools.count()
         destinations = {
-            node: Destinations(self._stack.enter_context(events), address)
+            node: Destinations(self._stack.enter_context(events), cluster_ip)
             for node in range(len(nodes))
-            if (events := sockets.conntrack_events(node))
+            if cluster_ip and (events := sockets.conntrack_events(node))
         }
 
-        async def connect() -> trio.abc.Stream:
+        async def connect(address: Address) -> trio.abc.Stream:
             hit = {name for each in self._active.values() for name in each.targets}
             usable = [node for node in nodes if node not in hit] or nodes
             node = nodes.index(usable[next(turns) % len(usable)])
             return await connect_from_fresh_port(
-                lambda: sockets.take(node, family), address, destinations.get(node)
+                lambda: sockets.take(node, _family(address)), address, destinations.get(node)
             )
 
         return connect
+
+
+def _family(address: Address) -> int:
+    return socket.AF_INET6 if ":" in address.host else socket.AF_INET
 
 
 @contextlib.contextmanager

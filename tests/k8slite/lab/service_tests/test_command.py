@@ -63,7 +63,9 @@ def test_saved_tests_are_valid_scenarios_without_credentials(tmp_path, monkeypat
     load = {"service": "shop", "headers": {"X-Key": "hunter22"}}
     database = Backends("default/db", "app=db", [attrs.evolve(POD, name="db")])
     tests = list(plan_tests(attrs.evolve(DEPLOYED, dependencies=[database]), load, TESTS))
-    Suite(service="", load=load, kinds=TESTS, files=["naive/shop.yaml"])._save(tests, tmp_path)
+    Suite(service="default/shop", load=load, kinds=TESTS, files=["naive/shop.yaml"])._save(
+        tests, tmp_path
+    )
     assert len(files := list(tmp_path.iterdir())) == len(TESTS)
     assert all(read_scenario(e).setup and "hunter22" not in e.read_text() for e in files)
 

@@ -1,0 +1,10 @@
+"""Finds what production manifests assume about their cluster, before a test cluster starts.
+
+sources.py       reads and validates the manifests; all other modules are pure
+check.py         the entry point, which returns the values of findings.py
+custom_kinds.py  what to skip, and which controller a custom kind needs
+supplies.py      the objects that are harmless to add
+nodes.py         node labels and capacity
+policies.py      lets the load through NetworkPolicies
+references.py    the objects that only the user can provide, such as Secrets
+"""

@@ -1,0 +1,187 @@
+"""Finds all obstacles in a set of manifests, and decides what to supply and what to skip."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+from k8slite.api import meta
+from k8slite.api.meta import Obj
+from k8slite.grammar.fields import unknown
+from k8slite.lab.objects.templates import Template, creators_of, of_kind, templates_in
+from k8slite.lab.preflight import custom_kinds as custom
+from k8slite.lab.preflight.findings import Findings, Manifest, Obstacle, title_of
+from k8slite.lab.preflight.nodes import Hardware, Nodes, plan_nodes
+from k8slite.lab.preflight.policies import passes_for
+from k8slite.lab.preflight.references import unmet_needs
+from k8slite.lab.preflight.sources import RENDER, Source
+from k8slite.lab.preflight.supplies import lacks_provisioner, supplies_for
+
+IMAGE: Final = re.compile(r"[\w\[][-\w.:/@\]]*(?<![:/])")
+WORKLOADS: Final = ("pods", "deployments", "statefulsets", "replicasets", "daemonsets")
+
+
+class Check:
+    """One look at the manifests. It is repeated after the setup commands, with what they made.
+
+    `services` must exist, and the first one gets the load. `existing` are the cluster's objects, or
+    None while commands have yet to run.
+    """
+
+    def __init__(
+        self, sources: Sequence[Source], services: Sequence[str], existing: Sequence[Obj] | None
+    ) -> None:
+        self._sources = sources
+        self._services = services
+        self._is_early = existing is None
+        self._existing = existing or ()
+        self._manifests = [manifest for source in sources for manifest in source.manifests]
+        # As with kubectl, the last definition of an object wins.
+        self._last = {_identity(manifest.obj): manifest for manifest in self._manifests}
+        everything = [*self._existing, *(manifest.obj for manifest in self._last.values())]
+        self._defined = custom.defined_kinds(everything)
+        self._unknown = [m for m in self._manifests if custom.is_unknown(m.obj, self._defined)]
+        clouds = [m for m in self._manifests if lacks_provisioner(m.obj, everything)]
+        self._skipped = [*self._unknown, *clouds]
+        left_out = {_identity(manifest.obj) for manifest in self._skipped}
+        self._applied = [m.obj for key, m in self._last.items() if key not in left_out]
+        self._objects = [*self._existing, *self._applied]
+        self._known = {meta.key(obj): obj for obj in of_kind(self._objects, "Service")}
+        self._tested = [self._known[key] for key in services if key in self._known]
+
+    def nodes(self, hardware: Hardware) -> Nodes:
+        return plan_nodes(self._starting(self._applied), hardware)
+
+    def findings(self, nodes: Nodes) -> Findings:
+        obstacles = [obstacle for source in self._sources for obstacle in source.obstacles]
+        obstacles += self._mistakes(nodes)
+        expected: list[Obstacle] = []
+        for obstacle, may_come in (*self._missing_pods(), *self._missing_objects()):
+            (expected if may_come or self._is_early else obstacles).append(obstacle)
+        supplied = [*supplies_for(self._applied, self._existing), *nodes.supplied]
+        for service in self._tested[:1]:
+            supplied += passes_for(service, self._objects)
+        warnings = list(dict.fromkeys(filter(None, self._warnings())))
+        return Findings(obstacles, supplied, self._skipped, warnings, expected)
+
+    def _starting(self, objects: Sequence[Obj]) -> list[Template]:
+        """Return the workloads that must start. A DaemonSet may be meant for other nodes."""
+        pods = [p for p in templates_in(objects) if p.replicas and not meta.controller_of(p.owner)]
+        return [
+            pod
+            for pod in pods
+            if pod.owner["kind"] != "DaemonSet"
+            or not {"nodeSelector", "affinity"} & pod.spec.keys()
+            or any(map(pod.is_behind, self._tested))
+            or len(pods) == 1
+        ]
+
+    def _place(self, obj: Obj) -> str:
+        manifest = self._last.get(_identity(obj))
+        return manifest.place if manifest else "--setup"
+
+    def _mistakes(self, nodes: Nodes) -> Iterator[Obstacle]:
+        for manifest in self._unknown:
+            if version := custom.intended_version(manifest.obj):
+                problem = f"{manifest.obj['kind']} is not in {manifest.obj['apiVersion']!r}"
+                yield Obstacle(manifest.place, problem, f"write `apiVersion: {version}`")
+        for pod in self._starting(self._applied):
+            place = self._place(pod.owner)
+            if lack := nodes.why_no_room(pod):
+                yield Obstacle(place, f"{title_of(pod.owner)} {lack[0]}", lack[1])
+            for image in dict.fromkeys(container.get("image", "") for container in pod.containers):
+                if not IMAGE.fullmatch(image):
+                    yield Obstacle(place, f"{title_of(pod.owner)} has the image {image!r}", RENDER)
+
+    def _missing_pods(self) -> Iterator[tuple[Obstacle, bool]]:
+        """Yield why there would be nothing to test, and whether an operator may change that."""
+        pods = [pod for pod in templates_in(self._objects) if pod.replicas]
+        absent = [key for key in self._services if key not in self._known]
+        empty = [s for s in self._tested if not any(pod.is_behind(s) for pod in pods)]
+        needed = [
+            manifest
+            for manifest in self._unknown
+            if custom.is_workload(manifest.obj) and not custom.intended_version(manifest.obj)
+            if absent
+            or empty
+            or not pods
+            or any(custom.has_pods_behind(manifest.obj, service) for service in self._tested)
+        ]
+        for manifest in needed:
+            yield _needs_controller(manifest), False
+        for key in absent:
+            if not self._is_rejected("Service", key) and (self._known or not needed):
+                may_come = self._defined or creators_of(["services"], self._objects)
+                yield self._no_service(key), bool(may_come)
+        if needed or any(source.rejected for source in self._sources):
+            return
+        if not (pods or self._services):
+            yield Obstacle("", "no workload has any replicas", "add the controller with -f"), False
+        for service in (service for service in empty if meta.key(service) == self._services[0]):
+            selector = ",".join(map("=".join, service["spec"].get("selector", {}).items()))
+            problem = f"{title_of(service)} selects no pods ({selector or 'it has no selector'})"
+            remedy = "add its workload with -f or -R, in the same namespace and with replicas"
+            may_come = creators_of(WORKLOADS, self._objects)
+            yield Obstacle(self._place(service), problem, remedy), bool(may_come)
+
+    def _no_service(self, key: str) -> Obstacle:
+        namespace, name = meta.split_key(key)
+        problem = unknown("Service", key, self._known)
+        if f"default/{name}" in self._known:
+            return Obstacle("", problem, f"add -n {namespace} to deploy the files there")
+        if self._known:
+            return Obstacle("", problem, "correct the name, or add its manifest with -f or -R")
+        return Obstacle("", f"{problem} The files have none.", "add its manifest with -f or -R")
+
+    def _missing_objects(self) -> Iterator[tuple[Obstacle, bool]]:
+        pods = [
+            pod
+            for pod in self._starting(self._objects)
+            if _identity(pod.owner) in self._last or any(map(pod.is_behind, self._tested))
+        ]
+        served = [o for o in self._applied if (custom.group_of(o), o["kind"]) in self._defined]
+        for need in unmet_needs(pods, self._objects):
+            if self._is_rejected(need.kind, need.key):
+                continue
+            problem = need.problem
+            for obj in (manifest.obj for manifest in self._unknown if need.kind == "Secret"):
+                if custom.produces_secret(obj, need.key):
+                    problem += f". Its {obj['kind']} needs {custom.controller_of(obj)}"
+            may_come = need.may_be_created(self._objects) or any(
+                custom.produces_secret(obj, need.key) for obj in served
+            )
+            yield Obstacle(self._place(need.users[0].owner), problem, need.remedy), may_come
+
+    def _is_rejected(self, kind: str, key: str) -> bool:
+        """Whether the object may be in a document whose mistake is reported already."""
+
+        def may_be(document: Any) -> bool:
+            if not isinstance(document, dict):  # the file could not be read
+                return kind == "Service"
+            return document.get("kind") == kind and key.rpartition("/")[2] in str(document)
+
+        return any(may_be(document) for source in self._sources for document in source.rejected)
+
+    def _warnings(self) -> Iterator[str]:
+        yield from (custom.warning_about(manifest.obj) for manifest in self._unknown)
+        if self._tested and self._tested[0]["spec"].get("clusterIP") == "None":
+            yield "the Service is headless: clients that cache DNS answers may see more errors"
+        for source in self._sources:
+            yield from (
+                f"{key} is given twice, and the last one counts" for key in source.repeated_keys
+            )
+        for manifest in self._manifests:
+            last = self._last[_identity(manifest.obj)]
+            if last.obj != manifest.obj:
+                yield f"{title_of(last.obj)} in {last.place} replaces that in {manifest.place}"
+
+
+def _needs_controller(manifest: Manifest) -> Obstacle:
+    problem = f"{title_of(manifest.obj)} has no pods without {custom.controller_of(manifest.obj)}"
+    remedy = "install the controller and its CRDs with --setup, or test an equivalent Deployment"
+    return Obstacle(manifest.place, problem, remedy)
+
+
+def _identity(obj: Obj) -> tuple[str, str]:
+    return custom.group_of(obj), title_of(obj)

@@ -1,0 +1,160 @@
+"""Reads the manifests of `-f` as kubectl does, and collects the mistakes of all files."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+import attrs
+import orjson
+
+from k8slite.api import meta
+from k8slite.api.defaults import apply_defaults
+from k8slite.api.encoding import codec
+from k8slite.api.kinds import by_gvk
+from k8slite.api.meta import Obj
+from k8slite.api.status import ApiError
+from k8slite.api.strategies import prepare_for_create
+from k8slite.api.validation import validate_create
+from k8slite.grammar.documents import BadFile, Document, parse_documents, read_text
+from k8slite.grammar.fields import Invalid
+from k8slite.lab.preflight.findings import Manifest, Obstacle
+from k8slite.lab.scenario.files import include_from, is_chart, is_kustomization, paths_in
+from k8slite.lab.scenario.manifests import in_namespace, objects_of
+
+STDIN: Final = "-"
+PLACEHOLDER: Final = re.compile(r"\$\{?[A-Za-z_]|\{\{")
+RENDER: Final = "fill in the placeholders, for example with envsubst, and pipe the result to -f -"
+ANY_UID: Final = "00000000-0000-0000-0000-000000000000"
+
+
+@attrs.define
+class Source:
+    """What one `-f` names."""
+
+    name: str
+    namespace: str = ""
+    is_recursive: bool = False
+    manifests: list[Manifest] = attrs.Factory(list)
+    obstacles: list[Obstacle] = attrs.Factory(list)
+    rejected: list[Any] = attrs.Factory(list)
+    """The documents with mistakes, whose objects must not be reported as missing too."""
+    repeated_keys: list[str] = attrs.Factory(list)
+    needs_copy: bool = False
+    """Whether a scenario could not read it again: it is a pipe, or repeats a YAML key."""
+
+    def read(self) -> Source:
+        path = Path(os.path.expanduser(self.name))
+        if self.name == STDIN and (sys.stdin is None or sys.stdin.isatty()):
+            self._refuse("-f - reads standard input", "pipe the manifests into the command")
+        elif self.name == STDIN:
+            self._read_file(None)
+        elif re.match("https?://", self.name):
+            self._refuse("-f does not download files", "pipe `curl -L URL` to -f -")
+        elif not os.path.exists(path):
+            self._include(self.name)
+        else:
+            for found in paths_in(path, recursive=self.is_recursive):
+                self._read_path(found)
+        if not (self.manifests or self.obstacles):
+            if self.name == STDIN:
+                self._refuse("standard input has no manifest", "check the command before the pipe")
+            else:
+                is_nested = paths_in(path, recursive=True) != paths_in(path)
+                remedy = "add -R to read its subdirectories" if is_nested else ""
+                self._refuse(f"there is no manifest in {path}", remedy)
+        return self
+
+    def _refuse(self, problem: str, remedy: str = "") -> None:
+        self.obstacles.append(Obstacle("", problem, remedy))
+        self.rejected.append(None)
+
+    def _read_path(self, path: Path) -> None:
+        if is_kustomization(path):
+            self._include(str(path))
+        elif is_chart(path):
+            chart = shlex.quote(os.path.join(".", str(path).removesuffix("Chart.yaml")))
+            self._refuse(f"{path} is a Helm chart", f"pipe `helm template app {chart}` to -f -")
+        else:
+            self._read_file(path)
+
+    def _include(self, name: str) -> None:
+        try:
+            include_from(Path(), name, lambda data: self._add(data, name))
+        except Invalid as error:
+            self._refuse(error.message)
+
+    def _read_file(self, path: Path | None) -> None:
+        name = str(path or "<stdin>")
+        self.needs_copy |= not (path and os.path.isfile(path)) or name.startswith("/dev/")
+        text = ""
+        try:
+            if path is None:
+                text = read_text(sys.stdin.buffer, name)
+            else:
+                with path.open("rb") as file:
+                    text = read_text(file, name)
+            for document in parse_documents(text, name, self.repeated_keys):
+                self._add(document.data, name, document)
+        except BadFile as error:  # without the quoted line, which may be part of a Secret
+            self._refuse(str(error).partition("\n")[0], RENDER if "{{" in text else "")
+        except OSError as error:
+            self._refuse(f"{name} cannot be read: {error.strerror}")
+        self.needs_copy |= bool(self.repeated_keys)
+
+    def _add(self, data: Any, file: str, document: Document | None = None) -> None:
+        def place(*path: str | int) -> str:
+            return f"{file}:{document.line_of(path)}" if document else file
+
+        try:
+            objects = [in_namespace(obj, self.namespace) for obj in objects_of(data)]
+        except Invalid as error:
+            self.obstacles.append(Obstacle(place(*error.path), str(error)))
+            self.rejected.append(data)
+            return
+        for written in objects:
+            try:
+                obj = _as_stored(written)
+                mistakes = list(_mistakes_in(obj))
+            except ApiError as error:
+                mistakes = [("", error.message)]
+            for field, text in mistakes:
+                path = (int(key) if key.isdigit() else key for key in re.findall(r"\w+", field))
+                problem = f"{written['kind']} {meta.shown_name(written)}: {text}"
+                remedy = RENDER if PLACEHOLDER.search(text) else "correct this field"
+                self.obstacles.append(Obstacle(place(*path), problem, remedy))
+            if mistakes:
+                self.rejected.append(written)
+            else:
+                self.manifests.append(Manifest(written, obj, place()))
+
+
+def _as_stored(written: Obj) -> Obj:
+    """Decode an object and fill in its defaults, as the API server does. Raises ApiError."""
+    kind = by_gvk(written["apiVersion"], written["kind"])
+    if kind is None:
+        obj = {**written, "metadata": dict(written["metadata"])}
+    else:
+        obj = codec.decode(orjson.dumps(written, str), codec.JSON, kind).obj
+    metadata = obj["metadata"]
+    metadata["name"] = metadata.get("name") or f"{metadata['generateName']}xxxxx"
+    metadata["uid"] = ANY_UID
+    namespace = metadata.pop("namespace", "") or "default"
+    if kind is None or kind.namespaced:
+        metadata["namespace"] = namespace
+    if kind is not None:
+        apply_defaults(kind, obj)
+        prepare_for_create(kind, obj)
+    return obj
+
+
+def _mistakes_in(obj: Obj) -> Iterator[tuple[str, str]]:
+    """Yield each invalid field with its message. Compiling a CRD's rules would take too long."""
+    kind = by_gvk(obj["apiVersion"], obj["kind"])
+    if kind is not None and kind.kind != "CustomResourceDefinition":
+        yield from ((error.field, error.message()) for error in validate_create(kind, obj))

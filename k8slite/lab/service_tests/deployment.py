@@ -1,0 +1,190 @@
+"""Deploys the software of `-f` and `--setup` into a temporary cluster, for both suites."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import attrs
+import trio
+
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.grammar.fields import duration_text
+from k8slite.kubelet.images.archive import architecture
+from k8slite.lab.experiments.progress import say
+from k8slite.lab.journal import JournalWriter, Note, Record
+from k8slite.lab.journal.hiding import Passwords
+from k8slite.lab.objects.client import ObjectClient
+from k8slite.lab.objects.startup import RBAC, WORKLOADS, list_all
+from k8slite.lab.objects.templates import startup_seconds, templates_in
+from k8slite.lab.preflight.check import Check
+from k8slite.lab.preflight.findings import Findings, Manifest, Obstructed
+from k8slite.lab.preflight.nodes import Hardware
+from k8slite.lab.preflight.references import RESOURCES
+from k8slite.lab.preflight.sources import Source
+from k8slite.lab.preflight.supplies import namespaces_for
+from k8slite.lab.runner.setup import Setup
+from k8slite.lab.scenario.files import RECURSIVE, SHIPPED_PREFIX
+from k8slite.lab.scenario.manifests import skip_name
+from k8slite.lab.scenario.steps import Manifests, Run
+from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.workloads import NotReady
+from k8slite.lab.world import World, WorldError
+
+SETUP_SECONDS: Final = Scenario().setup_timeout
+INVENTORY: Final = (
+    *WORKLOADS, *RBAC, *RESOURCES.values(), "namespaces", "services", "serviceaccounts",
+    "persistentvolumes", "storageclasses.storage.k8s.io", "priorityclasses.scheduling.k8s.io",
+    "networkpolicies.networking.k8s.io", "apiservices.apiregistration.k8s.io",
+    "customresourcedefinitions.apiextensions.k8s.io",
+)  # fmt: skip
+HELM_HINT: Final = (
+    "To have k8slite supply or skip what a chart assumes, pipe `helm template` to -f -"
+)
+
+
+def this_machine(nodes: int, zones: int, *, may_grow: bool) -> Hardware:
+    capacity = {
+        "cpu": len(os.sched_getaffinity(0)),
+        "memory": os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"),
+        "ephemeral-storage": shutil.disk_usage("/").free,
+    }
+    return Hardware(
+        nodes=nodes, zones=zones, may_grow=may_grow, architecture=architecture(), capacity=capacity
+    )
+
+
+class Deployment:
+    """The checked manifests and commands. Creating it raises Obstructed."""
+
+    def __init__(
+        self,
+        sources: Sequence[Source],
+        commands: Sequence[str],
+        services: Sequence[str],
+        hardware: Hardware,
+        timeout: float | None,
+    ) -> None:
+        self._sources = sources
+        self._commands = commands
+        self._services = services
+        check = Check(sources, services, None if commands else ())
+        self.nodes = check.nodes(hardware)
+        self.findings = _unobstructed(check.findings(self.nodes))
+        pods = templates_in([manifest.obj for manifest in self._applied])
+        self._seconds = timeout or SETUP_SECONDS + startup_seconds(pods)
+
+    @property
+    def _applied(self) -> list[Manifest]:
+        manifests = (manifest for source in self._sources for manifest in source.manifests)
+        return [manifest for manifest in manifests if manifest not in self.findings.skipped]
+
+    @property
+    def manifests(self) -> Manifests:
+        supplied = (supply.obj for supply in self.findings.supplied if supply.obj)
+        return Manifests((*supplied, *(manifest.written for manifest in self._applied)))
+
+    async def deploy(self, passwords: Passwords, awaits_pods: bool, world: World) -> None:
+        """Run the commands, and apply the manifests. Raises NotReady, Obstructed and Invalid."""
+        journal = JournalWriter(None, trio.current_time)
+        journal.passwords = passwords
+        journal.listeners.append(_say_note)
+        async with world.open_api() as client:
+
+            def setup_of(*entries: Manifests | Run) -> Setup:
+                scenario = Scenario(setup=entries, setup_timeout=self._seconds)
+                return Setup(scenario, world, ObjectClient(client), journal, is_for_suite=True)
+
+            if self._commands:
+                self.findings = Findings(supplied=list(self.nodes.supplied))
+            for command in self._commands:
+                namespaces = Manifests(tuple(s.obj for s in namespaces_for(command) if s.obj))
+                try:
+                    await setup_of(namespaces, Run(command, float("inf"))).carry_out()
+                except NotReady as error:
+                    if "helm" not in command.split():
+                        raise
+                    raise NotReady(f"{str(error).rstrip('.')}. {HELM_HINT}") from None
+            if self._commands:
+                try:
+                    existing = await list_all(client, INVENTORY)
+                except REQUEST_ERRORS as error:
+                    raise WorldError(f"the cluster cannot be read: {error}") from error
+                passwords.learn([obj for obj in existing if obj["kind"] == "Secret"])
+                self._check_again(existing)
+            setup = setup_of(self.manifests)
+            await setup.carry_out()
+            if awaits_pods:
+                await setup.finish()
+
+    def _check_again(self, existing: Sequence[dict[str, Any]]) -> None:
+        found = Check(self._sources, self._services, existing).findings(self.nodes)
+        early = dict.fromkeys(s for command in self._commands for s in namespaces_for(command))
+        supplied = [*(attrs.evolve(supply, obj=None) for supply in early), *found.supplied]
+        self.findings = _unobstructed(attrs.evolve(found, supplied=supplied))
+
+    def copies(self) -> dict[str, Mapping[str, Any]]:
+        """Return the files that saved scenarios need, for input that cannot be read again."""
+        return {
+            _copy_name(number): {
+                "apiVersion": "v1",
+                "kind": "List",
+                "items": [manifest.written for manifest in source.manifests],
+            }
+            for number, source in enumerate(self._sources, 1)
+            if source.needs_copy
+        }
+
+    def as_fields(self, directory: Path) -> dict[str, Any]:
+        """Return the fields with which a scenario in this directory deploys the same."""
+        setup: list[Any] = []
+        seconds = duration_text(self._seconds)
+        for command in self._commands:
+            setup += [supply.obj for supply in namespaces_for(command)]
+            setup.append(
+                {"run": {"command": from_directory(directory, command), "timeout": seconds}}
+            )
+        # Within one entry, Namespaces and CRDs are applied first, whichever file has them.
+        together: list[Any] = [supply.obj for supply in self.findings.supplied if supply.obj]
+        for number, source in enumerate(self._sources, 1):
+            path = _copy_name(number) if source.needs_copy else _path_from(directory, source)
+            skipped = (m.written for m in source.manifests if m in self.findings.skipped)
+            options = {"namespace": source.namespace, "skip": sorted(set(map(skip_name, skipped)))}
+            given = {key: value for key, value in options.items() if value}
+            together.append({"file": path, **given} if given else path)
+        setup += [together] if together[1:] else together
+        total = self._seconds * (len(self._commands) + 1)
+        return {"setup": setup, "setupTimeout": duration_text(total)}
+
+
+def _unobstructed(findings: Findings) -> Findings:
+    if findings.obstacles:
+        raise Obstructed(findings)
+    return findings
+
+
+def _say_note(record: Record) -> None:
+    if isinstance(record, Note):
+        say(record.text)
+
+
+def _copy_name(number: int) -> str:
+    return f"manifests/input-{number}.yaml"
+
+
+def _path_from(directory: Path, source: Source) -> str:
+    if source.name.startswith(SHIPPED_PREFIX):
+        return source.name
+    name = os.path.expanduser(source.name)
+    path = Path(os.path.relpath(Path.cwd(), directory.resolve()), name)
+    return str(path / RECURSIVE if source.is_recursive and os.path.isdir(name) else path)
+
+
+def from_directory(directory: Path, command: str) -> str:
+    """Rewrite a command so that it still runs here when a scenario in `directory` starts it."""
+    here = os.path.relpath(Path.cwd(), directory.resolve())
+    return command if here == "." else f"cd {shlex.quote(here)} && {command}"

@@ -1,0 +1,73 @@
+"""Chooses a pod for each connection to a headless Service, as a client with DNS would."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import math
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from k8slite.api import meta
+from k8slite.api.kinds import KIND, NODES
+from k8slite.api.meta import Obj
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.base.delivery import NO_ENDPOINT, current_delivery
+from k8slite.lab.world import World
+from k8slite.proxy.propagation import delay_of
+from raftkv.base.host import Address
+
+SLICES: Final = KIND["endpointslices.discovery.k8s.io"]
+FRESH_SECONDS: Final = 0.5
+LOOKUP_SECONDS: Final = 2.0
+
+
+@attrs.define
+class HeadlessService:
+    """The ready endpoints of one port. A propagation delay stands in for a client's DNS cache."""
+
+    _world: World
+    _service: Obj
+    _port: Obj
+    _usable_until: dict[Address, float] = attrs.Factory(dict)
+    _stale_at: float = -math.inf
+    _turn: int = 0
+
+    async def next_address(self) -> Address:
+        """Return the endpoints in turn. Raises OSError if there is none."""
+        if trio.current_time() >= self._stale_at:
+            await self.refresh()
+        now = trio.current_time()
+        usable = sorted(address for address, until in self._usable_until.items() if now < until)
+        self._turn += 1
+        address = usable[self._turn % len(usable)] if usable else NO_ENDPOINT
+        current_delivery().destination = address
+        if not usable:
+            raise OSError(errno.ECONNREFUSED, "the Service has no ready endpoint")
+        return address
+
+    async def refresh(self) -> None:
+        """Read the endpoints. Like DNS, keep the last ones while the API does not answer."""
+        self._stale_at = trio.current_time() + LOOKUP_SECONDS
+        label = f"kubernetes.io/service-name={meta.name(self._service)}"
+        with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(LOOKUP_SECONDS):
+            async with self._world.open_api(1) as client:
+                slices = await client.list(SLICES, meta.namespace(self._service), labels=label)
+                ready = dict.fromkeys(self._ready_in(slices.items), math.inf)
+                now = trio.current_time()
+                gone = {a: t for a, t in self._usable_until.items() if a not in ready and now < t}
+                nodes = (await client.list(NODES)).items if gone else []
+                delay = max((delay_of(node, self._world.host.now()) for node in nodes), default=0)
+                self._usable_until = ready | {a: min(t, now + delay) for a, t in gone.items()}
+                self._stale_at = now + FRESH_SECONDS
+
+    def _ready_in(self, slices: Sequence[Obj]) -> Iterator[Address]:
+        for part in slices:
+            ports = {port.get("name", ""): port.get("port") for port in part.get("ports") or ()}
+            number = ports.get(self._port.get("name", "")) or self._port["port"]
+            for endpoint in part.get("endpoints") or ():
+                if endpoint.get("conditions", {}).get("ready", True):
+                    yield Address(endpoint["addresses"][0], number)

@@ -1,0 +1,198 @@
+"""What `--dry-run` reports, supplies and skips, and that saved scenarios deploy the same."""
+
+import io
+import json
+from pathlib import Path
+
+import pytest
+import yaml
+
+from k8slite.cli.main import main
+from k8slite.lab.objects.templates import templates_in
+from k8slite.lab.preflight.check import Check
+from k8slite.lab.preflight.policies import blocking, passes_for
+from k8slite.lab.preflight.sources import Source
+from k8slite.lab.preflight.supplies import namespaces_for
+from k8slite.lab.scenario.files import read_scenario
+from k8slite.lab.service_tests.deployment import this_machine
+from k8slite.lab.service_tests.scenarios import ServiceTest
+from k8slite.lab.service_tests.suite import Suite
+from tests.k8slite.lab.preflight.samples import (
+    LABELS,
+    MONITOR,
+    SERVICE,
+    claim,
+    deployment,
+    named,
+    operator,
+    policy,
+    reading,
+)
+
+HARDWARE = this_machine(4, 3, may_grow=True)
+ZONE = "topology.kubernetes.io/zone"
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
+APART = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": LABELS}}
+ROLLOUT = {**deployment(), "apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout"}
+
+
+def write(*objects, name="app.yaml"):
+    Path(name).parent.mkdir(parents=True, exist_ok=True)
+    Path(name).write_text(yaml.dump_all(objects))
+    return name
+
+
+def stored(*objects):
+    return [manifest.obj for manifest in Source(write(*objects)).read().manifests]
+
+
+def pipe(monkeypatch, text):
+    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(text.encode())))
+
+
+@pytest.fixture(autouse=True)
+def dry_run(tmp_path, monkeypatch, capsys):
+    def run(*flags, suite="service"):
+        code = main(["chaos", suite, "web", "--dry-run", "-o", "json", "-f", *flags])
+        setup = json.loads(capsys.readouterr().out)["setup"]
+        assert code == (2 if setup["obstacles"] else 0)
+        return setup
+
+    monkeypatch.chdir(tmp_path)
+    return run
+
+
+@pytest.mark.parametrize("suite", ["service", "leader"])
+def test_one_run_lists_the_obstacles_of_all_files(dry_run, suite):
+    write(named("apps/v1", "Deploymnet"), name="k8s/a.yaml")
+    write(deployment("other", replicas=-1), name="k8s/b.yaml")
+    write(deployment(container=reading("user", "password")), SERVICE, name="k8s/more/c.yaml")
+    kind, field, secret = dry_run("k8s", "-R", "-n", "shop", suite=suite)["obstacles"]
+    assert (kind["file"], field["file"]) == ("k8s/a.yaml:2", "k8s/b.yaml:6")
+    assert secret["file"] == "k8s/more/c.yaml:1"
+    assert secret["remedy"] == (
+        "add --setup 'kubectl create secret generic db -n shop "
+        "--from-literal=password=VALUE --from-literal=user=VALUE'"
+    )
+
+
+@pytest.mark.parametrize(
+    ("objects", "words"),
+    [
+        ([ROLLOUT], "without Argo Rollouts"),
+        ([deployment("other")], "selects no pods (app=web)"),
+        ([deployment(), named("policy.k8s.io/v1", "PodDisruptionBudget")], "apiVersion: policy/v1"),
+        ([deployment(container={"image": "web:${TAG}"})], "envsubst"),
+        ([deployment(nodeSelector={"kubernetes.io/os": "windows"})], "windows"),
+        ([deployment(replicas=5, affinity={"podAntiAffinity": {REQUIRED: [APART]}})], "--nodes 6"),
+        ([deployment(container=reading("a")), named("v1", "Secret", "db")], "lacks keys"),
+        ([deployment(container=reading("a")), *operator("get")], "Secret default/db is missing"),
+        (
+            [deployment(container=reading("a")), named("bitnami.com/v1", "SealedSecret", "db")],
+            "Sealed Secrets controller",
+        ),
+    ],
+)
+def test_each_mistake_is_one_obstacle(dry_run, objects, words):
+    (obstacle,) = dry_run(write(SERVICE, *objects))["obstacles"]
+    assert words in obstacle["problem"] + obstacle["remedy"]
+
+
+@pytest.mark.parametrize(
+    "objects",
+    [
+        [deployment(container=reading("a", optional=True), imagePullSecrets=[{"name": "pull"}])],
+        [deployment(), deployment("idle", 0, reading("a"))],
+        [deployment(container=reading("a")), *operator("create")],
+        [deployment(container=reading("a")), named("v1", "Secret", "db", stringData={"a": "b"})],
+    ],
+)
+def test_what_keeps_no_pod_from_starting_is_no_obstacle(dry_run, objects):
+    assert dry_run(write(SERVICE, *objects))["obstacles"] == []
+
+
+def test_missing_objects_and_kinds_count_only_after_the_setup_commands():
+    spec = {"group": "monitoring.coreos.com", "names": {"kind": "ServiceMonitor"}}
+    definition = named("apiextensions.k8s.io/v1", "CustomResourceDefinition", spec=spec)
+    made = stored(named("v1", "Secret", "db", stringData={"a": "b"}), definition)
+    source = Source(write(SERVICE, MONITOR, deployment(container=reading("a")))).read()
+    checks = [Check([source], ["default/web"], existing) for existing in (None, [], made)]
+    found = [check.findings(check.nodes(HARDWARE)) for check in checks]
+    assert [(len(f.obstacles), len(f.skipped)) for f in found] == [(0, 1), (1, 1), (0, 0)]
+
+
+def test_harmless_things_are_supplied_and_only_a_relevant_skip_warns(dry_run):
+    pods = deployment(
+        container={"resources": {"limits": {"cpu": 5000}}},
+        serviceAccountName="robot",
+        priorityClassName="high",
+        nodeSelector={"pool": "web", "kubernetes.io/os": "linux"},
+    )
+    cloud = named("storage.k8s.io/v1", "StorageClass", "gp3", provisioner="ebs.csi.aws.com")
+    mesh = named("networking.istio.io/v1", "VirtualService")
+    setup = dry_run(write(SERVICE, pods, claim("gp3"), cloud, MONITOR, mesh), "-n", "shop")
+    names = ["shop", "shop/robot", "high", "gp3", "pool=web", "cpu=20000"]
+    assert [supply["name"] for supply in setup["supplied"]] == names
+    assert len(setup["skipped"]) == 3
+    assert [warning.split()[0] for warning in setup["warnings"]] == ["VirtualService"]
+
+
+def test_each_node_pool_spans_the_zones_and_a_pinned_pod_stays_in_one():
+    web = deployment(nodeSelector={"pool": "a"})
+    database = deployment("db", nodeSelector={"pool": "b", ZONE: "eu-1"})
+    nodes = Check([Source(write(web, database)).read()], [], []).nodes(HARDWARE)
+    places = [(pool, zone) for pool in "ab" for zone in ("eu-1", "local-b", "local-c")]
+    assert [(node["pool"], node[ZONE]) for node in nodes.labels] == places
+
+
+@pytest.mark.parametrize(
+    ("rules", "is_admitted"),
+    [
+        ([{"from": [{"podSelector": {}}]}], True),
+        ([{"from": [{"podSelector": {}}], "ports": [{"port": "http"}]}], True),
+        ([{"from": [{"podSelector": {}}], "ports": [{"port": 9090}]}], False),
+        ([], False),
+    ],
+)
+def test_the_load_reaches_only_ports_that_are_open_to_some_client(rules, is_admitted):
+    pods = deployment(container={"ports": [{"name": "http", "containerPort": 8080}]})
+    service, _, own = objects = stored(SERVICE, pods, policy(*rules))
+    (pod,) = templates_in(objects)
+    policies = stored(policy(*rules), *(supply.obj for supply in passes_for(service, objects)))
+    assert blocking(pod, 8080, "172.30.0.11", policies) == ([] if is_admitted else [own])
+    assert blocking(pod, 8080, "10.244.1.5", policies) == [own]
+
+
+@pytest.mark.parametrize(
+    ("command", "names"),
+    [
+        ("kubectl create secret generic db -n shop", ["shop"]),
+        ("helm install --namespace=shop app ./chart", ["shop"]),
+        ("kubectl create ns shop && kubectl -n shop apply -f x", []),
+        ("kubectl get pods | head -n 1", []),
+    ],
+)
+def test_a_command_gets_the_namespace_that_it_names_but_does_not_create(command, names):
+    assert [supply.name for supply in namespaces_for(command)] == names
+
+
+def test_piped_manifests_may_repeat_a_key_as_with_kubectl(dry_run, monkeypatch):
+    pipe(monkeypatch, f"kind: Pod\n{yaml.dump_all([SERVICE, deployment()])}")
+    setup = dry_run("-")
+    assert (setup["obstacles"], setup["warnings"][0][:17]) == ([], "<stdin>:3: 'kind'")
+
+
+def test_a_saved_scenario_deploys_the_same_objects_on_the_same_nodes(monkeypatch):
+    pods = deployment(serviceAccountName="robot", nodeSelector={"pool": "web"})
+    write(pods, MONITOR, name="k8s/deep/app.yaml")
+    pipe(monkeypatch, yaml.dump(SERVICE))
+    flags = {"files": ["k8s", "-"], "namespace": "shop", "is_recursive": True}
+    suite = Suite(service="shop/web", load={}, kinds=[], **flags)
+    suite._save([ServiceTest("crash", "crash")], Path("saved"))
+    scenario = read_scenario("saved/crash.yaml")
+    assert scenario.setup == (suite._deployment.manifests,)
+    assert [obj.get("spec") for obj in scenario.setup[0].objects[2:]] == [
+        pods["spec"],
+        SERVICE["spec"],
+    ]
+    assert {node.labels for node in scenario.cluster.nodes} == {(("pool", "web"),)}
