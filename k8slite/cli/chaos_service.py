@@ -30,7 +30,7 @@ examples:
 {chaos_suites.EXIT_CODES}
 """
 NODES: Final = 4
-LOAD_FLAGS: Final = ("path", "method", "body", "status", "rate", "timeout")
+LOAD_FLAGS: Final = ("path", "method", "body", "status", "rate", "timeout", "connections")
 RATE_MIN: Final = 5.0
 """With fewer requests per second, a test would miss an outage or have too few to judge."""
 
@@ -71,7 +71,10 @@ def add_commands(actions: Any) -> None:
     add("--body", metavar="TEXT", help="the request body")
     words = "an expected status code; repeatable (default: any below 400)"
     add("--status", metavar="CODE", type=int, action="append", help=words)
-    add("--keep-alive", action="store_true", help="reuse connections")
+    reuse = parser.add_mutually_exclusive_group().add_argument
+    words = "send requests on new connections, on reused ones, or on both (default: mixed)"
+    reuse("--connections", choices=("new", "reused", "mixed"), help=words)
+    reuse("--keep-alive", action="store_true", help="the same as --connections reused")
     add("--rate", metavar="N", type=float, help="requests per second (default: 20)")
     words = "how long to wait for each response (default: 5s)"
     add("--timeout", metavar="TIME", type=seconds, help=words)
@@ -89,6 +92,7 @@ def _load(arguments: argparse.Namespace) -> dict[str, Any]:
     load |= {
         "headers": dict(arguments.header or ()) or None,
         "keepAlive": arguments.keep_alive or None,
+        "connections": None if arguments.keep_alive else arguments.connections or "mixed",
     }
     return {key: value for key, value in load.items() if value is not None}
 

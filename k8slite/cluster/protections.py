@@ -26,7 +26,8 @@ class Protections:
     any_apiserver: bool = True
     """Schedulers and controller managers fail over to the API servers of other control planes."""
     portable_volumes: bool = True
-    """Volumes of the default storage class follow their pods to other zones."""
+    """Volumes of the default storage class follow their pods to other zones, and several nodes
+    can use a ReadWriteOnce volume at once."""
     instant_restarts: bool = True
     """A container that a fault has killed restarts without the crash back-off."""
     stretched_timeouts: bool = True

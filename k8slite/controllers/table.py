@@ -40,6 +40,7 @@ from k8slite.controllers.services.endpointslice_mirroring import (
 )
 from k8slite.controllers.services.service_cidrs import run_service_cidr_controller
 from k8slite.controllers.storage.ephemeral_volume import run_ephemeral_volume_controller
+from k8slite.controllers.storage.local_attacher import run_local_attacher
 from k8slite.controllers.storage.resource_claims import run_resource_claim_controller
 from k8slite.controllers.storage.volume_attachments import run_attach_detach_controller
 from k8slite.controllers.storage.volume_binder import run_volume_binder
@@ -95,6 +96,7 @@ CONTROLLERS: Final[dict[str, Entry]] = {
     "volumeattributesclass-protection-controller": Entry(run_attributes_protection, 1),
     "ephemeral-volume-controller": Entry(run_ephemeral_volume_controller),
     "local-provisioner-controller": Entry(run_local_provisioner),
+    "local-attacher-controller": Entry(run_local_attacher),
     "local-snapshotter-controller": Entry(run_local_snapshotter),
     "persistentvolume-attach-detach-controller": Entry(run_attach_detach_controller),
     "persistentvolume-expander-controller": Entry(run_volume_expander),

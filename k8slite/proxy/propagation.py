@@ -9,7 +9,8 @@ import itertools
 import math
 from typing import Final
 
-from k8slite.api.meta import Obj, annotations
+from k8slite.api import meta
+from k8slite.api.meta import Obj
 
 ANNOTATION: Final = "k8slite.io/propagation-delay"
 """On a Node: the delay in seconds, and the Unix time at which it expires if nobody removes it."""
@@ -22,7 +23,7 @@ def annotation_value(seconds: float, until: float) -> str:
 
 def delay_of(node: Obj | None, now: float) -> float:
     """Return the delay that a node asks for at the Unix time `now`, or 0."""
-    text = annotations(node).get(ANNOTATION, "") if node else ""
+    text = meta.annotations(node).get(ANNOTATION, "") if node else ""
     try:
         seconds, until = map(float, text.split(" until "))
     except ValueError:

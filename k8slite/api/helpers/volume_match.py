@@ -23,6 +23,8 @@ __all__ = [
 
 OLD_CLASS = "volume.beta.kubernetes.io/storage-class"
 ATTRIBUTES = "volumeAttributesClassName"
+ATTACHED_TO = "k8slite.io/attached-to"
+"""If a built-in volume has this annotation, only pods on the node that it names may start."""
 IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
 
 

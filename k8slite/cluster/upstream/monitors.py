@@ -43,7 +43,11 @@ POLL_SECONDS: Final = 0.5
 ANSWER_SECONDS: Final = 5.0
 ETCD_QUOTA_BYTES: Final = 2 * 1024**3
 LOCALHOST: Final = "127.0.0.1"
-VOLUME_CONTROLLERS: Final = ("local-provisioner-controller", "local-snapshotter-controller")
+VOLUME_CONTROLLERS: Final = (
+    "local-provisioner-controller",
+    "local-attacher-controller",
+    "local-snapshotter-controller",
+)
 
 
 def open_monitor(program: Program, context: Context) -> AbstractAsyncContextManager[Running]:

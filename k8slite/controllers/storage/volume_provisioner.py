@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 
 from k8slite.api import meta
-from k8slite.api.helpers.volume_match import claim_reference, class_of, requested
+from k8slite.api.helpers.volume_match import ATTACHED_TO, claim_reference, class_of, requested
 from k8slite.api.kinds import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
@@ -25,6 +25,7 @@ from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Note, Patch, delete, patch_metadata
 from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out, find
+from k8slite.controllers.storage.one_node_volumes import is_shared
 from k8slite.controllers.storage.volume_binder import PROVISIONED_BY, PROVISIONER, SELECTED_NODE
 from k8slite.controllers.storage.volume_snapshots import (
     SNAPSHOTS,
@@ -211,6 +212,8 @@ async def run_local_provisioner(context: Context) -> None:
         node = nodes.get(meta.annotations(claim).get(SELECTED_NODE, ""))
         for action in plan_provision(claim, storage_class, node, provider.source(own)):
             if isinstance(action, Create):
+                if context.zonal_volumes and not is_shared(action.obj):
+                    action.obj["metadata"]["annotations"][ATTACHED_TO] = ""
                 await provider.create(own, await _original(context.api, claim))
                 if not await _create_once(context, action):
                     return

@@ -71,6 +71,8 @@ class PodVolumes:
         self._devices: dict[str, BlockDevice] = {}
         self._images: dict[str, ImageRoot] = {}
         self._read_only: frozenset[str] = frozenset()
+        self.are_attached = True
+        """Whether this node could use all ReadWriteOnce volumes at the last update."""
         self.made_at = 0.0
         """The wall-clock time of the last update; 0 before the first one."""
 
@@ -102,6 +104,8 @@ class PodVolumes:
         Raises VolumeFailure, ApiError or ClientError.
         """
         contents = await self._contents(pod, pod_ip)
+        holders = {c.attached_to for c in contents.values() if isinstance(c, HostPath)}
+        self.are_attached = holders <= {None, self._context.config.node_name}
         self._read_only = frozenset(
             n
             for n, c in contents.items()

@@ -66,6 +66,12 @@ class PodSetup:
 
     async def create_sandbox(self, pod: Obj, attempt: int) -> None:
         try:
+            with self._step(pod, PENDING, "FailedMount"):
+                await self._volumes.make(pod, "")
+            if not self._volumes.are_attached:  # the controller records the event
+                retry_at = self._context.host.now() + self._context.config.timings.retry
+                self._failures[SANDBOX] = Failure(Waiting(PENDING, ""), retry_at)
+                return
             await self._create_sandbox(pod, attempt)
         except StartProblem as problem:
             retry_at = self._context.host.now() + self._retry_delay()
@@ -75,8 +81,6 @@ class PodSetup:
 
     async def _create_sandbox(self, pod: Obj, attempt: int) -> None:
         context = self._context
-        with self._step(pod, PENDING, "FailedMount"):
-            await self._volumes.make(pod, "")
         prefix = "Failed to prepare dynamic resources: prepare dynamic resources: "
         with self._step(pod, PENDING, "FailedPrepareDynamicResources", prefix):
             await context.claims.prepare(pod)

@@ -10,6 +10,8 @@ from collections.abc import Iterable
 
 import attrs
 
+from k8slite.api import meta
+from k8slite.api.helpers.volume_match import ATTACHED_TO
 from k8slite.api.kinds import (
     CONFIG_MAPS,
     PERSISTENT_VOLUME_CLAIMS,
@@ -69,7 +71,9 @@ async def fetch_claims(api: Api, pod: Obj) -> dict[str, Claimed]:
             path = local["path"]
             own = claim if spec.get("local") and not read_only else ""
             is_block = spec.get("volumeMode") == "Block"
-            paths[claim] = BlockDevice(path, read_only) if is_block else HostPath(path, claim=own)
+            node = meta.annotations(persistent).get(ATTACHED_TO)
+            directory = HostPath(path, claim=own, attached_to=node)
+            paths[claim] = BlockDevice(path, read_only) if is_block else directory
         elif spec.get("csi"):
             paths[claim] = source_of(persistent, found, read_only=read_only)
     return paths

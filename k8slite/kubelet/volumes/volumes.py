@@ -55,6 +55,8 @@ class HostPath:
     path: str
     type: str = ""
     claim: str = ""
+    attached_to: str | None = None
+    """The only node that may use it now ("" for none), or None if all nodes may."""
 
 
 @attrs.frozen

@@ -18,7 +18,12 @@ from k8slite.lab.journal import FaultSpan, Journal, LoadStarted, PodEvent, Readi
 from k8slite.lab.journal.failovers import failovers
 from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.leniency import Leniency, shortened
-from k8slite.lab.journal.realism_records import ApiClients, ClusterSettings, VolumeMoved
+from k8slite.lab.journal.realism_records import (
+    ApiClients,
+    ClusterSettings,
+    VolumeMoved,
+    VolumeShared,
+)
 from k8slite.lab.journal.verdict import Subject
 
 ETCD_REQUEST_SECONDS: Final = 5 + 2 * REALISTIC.raft_election
@@ -58,6 +63,9 @@ def leniencies(journal: Journal) -> list[Leniency]:
             found.append(Leniency("failover", text))
     if "portable_volumes" in settings.protections and journal.of(VolumeMoved):
         text = "a volume followed its pod to another zone, which a zonal disk cannot"
+        found.append(Leniency("volume", text))
+    if "portable_volumes" in settings.protections and journal.of(VolumeShared):
+        text = "two nodes used a ReadWriteOnce volume at once, which a cloud disk does not allow"
         found.append(Leniency("volume", text))
     if "instant_restarts" in settings.protections and _skipped_back_off(journal):
         text = "a killed container restarted without its crash back-off of 10s or more"

@@ -31,3 +31,12 @@ class VolumeMoved(NamedTuple):
     """The PersistentVolumeClaim, as NAMESPACE/NAME."""
     source: str
     destination: str
+
+
+class VolumeShared(NamedTuple):
+    """Pods on two nodes ran with the same ReadWriteOnce volume at once."""
+
+    t: float
+    claim: str
+    """The PersistentVolumeClaim, as NAMESPACE/NAME."""
+    nodes: Sequence[str] = ()

@@ -52,7 +52,12 @@ from k8slite.lab.journal.operator_records import (
     OperatorProcess,
     OperatorRequest,
 )
-from k8slite.lab.journal.realism_records import ApiClients, ClusterSettings, VolumeMoved
+from k8slite.lab.journal.realism_records import (
+    ApiClients,
+    ClusterSettings,
+    VolumeMoved,
+    VolumeShared,
+)
 from k8slite.lab.journal.service_records import (
     NEW_CONNECTION,
     REUSED_CONNECTION,
@@ -461,6 +466,7 @@ Record = (
     | ClusterSettings
     | ApiClients
     | VolumeMoved
+    | VolumeShared
     | StepStarted
     | TaskFailed
     | LeaseExpiry

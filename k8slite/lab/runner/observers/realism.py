@@ -16,7 +16,12 @@ from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.timings import REALISTIC, Timings
 from k8slite.lab.journal import JournalWriter, Readiness, Record
-from k8slite.lab.journal.realism_records import ApiClients, ClusterSettings, VolumeMoved
+from k8slite.lab.journal.realism_records import (
+    ApiClients,
+    ClusterSettings,
+    VolumeMoved,
+    VolumeShared,
+)
 from k8slite.lab.runner.observers.pods import PodObserver
 
 READ_SECONDS: Final = 10.0
@@ -53,6 +58,9 @@ class RealismObserver:
         self._accounts: dict[str, tuple[str, str]] = {}
         self._uses: dict[str, dict[str, float]] = {}
         """For each claim, the nodes on which it was used, and when a pod was last seen there."""
+        self._running: dict[str, dict[str, str]] = {}
+        """For each claim, the nodes of the pods that have been ready with it."""
+        self._shared: dict[str, VolumeShared] = {}
 
     def saw_record(self, record: Record) -> None:
         if type(record) is not Readiness or not record.place:
@@ -66,16 +74,42 @@ class RealismObserver:
                 if claim := volume.get("persistentVolumeClaim"):
                     key = f"{namespace}/{claim['claimName']}"
                     self._uses.setdefault(key, {})[record.place] = record.t
+                    if record.state == "ready":
+                        self._note_user(key, record)
                 sources = volume.get("projected", {}).get("sources") or ()
                 if any("serviceAccountToken" in each for each in sources):
                     self._accounts[record.name] = namespace, spec.get("serviceAccountName", "")
 
+    def _note_user(self, claim: str, ready: Readiness) -> None:
+        users = self._running.get(claim, {})
+        users = {pod: node for pod, node in users.items() if self._runs_on(pod, node)}
+        users[ready.name] = ready.place
+        self._running[claim] = users
+        if len(nodes := sorted(set(users.values()))) > 1:
+            self._shared.setdefault(claim, VolumeShared(ready.t, claim, nodes))
+
+    def _runs_on(self, key: str, node: str) -> bool:
+        pod = self._pods.pods.get(key)
+        if pod is None or pod["spec"].get("nodeName") != node:
+            return False
+        return bool(pod.get("status", {}).get("phase") == "Running")
+
     async def finish(self, *, pods_run: bool) -> None:
-        """Record the moved volumes and, if `pods_run` programs, the API clients among them."""
+        """Record moved and shared volumes and, if `pods_run` programs, the API clients."""
         for claim, uses in list(self._uses.items()):
             await self._record_move(claim, uses)
+        for shared in list(self._shared.values()):
+            await self._record_sharing(shared)
         if pods_run and self._accounts and (clients := await self._api_clients()):
             self._journal.write(ApiClients(self._journal.now(), clients))
+
+    async def _record_sharing(self, shared: VolumeShared) -> None:
+        namespace, _, name = shared.claim.partition("/")
+        with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(READ_SECONDS):
+            claim = await self._client.get(PERSISTENT_VOLUME_CLAIMS, name, namespace)
+            if not SHARED.isdisjoint(claim["spec"]["accessModes"]):
+                return
+        self._journal.write(shared)
 
     async def _record_move(self, key: str, uses: dict[str, float]) -> None:
         zones = {self._zones[node]: t for node, t in uses.items() if node in self._zones}
