@@ -85,12 +85,8 @@ def _own_command() -> str:
 
 
 def _show(verdict: Verdict) -> str:
-    """Format the verdict. The demo's pods are stateless, so unchecked data is not a caveat."""
-    caveats = [each for each in verdict.caveats if each != DATA_UNCHECKED]
-    if verdict.decisive is not None:
-        return show_verdict(attrs.evolve(verdict, caveats=caveats))
-    summary = show_verdict(verdict, headline=f"{SURVIVED}; {verdict.reason}")
-    return "\n".join([summary, *(f"note: {printable(each)}" for each in caveats)])
+    headline = "" if verdict.decisive else f"{SURVIVED}; {verdict.reason}"
+    return show_verdict(verdict, headline=headline)
 
 
 def _runtime_without_busybox(runtime: str | None, proxy: str | None) -> str:

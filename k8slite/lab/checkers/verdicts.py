@@ -1,6 +1,8 @@
 """Combines a journal's checks into a verdict (pure)."""
 
 from __future__ import annotations
+from k8slite.lab.checkers.scope import concerns_control_plane
+from k8slite.lab.journal.service_records import PodSettings
 
 import math
 from collections import Counter
@@ -97,6 +99,7 @@ def _judge(journal: Journal) -> Verdict:
         caveats.append(str(limit))
     facts = (journal.duration, run.world, run.seed, run.command)
     verdict = Verdict(run.name, checks, journal.derived(failovers), *facts, caveats)
+    verdict = evolve(verdict, concerns_control_plane=concerns_control_plane(journal, checks))
     if verdict.result is Result.PASS:
         verdict = evolve(verdict, caveats=[*_unlimited_errors(journal, checkers), *caveats])
     return _with_leniencies(_with_crash(verdict, journal), journal)
@@ -130,7 +133,8 @@ def _with_crash(verdict: Verdict, journal: Journal) -> Verdict:
 
 def _unchecked(journal: Journal, saw_data: bool) -> Iterator[str]:
     """Yield caveats for things that a reader might wrongly assume the run checked."""
-    if journal.hit_pods and not saw_data:
+    stateless = {settings.pod for settings in journal.of(PodSettings) if settings.stateless}
+    if not (saw_data or stateless.issuperset(journal.hit_pods)):
         yield DATA_UNCHECKED
     if any(outage.is_permanent for outage in Outage.entries(journal)):
         yield "the scenario expects an outage until the end"

@@ -1,6 +1,8 @@
 """Shows a run's progress on the terminal: one line per event, above a status line with totals."""
 
 from __future__ import annotations
+from collections import Counter
+from k8slite.lab.checkers.scope import targets_control_plane
 
 import contextlib
 import sys
@@ -48,15 +50,23 @@ class RunProgress:
         self._faults: dict[int, str] = {}
         self._holders: dict[str, str] = {}
         self._began: float | None = None
-        self._requests = self._errors = 0
+        self._requests = Counter[str]()
+        self._errors = Counter[str]()
+        self._own_loads: set[str] = set()
+        """The loads on k8slite's control plane."""
+        self._has_application = self._has_hit_control_plane = False
         self._drawn_at = 0.0
 
     def __call__(self, record: j.Record) -> None:
         if type(record) is j.Op:
-            self._requests += 1
-            self._errors += record.outcome != "ok"
+            self._requests[record.load] += 1
+            self._errors[record.load] += record.outcome != "ok"
             if self._is_terminal and time.monotonic() > self._drawn_at + REDRAW_SECONDS:
                 self._draw_totals(record.end)
+        elif type(record) is j.LoadStarted and record.kind in ("api", "store"):
+            self._own_loads.add(record.load)
+        elif type(record) in (j.LoadStarted, j.AppState):
+            self._has_application = True
         elif type(record) is j.End and record.reason != "interrupted":
             self._turn_to("checking the results")
         elif type(record) is j.LoadEnded:
@@ -103,12 +113,21 @@ class RunProgress:
 
     def _say_activity(self) -> None:
         text = f"still {self._activity} ({time.monotonic() - self._active_since:.0f}s)"
-        if self._requests:
-            text += f": {self._requests:,} requests, {self._errors:,} failed"
+        if counts := self._counts():
+            text += f": {counts}"
         if self._is_terminal:
             self._write("", text)
         else:
             self.say(f"{'':10}{text}")
+
+    def _counts(self) -> str:
+        """Count the requests, without those to a control plane that is not under test."""
+        loads = set(self._requests)
+        if self._has_application and not self._has_hit_control_plane:
+            loads -= self._own_loads
+        requests = sum(self._requests[load] for load in loads)
+        errors = sum(self._errors[load] for load in loads)
+        return f"{requests:,} requests, {errors:,} failed" if loads else ""
 
     def _write(self, text: str, totals: str = "") -> None:
         self._written_at = time.monotonic()
@@ -121,11 +140,8 @@ class RunProgress:
         self._drawn_at = time.monotonic()
         elapsed = 0.0 if self._began is None else t - self._began
         done = meter(elapsed / max(self._planned, 1e-9))
-        line = (
-            f"{t:7.1f}s  {done} {self._requests:,} requests, "
-            f"{self._errors:,} failed, active faults: {len(self._faults)}"
-        )
-        self._write("", line)
+        totals = filter(None, [self._counts(), f"active faults: {len(self._faults)}"])
+        self._write("", f"{t:7.1f}s  {done} {', '.join(totals)}")
 
     def _event(self, record: j.Record) -> tuple[str, str] | None:
         """Choose the text and colour for a journal record, if it is worth showing."""
@@ -138,6 +154,7 @@ class RunProgress:
                 return f"armed: {record.text}", ""
             case j.FaultStarted():
                 self._faults[record.id] = record.text
+                self._has_hit_control_plane |= targets_control_plane(record)
                 names = [name for name in record.targets if name not in record.text.split()]
                 more = f" and {len(names) - NAMED_MAX} more" if names[NAMED_MAX:] else ""
                 hit = f": {', '.join(names[:NAMED_MAX])}{more}" if names else ""

@@ -23,7 +23,7 @@ from k8slite.lab.journal.leniency import Leniency, leniency_caveat
 from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result, Verdict
 from k8slite.lab.report.directory import report_files
 from k8slite.lab.report.results import show_verdict, write_junit
-from k8slite.lab.report.results.summary import printable
+from k8slite.lab.report.results.summary import printable, remark_lines
 from k8slite.lab.scenario.format import dump, mapping_of
 from k8slite.lab.scenario.passwords import passwords_of
 from k8slite.lab.scenario.steps import expand
@@ -163,7 +163,7 @@ class Sweep:
                 print(f"  {printable(text)}")
             print(f"It fails with {printable(shrunk.verdict.reason)}")
             print(f"Repeat it with: {shrunk.command}\n")
-        summary = ", but ".join(filter(None, [_counts(verdicts), "; ".join(_caveats(verdicts))]))
+        summary = _counts(verdicts) + remark_lines(("note", text) for text in _caveats(verdicts))
         print(f"{gravest.result.upper()} {printable(gravest.name)}: {summary}")
         if self.report is not None:
             print(f"Report of seed {gravest.seed}: {(self.report / 'report.html').absolute()}")

@@ -95,6 +95,8 @@ class Cause(StrEnum):
 
 GRAVEST_FIRST: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE, Result.PASS)
 LABELS: Final = {
+    "changes": "leader changes",
+    "none": "time without a leader",
     "looks": "probes",
     "good looks": "successful probes",
     "wrong streams": "incorrect streams",
@@ -216,7 +218,7 @@ class Check:
     cause: Cause | None = None
     """Why it did not pass. None if it passed, or if its name says all."""
     caveat: str = ""
-    """What the result does not show. The last line of the verdict repeats it."""
+    """What the result does not show. The verdict repeats it as a note."""
 
 
 @frozen
@@ -311,7 +313,7 @@ class Verdict:
 
     @property
     def headline(self) -> str:
-        """The reason together with its subject and the caveats."""
+        """The reason together with its subject and the caveats, on one line, for logs."""
         if (check := self.decisive) is not None:
             found = [each.text for each in check.violation.diagnoses] if check.violation else []
             causes = [f"cause: {text}" for text in found if text not in check.text]

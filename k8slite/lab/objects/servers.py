@@ -1,11 +1,15 @@
-"""Tells a pod's serving containers from its sidecars. Pure."""
+"""Reads from a pod's manifest which containers serve, and how. Pure."""
 
 from __future__ import annotations
+from typing import Final
 
 import re
 from collections.abc import Collection, Iterator
 
 from k8slite.api.meta import Obj
+
+SCRATCH: Final = re.compile(r"(/var)?/(tmp|run|cache|log|dev/shm)(/|$)")
+CONFIGURATION: Final = ("configMap", "secret", "projected", "downwardAPI", "image")
 
 
 def servers_of(pod: Obj, ports: Collection[int]) -> list[Obj]:
@@ -22,6 +26,18 @@ def servers_of(pod: Obj, ports: Collection[int]) -> list[Obj]:
 def is_probed(container: Obj) -> bool:
     """Whether a container becomes ready only after a probe has connected to it."""
     return any(_network_probes(container, "readinessProbe", "startupProbe"))
+
+
+def has_data_volume(pod: Obj) -> bool:
+    """Whether a pod can write to a volume, apart from an emptyDir for temporary files."""
+    volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or ()}
+    for container in pod["spec"]["containers"]:
+        for mount in container.get("volumeMounts") or ():
+            volume = volumes.get(mount["name"], {})
+            is_scratch = "emptyDir" in volume and SCRATCH.match(mount["mountPath"])
+            if not (is_scratch or mount.get("readOnly") or volume.keys() & CONFIGURATION):
+                return True
+    return False
 
 
 def is_wrapped_in_shell(container: Obj) -> bool:

@@ -1,6 +1,9 @@
 """Renders the report page: the verdict, the viewer, and how to reproduce the run."""
 
 from __future__ import annotations
+from k8slite.lab.report.conclusion import remark_rows
+from k8slite.lab.report.conclusion import listed_checks, remarks_of, sentence_of
+from k8slite.lab.checkers.loads import load_subject
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
@@ -50,7 +53,7 @@ def report_page(journal: Journal, verdict: Verdict) -> str:
     ]
     timeline = views.timeline("Reset")
     pods = pods_section(journal)
-    checks = _checks(verdict.checks)
+    checks = _checks(listed_checks(verdict))
     return page(
         f"{verdict.result.value}: {verdict.name}",
         _banner(journal, verdict),
@@ -71,10 +74,12 @@ def _sentence(text: str) -> str:
 
 
 def _banner(journal: Journal, verdict: Verdict) -> Html:
-    ops = journal.of(Op)
+    ours = {load for load in journal.ops if load_subject(journal, load) is Subject.CONTROL_PLANE}
+    left_out = set() if verdict.concerns_control_plane else ours
+    ops = [op for op in journal.of(Op) if op.load not in left_out]
     unanswered = sum(op.outcome != "ok" for op in ops)
     # The rate of an application's clients is only a limit, so falling short of it is no news.
-    limited = {load.load for load in journal.of(LoadStarted) if load.app}
+    limited = left_out | {load.load for load in journal.of(LoadStarted) if load.app}
     unsent = sum(each.load not in limited for each in journal.of(Unsent))
     slowest = max(verdict.failovers, key=lambda failover: failover.total, default=None)
     worlds = {"simulation": "virtual time", "history": None}
@@ -88,7 +93,8 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
         "Slowest failover": slowest and (seconds(slowest.total) if slowest.ended else "not ended"),
         "Seed": None if verdict.seed is None else str(verdict.seed),
     }
-    reason = verdict.headline + "." if verdict.decisive else _sentence(verdict.headline)
+    reason = sentence_of(verdict)
+    reason = f"{reason}." if verdict.decisive else _sentence(reason)
     spec = journal.run.scenario.get("spec", journal.run.scenario)
     description = spec.get("description") if isinstance(spec, dict) else None
     about = tag("span", " ", _sentence(str(description).strip()), class_="muted")
@@ -96,8 +102,9 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
         verdict.result.value,
         verdict.name or "Chaos run",
         [tag("strong", reason), about if description else None],
+        remark_rows(remarks_of(verdict)),
         facts((name, value) for name, value in known.items() if value),
-        _overview(verdict.checks),
+        _overview(listed_checks(verdict)),
     )
 
 

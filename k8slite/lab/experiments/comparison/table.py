@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from k8slite.lab.experiments.comparison.figures import Figure
 from k8slite.lab.experiments.comparison.results import Configuration, Results, label_of
-from k8slite.lab.report.results.summary import COLOURS, printable
+from k8slite.lab.report.results.summary import COLOURS, printable, remark_lines
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.table import format_table
 
@@ -23,8 +23,9 @@ def show_results(results: Results, width: float) -> str:
         parts[-1] += "Values are the median of the runs (minimum to maximum).\n"
     parts.append("".join(line for each in results.configurations for line in _troubles(each)))
     word = colour(results.result.upper(), COLOURS[results.result])
-    sentence = "; ".join([results.headline, *results.caveats])
-    return "\n".join([*filter(None, parts), f"{word} {printable(f'{results.name}: {sentence}')}"])
+    sentence = printable(f"{results.name}: {results.headline}")
+    notes = remark_lines(("note", caveat) for caveat in results.caveats)
+    return "\n".join([*filter(None, parts), f"{word} {sentence}{notes}"])
 
 
 def _column(configuration: Configuration, figures: Sequence[Figure]) -> list[str]:

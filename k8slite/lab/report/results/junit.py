@@ -1,6 +1,7 @@
 """Formats verdicts as JUnit XML, with a suite per run and a test case per check (pure)."""
 
 from __future__ import annotations
+from k8slite.lab.report.conclusion import listed_checks
 
 from collections.abc import Sequence
 from typing import Final
@@ -36,7 +37,8 @@ def junit_xml(verdicts: Sequence[Verdict]) -> bytes:
         }.items():
             if value is not None:
                 SubElement(properties, "property", name=key, value=printable(str(value)))
-        suite.extend(_case(verdict, c) for s in Subject for c in verdict.checks if c.subject is s)
+        checks = listed_checks(verdict)
+        suite.extend(_case(verdict, c) for s in Subject for c in checks if c.subject is s)
         if verdict.caveats:  # many CI systems do not show properties
             SubElement(suite, "system-out").text = printable(verdict.headline)
         _count(suite)

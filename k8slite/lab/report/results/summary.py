@@ -1,6 +1,9 @@
 """The summary of a verdict for a terminal."""
 
 from __future__ import annotations
+from attrs import evolve
+from collections.abc import Iterable
+from k8slite.lab.report.conclusion import listed_checks, remarks_of, sentence_of
 
 import re
 from collections.abc import Iterator, Sequence
@@ -43,19 +46,26 @@ def printable(text: str) -> str:
 
 
 def show_verdict(verdict: Verdict, color: bool = True, *, headline: str = "") -> str:
-    """The checks, the failovers, the first violation, and at the end the result with its headline.
+    """The checks, the failovers, the first violation, and at the end the result with its remarks.
 
-    Colours are used only if standard output shows them. `headline` replaces the verdict's own.
+    Colours are used only if standard output shows them. `headline` replaces the result's sentence.
     """
     result, check = verdict.result.value, verdict.decisive
-    parts = [_checks(verdict.checks, color), _failovers(verdict.failovers)]
+    parts = [_checks(listed_checks(verdict), color), _failovers(verdict.failovers)]
     if check is not None and check.violation is not None:
-        parts.append("".join(f"{line}\n" for line in violation_lines(check.violation, LINE_MAX)))
+        evidence = evolve(check.violation, diagnoses=())  # they follow the result
+        parts.append("".join(f"{line}\n" for line in violation_lines(evidence, LINE_MAX)))
     word = colour(result.upper(), COLOURS[result]) if color else result.upper()
-    last = f"{word} {printable(verdict.name)}: {printable(headline or verdict.headline)}"
+    last = f"{word} {printable(verdict.name)}: {printable(headline or sentence_of(verdict))}"
+    last += remark_lines(remarks_of(verdict))
     if check is not None and verdict.command:
         last += f"\nRepeat it with: {printable(verdict.command)}"
     return "\n".join([*filter(None, parts), last])
+
+
+def remark_lines(remarks: Iterable[tuple[str, str]]) -> str:
+    """Format labelled lines, to be appended to a result line."""
+    return "".join(f"\n  {label}: {printable(text)}" for label, text in remarks)
 
 
 def _checks(checks: Sequence[Check], color: bool) -> str:

@@ -1,6 +1,7 @@
 """Records the endpoints of Services, and the events in pods' lives that can explain an outage."""
 
 from __future__ import annotations
+from k8slite.lab.objects.servers import has_data_volume
 
 import math
 from collections import deque
@@ -100,12 +101,14 @@ class AvailabilityObserver:
 
     def _settings_of(self, pod: Obj) -> r.PodSettings:
         owners = pod["metadata"].get("ownerReferences", ())
+        owner = next((owner["kind"] for owner in owners if owner.get("controller")), "")
         sources = (v.get("persistentVolumeClaim") for v in pod["spec"].get("volumes") or ())
         claims = (source["claimName"] for source in sources if source)
         return r.PodSettings(
             self._journal.now(),
             meta.key(pod),
-            owner=next((owner["kind"] for owner in owners if owner.get("controller")), ""),
+            owner=owner,
+            stateless=owner != "StatefulSet" and not has_data_volume(pod),
             servers=[container["name"] for container in self._servers(pod)],
             shells=[c["name"] for c in pod["spec"]["containers"] if is_wrapped_in_shell(c)],
             claims=[
@@ -145,6 +148,7 @@ class AvailabilityObserver:
             write(r.Unschedulable(t, key, text.partition(" preemption:")[0], tuple(siblings)))
         if old is None:
             siblings.append(key)
+            write(self._settings_of(pod))
             return
         if meta.deleting(pod) and not meta.deleting(old):
             hooks = (each.get("lifecycle", {}).get("preStop") for each in self._servers(pod))

@@ -1,0 +1,58 @@
+"""Words a verdict for people: one short sentence, and then a line for each further fact. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+
+from k8slite.lab.journal.leniency import leniency_caveat
+from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
+from raftkv.base.page import Html, tag
+
+
+def sentence_of(verdict: Verdict) -> str:
+    if verdict.decisive:
+        return verdict.reason.partition("; but ")[0]
+    passed = [check.subject for check in verdict.checks if check.result is Result.PASS]
+    if not verdict.concerns_control_plane:
+        count = passed.count(Subject.APPLICATION)
+        checks = {1: "its check", 2: "both checks"}.get(count, f"all {count} checks")
+        return f"the application passed {checks}"
+    subjects = [s.words for s in (Subject.APPLICATION, Subject.CONTROL_PLANE) if s in passed]
+    return f"{verdict.reason} for {' and '.join(subjects) or Subject.RUN.words}"
+
+
+def remarks_of(verdict: Verdict) -> Iterator[tuple[str, str]]:
+    """Yield what follows the sentence, each with its label: `but`, `cause`, `fix` or `note`."""
+    check = verdict.decisive
+    diagnoses = check.violation.diagnoses if check and check.violation else ()
+    yield from (("but", doubt) for doubt in verdict.reason.split("; but ")[1:])
+    for diagnosis in diagnoses:
+        if diagnosis.text not in verdict.reason:
+            yield "cause", diagnosis.text
+        if diagnosis.fix:
+            yield "fix", diagnosis.fix
+    if check and check.subject is Subject.CONTROL_PLANE:
+        yield "note", f"{check.name} is a check of {check.subject.words}"
+    for caveat in dict.fromkeys(verdict.caveats):
+        if caveat == leniency_caveat(verdict.leniencies):
+            *first, last = verdict.leniencies
+            yield from (("note", leniency.text) for leniency in first)
+            yield "note", leniency_caveat([last])
+        elif all(caveat != diagnosis.text for diagnosis in diagnoses):
+            yield "note", caveat
+
+
+def remark_rows(remarks: Iterable[tuple[str, str]]) -> list[Html]:
+    """Format labelled lines for the banner of a report."""
+    return [tag("div", tag("b", f"{label.capitalize()}: "), text) for label, text in remarks]
+
+
+def listed_checks(verdict: Verdict) -> Sequence[Check]:
+    """The checks, with one that stands for the control plane's if the run is not about it."""
+    ours = [check for check in verdict.checks if check.subject is Subject.CONTROL_PLANE]
+    if verdict.concerns_control_plane or not ours:
+        return verdict.checks
+    count = sum(check.result is Result.PASS for check in ours)
+    text = f"{count} checks of k8slite itself passed"
+    others = [check for check in verdict.checks if check.subject is not Subject.CONTROL_PLANE]
+    return [*others, Check("control plane", Result.PASS, text, subject=Subject.RUN)]
