@@ -12,7 +12,7 @@ from k8slite.lab.targets.notation import CONTROL_ROLES
 def targets_control_plane(fault: FaultStarted) -> bool:
     """A fault without targets, such as an API fault or a user's own, may hit anything."""
     roles = {target.rpartition("-")[0] for target in fault.targets}
-    return not roles or not roles.isdisjoint((*CONTROL_ROLES, "control-plane"))
+    return not roles or not roles.isdisjoint((*CONTROL_ROLES, "raft", "control-plane"))
 
 
 def concerns_control_plane(journal: Journal, checks: Sequence[Check]) -> bool:

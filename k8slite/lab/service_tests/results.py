@@ -15,7 +15,8 @@ from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.leniency import leniency_caveat
 from k8slite.lab.journal.verdict import GRAVEST_FIRST, Check, Result, Subject, Verdict
 from k8slite.lab.preflight.findings import Findings
-from k8slite.lab.report.results.summary import COLOURS, printable
+from k8slite.lab.report.conclusion import remark_rows
+from k8slite.lab.report.results.summary import COLOURS, printable, remark_lines
 from k8slite.lab.service_tests.scenarios import QUESTIONS, ServiceTest
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.table import format_table
@@ -49,7 +50,7 @@ class Row:
 
     @classmethod
     def caveat_of(cls, passed: Sequence[Row]) -> str:
-        """Say what these passed tests do not show, for the suite's last line."""
+        """Say what these passed tests do not show, below the suite's result."""
         names = ", ".join(row.test.name for row in passed if row.test.caveats)
         return names and f"see the notes on {names}"
 
@@ -128,17 +129,26 @@ class Results:
         return INTERRUPTED if self.is_interrupted else self.result.exit_code
 
     @property
-    def headline(self) -> str:
-        passed = [row for row in self.rows if row.result is Result.PASS]
+    def _sentence(self) -> str:
+        passed = sum(row.result is Result.PASS for row in self.rows)
         skipped = sum(row.result is Result.SKIPPED for row in self.rows)
         if skipped == len(self.rows):
             return "no test applies"
-        text = f"{len(passed)} of {len(self.rows) - skipped} tests passed"
-        text += f" ({skipped} skipped)" if skipped else ""
+        text = f"{passed} of {len(self.rows) - skipped} tests passed"
+        return f"{text} ({skipped} skipped)" if skipped else text
+
+    @property
+    def _remarks(self) -> list[tuple[str, str]]:
+        passed = [row for row in self.rows if row.result is Result.PASS]
         caveat = leniency_caveat(each for row in passed for each in row.verdict.leniencies)
         warned = "see the warnings about the setup" if passed and self.setup.warnings else ""
-        caveats = "; ".join(filter(None, [self.kind.caveat_of(passed), caveat, warned]))
-        return f"{text}, but {caveats}" if caveats else text
+        return [("but", text) for text in (self.kind.caveat_of(passed), caveat, warned) if text]
+
+    @property
+    def headline(self) -> str:
+        """The result with its caveats, on one line."""
+        caveats = "; ".join(text for _, text in self._remarks)
+        return f"{self._sentence}, but {caveats}" if caveats else self._sentence
 
     def to_json(self) -> dict[str, Any]:
         return {
@@ -153,7 +163,7 @@ class Results:
         }
 
     def as_text(self, width: int) -> str:
-        """Format the table and the last line, wrapping the findings to fit `width`."""
+        """Format the table and the result, wrapping the findings to fit `width`."""
         used = max(len(row.test.name) + len("   inconclusive   ") for row in self.rows)
         used += sum(len(heading) + 3 for heading in self.kind.columns)
         wrapper = textwrap.TextWrapper(
@@ -174,7 +184,8 @@ class Results:
         shown = format_table(headings, cells, colours={1: COLOURS})
         word = colour(self.result.upper(), COLOURS[self.result])
         setup = map(printable, self.setup.lines())
-        return "\n".join([shown, *setup, f"{word} {self.service}: {self.headline}"])
+        result = f"{word} {self.service}: {self._sentence}{remark_lines(self._remarks)}"
+        return "\n".join([shown, *setup, result])
 
     def as_page(self) -> str:
         def cells(row: Row) -> list[Child]:
@@ -194,7 +205,12 @@ class Results:
         setup = [tag("div", line) for line in self.setup.lines()]
         return page(
             f"{self.result.value}: {self.service}",
-            banner(self.result.value, self.service, tag("strong", f"{self.headline}.")),
+            banner(
+                self.result.value,
+                self.service,
+                tag("strong", f"{self._sentence}."),
+                remark_rows(self._remarks),
+            ),
             section("Tests", listed, note="Each test links to its timeline.", anchor="tests"),
             *([section("Setup", setup, anchor="setup")] if setup else []),
             section("Repeat these tests", command(self.command), anchor="repeat"),

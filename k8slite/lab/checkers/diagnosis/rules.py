@@ -161,7 +161,7 @@ class Pod:
         for shutdown in self._journal.derived(turnover.shutdowns):
             if shutdown.pod == self._name and op.sent < shutdown.until and op.outcome != "ok":
                 cause = turnover.explain(shutdown, op, self._requests)
-                return cause and [cause]
+                return [cause] if cause else None
         return None
 
     def _without_dependency(self, op: Op) -> Causes:

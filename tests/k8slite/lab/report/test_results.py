@@ -47,7 +47,7 @@ def test_each_output_groups_the_checks_by_their_subject(report, tmp_path):
     out = report(LINES)[1]
     order = ["-- the application", "serving/http", "-- k8slite's control", "writes", "-- the run"]
     assert sorted(order, key=out.index) == order
-    assert "control plane, but the data in the affected pods was not checked" in out
+    assert "control plane\n  note: the data in the affected pods was not checked" in out
     cases = ElementTree.parse(tmp_path / "junit.xml").iter("testcase")
     classes = {case.get("name"): case.get("classname") for case in cases}
     checks = json.loads(report(LINES, "-o", "json")[1])["checks"]
