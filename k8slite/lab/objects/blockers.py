@@ -23,6 +23,7 @@ from k8slite.lab.objects.templates import (
 
 NO_IMAGE: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 BUSY_REGISTRY: Final = re.compile(r"(?i)timeout|timed out|reset by|too ?many|\b(429|50[0234])\b")
+PREEMPTION: Final = re.compile(r" (no new claims to deallocate,|preemption:).*")
 PREREQUISITES: Final = (
     "secrets", "configmaps", "serviceaccounts", "persistentvolumeclaims", "persistentvolumes",
     "nodes",
@@ -130,7 +131,7 @@ class ClusterState:
         if not why_not_ready(pod) or (_has_ended(pod) and meta.controller_of(pod)):
             return None
         if meta.condition_is(pod, "PodScheduled", "False"):
-            reasons = [why_not_started(pod).partition(" preemption:")[0], *self._demands(pod)]
+            reasons = [PREEMPTION.sub("", why_not_started(pod)), *self._demands(pod)]
             return Blocker(pod, " ".join(reasons), Outlook.NEW_OBJECT)
         unready = [status for status in _statuses(pod) if not status.get("ready")]
         for status in unready:

@@ -142,7 +142,9 @@ class ObjectClient:
             try:
                 with trio.fail_after(ATTEMPT_SECONDS):
                     resource = await _resource(self._client, obj["kind"], obj["apiVersion"])
-                    return await _exchange(self._client, make(resource, namespace, obj))
+                    answer = await _exchange(self._client, make(resource, namespace, obj))
+                self.last_error = ""
+                return answer
             except (ApiError, r.UnknownResource) as raised:
                 error = raised if isinstance(raised, ApiError) else ApiError(404, "", str(raised))
                 if make is _delete and error.code == 404:

@@ -17,6 +17,8 @@ from k8slite.lab.preflight.policies import passes_for
 from k8slite.lab.preflight.references import unmet_needs
 from k8slite.lab.preflight.sources import RENDER, Source
 from k8slite.lab.preflight.supplies import lacks_provisioner, supplies_for
+from k8slite.lab.world import WorldError
+from k8slite.lab.worlds.services import port_doubt
 
 IMAGE: Final = re.compile(r"[\w\[][-\w.:/@\]]*(?<![:/])")
 WORKLOADS: Final = ("pods", "deployments", "statefulsets", "replicasets", "daemonsets")
@@ -25,15 +27,16 @@ WORKLOADS: Final = ("pods", "deployments", "statefulsets", "replicasets", "daemo
 class Check:
     """One look at the manifests. It is repeated after the setup commands, with what they made.
 
-    `services` must exist, and the first one gets the load. `existing` are the cluster's objects, or
-    None while commands have yet to run.
+    `services` must exist, and the first one gets the load, at its `:PORT` if it has one. `existing`
+    are the cluster's objects, or None while commands have yet to run.
     """
 
     def __init__(
         self, sources: Sequence[Source], services: Sequence[str], existing: Sequence[Obj] | None
     ) -> None:
         self._sources = sources
-        self._services = services
+        self._services = [service.partition(":")[0] for service in services]
+        self._port = services[0].partition(":")[2] if services else ""
         self._is_early = existing is None
         self._existing = existing or ()
         self._manifests = [manifest for source in sources for manifest in source.manifests]
@@ -48,7 +51,8 @@ class Check:
         self._applied = [m.obj for key, m in self._last.items() if key not in left_out]
         self._objects = [*self._existing, *self._applied]
         self._known = {meta.key(obj): obj for obj in of_kind(self._objects, "Service")}
-        self._tested = [self._known[key] for key in services if key in self._known]
+        self._tested = [self._known[key] for key in self._services if key in self._known]
+        self._loaded = self._known.get(self._services[0]) if services else None
 
     def nodes(self, hardware: Hardware) -> Nodes:
         return plan_nodes(self._starting(self._applied), hardware)
@@ -60,9 +64,14 @@ class Check:
         for obstacle, may_come in (*self._missing_pods(), *self._missing_objects()):
             (expected if may_come or self._is_early else obstacles).append(obstacle)
         supplied = [*supplies_for(self._applied, self._existing), *nodes.supplied]
-        for service in self._tested[:1]:
-            supplied += passes_for(service, self._objects)
-        warnings = list(dict.fromkeys(filter(None, self._warnings())))
+        doubt = ""
+        if self._loaded:
+            supplied += passes_for(self._loaded, self._objects)
+            try:
+                doubt = port_doubt(self._loaded, self._port, templates_in(self._objects))
+            except WorldError as error:
+                obstacles.append(Obstacle(self._place(self._loaded), str(error)))
+        warnings = list(dict.fromkeys(filter(None, [doubt, *self._warnings()])))
         return Findings(obstacles, supplied, self._skipped, warnings, expected)
 
     def _starting(self, objects: Sequence[Obj]) -> list[Template]:
@@ -118,7 +127,7 @@ class Check:
             return
         if not (pods or self._services):
             yield Obstacle("", "no workload has any replicas", "add the controller with -f"), False
-        for service in (service for service in empty if meta.key(service) == self._services[0]):
+        for service in (service for service in empty if service is self._loaded):
             selector = ",".join(map("=".join, service["spec"].get("selector", {}).items()))
             problem = f"{title_of(service)} selects no pods ({selector or 'it has no selector'})"
             remedy = "add its workload with -f or -R, in the same namespace and with replicas"
@@ -165,7 +174,7 @@ class Check:
 
     def _warnings(self) -> Iterator[str]:
         yield from (custom.warning_about(manifest.obj) for manifest in self._unknown)
-        if self._tested and self._tested[0]["spec"].get("clusterIP") == "None":
+        if self._loaded and self._loaded["spec"].get("clusterIP") == "None":
             yield "the Service is headless: clients that cache DNS answers may see more errors"
         for source in self._sources:
             yield from (

@@ -94,7 +94,8 @@ class Obstructed(Exception):
         count = len(findings.obstacles)
         self.headline = f"the manifests have {count} obstacle{'s' * (count > 1)}"
         self.findings = findings
-        super().__init__("\n".join([f"{self.headline}:", *map(str, findings.obstacles)]))
+        warnings = (f"warning: {warning}" for warning in findings.warnings)
+        super().__init__("\n".join([f"{self.headline}:", *map(str, findings.obstacles), *warnings]))
 
 
 def title_of(obj: Obj) -> str:

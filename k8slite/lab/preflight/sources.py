@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import re
 import shlex
@@ -16,7 +17,7 @@ import orjson
 from k8slite.api import meta
 from k8slite.api.defaults import apply_defaults
 from k8slite.api.encoding import codec
-from k8slite.api.kinds import by_gvk
+from k8slite.api.kinds import KINDS, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.api.strategies import prepare_for_create
@@ -114,8 +115,9 @@ class Source:
         try:
             objects = [in_namespace(obj, self.namespace) for obj in objects_of(data)]
         except Invalid as error:
-            self.obstacles.append(Obstacle(place(*error.path), str(error)))
+            self.obstacles.append(Obstacle(place(*error.path), str(error), "correct this field"))
             self.rejected.append(data)
+            self._add_as_meant(data, place())
             return
         for written in objects:
             try:
@@ -133,6 +135,17 @@ class Source:
             else:
                 self.manifests.append(Manifest(written, obj, place()))
 
+    def _add_as_meant(self, data: Any, place: str) -> None:
+        """Keep an object with an old apiVersion or a misspelt field, to find what it needs too."""
+        name = data.get("kind") if isinstance(data, dict) else None
+        for kind in [kind for kind in KINDS if kind.kind == name][:1]:
+            with contextlib.suppress(Invalid, ApiError):
+                body = orjson.dumps({**data, "apiVersion": kind.api_version}, str)
+                (written,) = objects_of(codec.decode(body, codec.JSON, kind).obj)
+                obj = _as_stored(in_namespace(written, meta.namespace(written) or self.namespace))
+                if not any(_mistakes_in(obj)):
+                    self.manifests.append(Manifest(written, obj, place))
+
 
 def _as_stored(written: Obj) -> Obj:
     """Decode an object and fill in its defaults, as the API server does. Raises ApiError."""
@@ -149,6 +162,8 @@ def _as_stored(written: Obj) -> Obj:
         metadata["namespace"] = namespace
     if kind is not None:
         apply_defaults(kind, obj)
+        if kind.kind == "Pod":  # admission does this before validation
+            obj["spec"].setdefault("serviceAccountName", "default")
         prepare_for_create(kind, obj)
     return obj
 

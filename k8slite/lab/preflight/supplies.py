@@ -65,13 +65,24 @@ def lacks_provisioner(obj: Obj, objects: Sequence[Obj]) -> bool:
     return not (is_served or creators_of(["persistentvolumes"], objects))
 
 
-def namespaces_for(command: str) -> list[Supply]:
-    """Return the namespaces that a setup command passes to kubectl or helm, and does not create.
+def namespaces_for(commands: Sequence[str], given: str, used: Sequence[str]) -> list[list[Supply]]:
+    """Return the namespaces to create before each setup command.
 
-    Other namespaces must wait until all commands have run: `kubectl create namespace` would fail.
+    `given` is that of -n, and `used` are those of the manifests. Creating them all at the start
+    would break a script that runs `kubectl create namespace`.
     """
-    names = [] if CREATES_NAMESPACE.search(command) else NAMESPACE_FLAG.findall(command)
-    return [_namespace(name) for name in dict.fromkeys(names) if name not in BUILT_IN["Namespace"]]
+    any_creates = any(map(CREATES_NAMESPACE.search, commands))
+    present = {"", *BUILT_IN["Namespace"]}
+    found = []
+    for command in commands:
+        names = NAMESPACE_FLAG.findall(command)
+        if CREATES_NAMESPACE.search(command):
+            present.update(re.findall(r"[-\w]+", command))
+        elif not any_creates:
+            names += [given, *(used if command.startswith("kubectl ") else ())]
+        found.append([_namespace(name) for name in dict.fromkeys(names) if name not in present])
+        present.update(names)
+    return found
 
 
 def _namespace(name: str) -> Supply:

@@ -74,7 +74,8 @@ class Setup:
                 self._known_jobs = set(map(meta.uid, await self._objects.running_jobs()))
             for self._index, entry in enumerate(entries):
                 if isinstance(entry, Manifests):
-                    self._applied += await self._objects.apply(entry.objects)
+                    self._problem = "the API: it has not accepted the manifests"
+                    self._applied += await self._apply(entry)
                     continue
                 if isinstance(entry, Run):
                     await self._until_ready()
@@ -105,19 +106,20 @@ class Setup:
             setting = "--setup-timeout" if self._is_for_suite else "setupTimeout"
             raise NotReady(f"{await self._why()}, after {duration_text(seconds)} ({setting})")
 
+    async def _apply(self, entry: Manifests) -> list[Obj]:
+        if not self._is_for_suite:
+            return await self._objects.apply(entry.objects)
+        async with open_background() as nursery:  # a webhook that is down can hold it up
+            nursery.start_soon(self._follow, None)
+            return await self._objects.apply(entry.objects)
+
     async def _run(self, entry: Run) -> str:
         before = await self._running_jobs()
         self._command_began = int(self._world.host.now())
         error = "its pods cannot start"
-
-        async def follow() -> None:
-            while not (await self._is_hopeless() and ONLY_WAITS.fullmatch(text)):
-                await trio.sleep(POLL_SECONDS)
-            nursery.cancel_scope.cancel()
-
-        text = command_text(entry.command)
+        only_waits = ONLY_WAITS.fullmatch(command_text(entry.command))
         async with open_background() as nursery:
-            nursery.start_soon(follow)
+            nursery.start_soon(self._follow, nursery.cancel_scope if only_waits else None)
             error = await run_command(entry, self._world, self._journal, self._scenario.directory)
         if before:  # one that has ended meanwhile may be what the command has waited for
             still = set(map(meta.uid, await self._running_jobs()))
@@ -170,10 +172,17 @@ class Setup:
                 is_early = self._world.kind == "processes" and trio.current_time() < began + 2
                 await trio.sleep(REAL_POLL_SECONDS if is_early else POLL_SECONDS)
 
+    async def _follow(self, wait: trio.CancelScope | None) -> None:
+        """Show the progress of a long entry, and cancel its `wait` if that is hopeless."""
+        while True:
+            if await self._is_hopeless() and wait:
+                wait.cancel()
+            await trio.sleep(POLL_SECONDS)
+
     async def _is_hopeless(self) -> bool:
         """Tell the user now and then what the setup waits for, and return whether to give up."""
         if await self._startup.is_time_to_tell():
-            text = f"waiting for {self._startup.explain(self._problem)}"
+            text = f"waiting for {self._explained()}"
             self._journal.write(Note(self._journal.now(), text))
         return self._is_for_suite and self._startup.is_hopeless
 
@@ -183,7 +192,11 @@ class Setup:
 
     async def _why(self) -> str:
         await self._startup.look()
-        return self._startup.explain(self._problem)
+        return self._explained()
+
+    def _explained(self) -> str:
+        problem = ": ".join(filter(None, [self._problem, self._objects.last_error]))
+        return self._startup.explain(problem)
 
 
 def _is_scheduled(job: Obj) -> bool:

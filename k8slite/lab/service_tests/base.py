@@ -97,7 +97,7 @@ class BaseSuite(ABC):
 
     @property
     def _services(self) -> Sequence[str]:
-        """The Services that must exist. The first one gets the load."""
+        """The Services that must exist. The first one gets the load, and may have a `:PORT`."""
         return ()
 
     @property

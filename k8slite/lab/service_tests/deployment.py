@@ -12,6 +12,7 @@ from typing import Any, Final
 import attrs
 import trio
 
+from k8slite.api import meta
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.kubelet.images.archive import architecture
@@ -70,11 +71,15 @@ class Deployment:
         timeout: float | None,
     ) -> None:
         self._sources = sources
-        self._commands = commands
         self._services = services
         check = Check(sources, services, None if commands else ())
         self.nodes = check.nodes(hardware)
         self.findings = _unobstructed(check.findings(self.nodes))
+        used = [meta.namespace(manifest.obj) for manifest in self._applied]
+        before = namespaces_for(commands, sources[0].namespace if sources else "", used)
+        self._commands = list(zip(before, commands, strict=True))
+        self._early = [attrs.evolve(supply, obj=None) for some in before for supply in some]
+        """The namespaces that exist before the manifests are applied."""
         pods = templates_in([manifest.obj for manifest in self._applied])
         self._seconds = timeout or SETUP_SECONDS + startup_seconds(pods)
 
@@ -100,9 +105,9 @@ class Deployment:
                 return Setup(scenario, world, ObjectClient(client), journal, is_for_suite=True)
 
             if self._commands:
-                self.findings = Findings(supplied=list(self.nodes.supplied))
-            for command in self._commands:
-                namespaces = Manifests(tuple(s.obj for s in namespaces_for(command) if s.obj))
+                self.findings = Findings(supplied=[*self._early, *self.nodes.supplied])
+            for before, command in self._commands:
+                namespaces = Manifests(tuple(s.obj for s in before if s.obj))
                 try:
                     await setup_of(namespaces, Run(command, float("inf"))).carry_out()
                 except NotReady as error:
@@ -123,8 +128,7 @@ class Deployment:
 
     def _check_again(self, existing: Sequence[dict[str, Any]]) -> None:
         found = Check(self._sources, self._services, existing).findings(self.nodes)
-        early = dict.fromkeys(s for command in self._commands for s in namespaces_for(command))
-        supplied = [*(attrs.evolve(supply, obj=None) for supply in early), *found.supplied]
+        supplied = [*self._early, *found.supplied]
         self.findings = _unobstructed(attrs.evolve(found, supplied=supplied))
 
     def copies(self) -> dict[str, Mapping[str, Any]]:
@@ -143,8 +147,8 @@ class Deployment:
         """Return the fields with which a scenario in this directory deploys the same."""
         setup: list[Any] = []
         seconds = duration_text(self._seconds)
-        for command in self._commands:
-            setup += [supply.obj for supply in namespaces_for(command)]
+        for before, command in self._commands:
+            setup += [supply.obj for supply in before]
             setup.append(
                 {"run": {"command": from_directory(directory, command), "timeout": seconds}}
             )

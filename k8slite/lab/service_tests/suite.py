@@ -38,7 +38,8 @@ class Suite(BaseSuite):
 
     @property
     def _services(self) -> Sequence[str]:
-        return [self.service, *self.dependencies]
+        port = self.load.get("service", "").partition(":")[2]
+        return [f"{self.service}:{port}", *self.dependencies]
 
     @property
     def _loads(self) -> list[Any]:

@@ -34,7 +34,7 @@ from k8slite.lab.workloads.http import GOOD_REQUESTS, HttpLoad
 from k8slite.lab.workloads.loads import open_clients
 from k8slite.lab.workloads.workload import Failed, NotReady, NotSent
 from k8slite.lab.world import World, WorldError
-from k8slite.lab.worlds.services import port_of
+from k8slite.lab.worlds.services import port_doubt, port_of
 
 RECOVERY_SECONDS: Final = 60.0
 """The usual wait between tests, when no image has to be pulled any more."""
@@ -96,7 +96,9 @@ class Survey:
         if self._rejections >= ATTEMPTS:
             raise Invalid(f"{problem} before any fault: set --path, --header or --status")
         if error:
-            raise NotReady(problem)
+            doubt = port_doubt(services[self._service], self.load.address[2], self._workloads)
+            is_relevant = doubt and not error.startswith(STATUS)
+            raise NotReady(f"{problem} ({doubt})" if is_relevant else problem)
 
     async def _check_policies(self, service: Obj, client: Client) -> None:
         """Raise NotReady if a NetworkPolicy drops the load, which comes from the nodes."""
@@ -107,7 +109,8 @@ class Survey:
             if node and (found := blocking(pod, port, node, policies)):
                 raise NotReady(
                     f"NetworkPolicy {', '.join(map(meta.key, found))} does not admit the load, "
-                    f"which comes from the nodes, to port {port}. To admit it, deploy or apply "
+                    f"which comes from the nodes, to port {port}. To admit it, give this to "
+                    "k8slite, or with --name to `kubectl apply`: "
                     f"{as_flag(opening(found[0], port))}",
                     cause=Cause.BROKEN,
                 )

@@ -14,6 +14,7 @@ import trio
 from k8slite.api import meta
 from k8slite.api.kinds import KIND, NODES
 from k8slite.api.meta import Obj
+from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.base.delivery import NO_ENDPOINT, current_delivery
 from k8slite.lab.world import World
@@ -21,8 +22,7 @@ from k8slite.proxy.propagation import delay_of
 from raftkv.base.host import Address
 
 SLICES: Final = KIND["endpointslices.discovery.k8s.io"]
-FRESH_SECONDS: Final = 0.5
-LOOKUP_SECONDS: Final = 2.0
+POLL_SECONDS: Final = 0.25
 
 
 @attrs.define
@@ -33,13 +33,16 @@ class HeadlessService:
     _service: Obj
     _port: Obj
     _usable_until: dict[Address, float] = attrs.Factory(dict)
-    _stale_at: float = -math.inf
+    _first_answer: trio.Event | None = None
     _turn: int = 0
 
     async def next_address(self) -> Address:
         """Return the endpoints in turn. Raises OSError if there is none."""
-        if trio.current_time() >= self._stale_at:
-            await self.refresh()
+        if self._first_answer is None:
+            self._first_answer = trio.Event()
+            # A world has no nursery, and a lookup within a request would count toward its timeout.
+            trio.lowlevel.spawn_system_task(self._follow, self._first_answer)
+        await self._first_answer.wait()
         now = trio.current_time()
         usable = sorted(address for address, until in self._usable_until.items() if now < until)
         self._turn += 1
@@ -49,20 +52,29 @@ class HeadlessService:
             raise OSError(errno.ECONNREFUSED, "the Service has no ready endpoint")
         return address
 
-    async def refresh(self) -> None:
-        """Read the endpoints. Like DNS, keep the last ones while the API does not answer."""
-        self._stale_at = trio.current_time() + LOOKUP_SECONDS
-        label = f"kubernetes.io/service-name={meta.name(self._service)}"
-        with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(LOOKUP_SECONDS):
+    async def _follow(self, answered: trio.Event) -> None:
+        """Poll until the run ends. Like DNS, keep the last endpoints while the API is down."""
+        try:
             async with self._world.open_api(1) as client:
-                slices = await client.list(SLICES, meta.namespace(self._service), labels=label)
-                ready = dict.fromkeys(self._ready_in(slices.items), math.inf)
-                now = trio.current_time()
-                gone = {a: t for a, t in self._usable_until.items() if a not in ready and now < t}
-                nodes = (await client.list(NODES)).items if gone else []
-                delay = max((delay_of(node, self._world.host.now()) for node in nodes), default=0)
-                self._usable_until = ready | {a: min(t, now + delay) for a, t in gone.items()}
-                self._stale_at = now + FRESH_SECONDS
+                while True:
+                    with contextlib.suppress(*REQUEST_ERRORS):
+                        await self._refresh(client)
+                        answered.set()
+                    await trio.sleep(POLL_SECONDS)
+        finally:
+            self._first_answer = None
+
+    async def _refresh(self, client: Client) -> None:
+        label = f"kubernetes.io/service-name={meta.name(self._service)}"
+        slices = await client.list(SLICES, meta.namespace(self._service), labels=label)
+        ready = dict.fromkeys(self._ready_in(slices.items), math.inf)
+        now = trio.current_time()
+        known = {address: until for address, until in self._usable_until.items() if now < until}
+        if lost := [a for a, until in known.items() if until == math.inf and a not in ready]:
+            nodes = (await client.list(NODES)).items
+            delay = max((delay_of(node, self._world.host.now()) for node in nodes), default=0.0)
+            known |= dict.fromkeys(lost, now + delay)
+        self._usable_until = known | ready
 
     def _ready_in(self, slices: Sequence[Obj]) -> Iterator[Address]:
         for part in slices:

@@ -197,7 +197,6 @@ class ProcessWorld:
             address = await service_address(self, namespace, name, port)
             return functools.partial(await self._dialer(address), address)
         endpoints = HeadlessService(self, service, port_of(service, port))
-        await endpoints.refresh()
         dial = await self._dialer(None)
 
         async def connect() -> trio.abc.Stream:

@@ -169,11 +169,27 @@ def test_the_load_reaches_only_ports_that_are_open_to_some_client(rules, is_admi
         ("kubectl create secret generic db -n shop", ["shop"]),
         ("helm install --namespace=shop app ./chart", ["shop"]),
         ("kubectl create ns shop && kubectl -n shop apply -f x", []),
-        ("kubectl get pods | head -n 1", []),
+        ("helm list | head -n 1", []),
+        ("kubectl apply -f secret.yaml", ["shop"]),
+        ("./create-namespaces.sh", []),
     ],
 )
 def test_a_command_gets_the_namespace_that_it_names_but_does_not_create(command, names):
-    assert [supply.name for supply in namespaces_for(command)] == names
+    assert [supply.name for supply in namespaces_for([command], "", ["shop"])[0]] == names
+
+
+@pytest.mark.parametrize("mistake", [{"apiVersion": "extensions/v1beta1"}, {"sepc": {}}])
+def test_a_mistake_in_a_workload_does_not_hide_its_missing_secret(dry_run, mistake):
+    _, secret = dry_run(write(SERVICE, deployment(container=reading("a")) | mistake))["obstacles"]
+    assert "Secret default/db" in secret["problem"]
+
+
+def test_an_undeclared_port_warns_and_a_headless_service_offers_any_port(dry_run):
+    headless = {**SERVICE, "spec": {**SERVICE["spec"], "clusterIP": "None"}}
+    pods = deployment(container={"ports": [{"containerPort": 3000}]})
+    assert "the pods declare 3000" in dry_run(write(SERVICE, pods))["warnings"][0]
+    command = ["chaos", "service", "web:3000", "--dry-run", "-f"]
+    assert [main([*command, write(service, pods)]) for service in (SERVICE, headless)] == [2, 0]
 
 
 def test_piped_manifests_may_repeat_a_key_as_with_kubectl(dry_run, monkeypatch):

@@ -136,7 +136,7 @@ async def test_a_headless_service_keeps_an_unready_pod_for_the_propagation_delay
     api = contextlib.nullcontext(SimpleNamespace(list=listed))
     world = SimpleNamespace(open_api=lambda _: api, host=SimpleNamespace(now=trio.current_time))
     service = HeadlessService(world, SERVICE, {"port": 80})
-    await service.refresh()
+    await service.next_address()
     endpoints[1]["conditions"] = {"ready": False}
-    assert await hosts_after(1) == await hosts_after(4) == {("a", 8080), ("b", 8080)}
+    assert await hosts_after(1) == await hosts_after(3.5) == {("a", 8080), ("b", 8080)}
     assert await hosts_after(2) == {("a", 8080)}
