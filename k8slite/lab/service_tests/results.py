@@ -64,7 +64,7 @@ class Row:
         checks = self.verdict.checks
         check = self.verdict.decisive or next((e for e in checks if e.group == "expect"), checks[0])
         text = check.text.replace("requests of http", "requests")
-        if self.test.propagation_delay and self.verdict.duration:
+        if self.test.propagation_delay and check.group == "expect":
             text += f" (propagation delay: {duration_text(self.test.propagation_delay)})"
         if self.result is Result.PASS and self.test.kind == "dependency":
             has_failed = self.verdict.check("serving/http").remark
@@ -102,6 +102,7 @@ class Row:
             "result": self.result.value,
             "reason": self.finding,
             "diagnoses": [each.to_json() for each in self.diagnoses],
+            "propagationDelay": self.test.propagation_delay or None,
             "notes": self.notes,
             "report": self.report,
             "verdict": self.verdict.to_json() if self.verdict.duration else None,

@@ -200,8 +200,9 @@ class _Planner:
             caveat = unenforced_budget(pods, self.deployed.budgets)
         task["propagationDelay"] = duration_text(delay)
         task["timeout"] = duration_text(max(RECOVERY_SECONDS, per_pod * len(pods)))
+        unforced = "" if delay else "without a propagation delay, a missing preStop sleep may pass"
         steps = [{"maintenance": dict(task)} for _ in range(self._rounds())]
-        test = self._test(kind, steps, [{"errors": dict(NO_ERRORS)}], caveat)
+        test = self._test(kind, steps, [{"errors": dict(NO_ERRORS)}], caveat, unforced)
         return attrs.evolve(test, propagation_delay=delay)
 
     def _rounds(self) -> int:
@@ -237,7 +238,9 @@ class _Planner:
         target = f"pods:{victim.selection}"
         needed = waits.outage_seconds(own.pods)
         crash = min(needed, waits.OUTAGE_SECONDS_MAX)
-        silence = min(waits.outage_seconds(own.pods, crash), waits.OUTAGE_SECONDS_MAX)
+        # The crash has shown what readiness probes do, and they fail only an optional dependency.
+        silence = waits.outage_seconds(own.pods, crash, with_readiness=is_optional)
+        silence = min(silence, waits.OUTAGE_SECONDS_MAX)
         if is_optional:  # a request that hangs must time out before the dependency is back
             silence = max(silence, self._http.timeout + waits.EFFECT_SECONDS)
         caveats = []
@@ -259,7 +262,10 @@ class _Planner:
             else:
                 caveats.append(f"{victim.service} kept its address, because it has a bare pod")
             steps += [{"heal": "partition"}, _until_back(victim)]
-        recovery = waits.RECONNECT_SECONDS + waits.ready_seconds(own.pods)
+        if restarting := waits.restart_seconds(own.pods):
+            steps.append({"wait": duration_text(restarting)})
+        recovery = max(waits.RECONNECT_SECONDS - restarting, waits.RECONNECT_SECONDS / 2)
+        recovery += waits.ready_seconds(own.pods)
         expect = [
             *([{"errors": dict(NO_ERRORS)}] if is_optional else []),
             {"restarts": {"of": APP, "max": 0}},

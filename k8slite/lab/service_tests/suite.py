@@ -10,7 +10,9 @@ import attrs
 
 from k8slite.cluster.layout import Layout
 from k8slite.lab.experiments.progress import say
-from k8slite.lab.service_tests.base import BaseSuite, in_world
+from k8slite.lab.journal.verdict import Result
+from k8slite.lab.service_tests.base import BaseSuite, Subject, in_world
+from k8slite.lab.service_tests.results import Row
 from k8slite.lab.service_tests.scenarios import Demands, ServiceTest, plan_tests
 from k8slite.lab.service_tests.surroundings import with_surroundings
 from k8slite.lab.service_tests.survey import Survey
@@ -44,6 +46,13 @@ class Suite(BaseSuite):
     @property
     def _loads(self) -> list[Any]:
         return [{"http": self.load}]
+
+    def _run_one(self, test: ServiceTest, layout: Layout, subject: Subject) -> Row:
+        assert isinstance(subject, Survey)
+        row = super()._run_one(test, layout, subject)
+        if test.kind == "dependency" and row.result not in (Result.PASS, Result.SKIPPED):
+            subject.has_damaged_pods = True
+        return row
 
     def _plan(self, layout: Layout) -> tuple[Survey, list[ServiceTest]]:
         load = LOAD.read({"http": self.load})

@@ -16,9 +16,12 @@ from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.timings import Timings
 from k8slite.grammar.fields import Invalid, duration_text, unknown
+from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.service_records import STATUS
 from k8slite.lab.journal.verdict import Cause
+from k8slite.lab.objects.draining import controller_of
+from k8slite.lab.objects.replacement import delete_pods
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.startup import WORKLOADS, list_all
 from k8slite.lab.objects.templates import REPLICATED, Template, startup_seconds, templates_in
@@ -53,6 +56,8 @@ class Survey:
     waiter: Waiter = attrs.Factory(Waiter)
     awaits_services: bool = False
     """Whether an operator may still create the Services."""
+    has_damaged_pods: bool = False
+    """Whether a failed test may have left pods with dead connections or a crash back-off."""
     _workloads: Sequence[Template] = ()
     _rejections: int = 0
 
@@ -116,7 +121,15 @@ class Survey:
                 )
 
     async def reset(self, world: World) -> None:
-        """Do nothing: `wait_until_serving` notices a Service that a test has left broken."""
+        """Replace damaged pods, whose errors the next test would take for its own."""
+        if not self.has_damaged_pods:
+            return
+        self.has_damaged_pods = False
+        say(f"replacing the pods of {self._service}")
+        async with world.open_api(2) as client:
+            own, *_ = await self._backends(client)
+            with trio.move_on_after(RECOVERY_SECONDS):
+                await delete_pods([pod for pod in own.pods if controller_of(pod)], client)
 
     async def _try_requests(self, world: World) -> str:
         async with open_clients([self.load], world, JournalWriter(None, trio.current_time)) as made:

@@ -36,12 +36,21 @@ def grace_seconds(pods: Sequence[PodInfo]) -> float:
     return float(max(periods, default=0))
 
 
-def outage_seconds(pods: Sequence[PodInfo], age: float = 0.0) -> float:
+def restart_seconds(pods: Sequence[PodInfo]) -> float:
+    """How long a container that has failed its liveness probe may go on serving."""
+    probes = _probes(pods, "livenessProbe")
+    periods = (probe.get("terminationGracePeriodSeconds", grace_seconds(pods)) for probe in probes)
+    return float(min(OUTAGE_SECONDS_MAX, max(periods, default=0)))
+
+
+def outage_seconds(
+    pods: Sequence[PodInfo], age: float = 0.0, *, with_readiness: bool = True
+) -> float:
     """The outage that trips each probe that needs the dependency, in pods at least this old."""
     liveness = (
         max(0.0, _delay(probe) - age) + _failing(probe) for probe in _probes(pods, "livenessProbe")
     )
-    readiness = map(_failing, _probes(pods, "readinessProbe"))
+    readiness = map(_failing, _probes(pods, "readinessProbe") if with_readiness else ())
     return max(OUTAGE_SECONDS_MIN, max([0.0, *liveness, *readiness]) + EFFECT_SECONDS)
 
 

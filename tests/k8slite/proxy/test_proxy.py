@@ -6,12 +6,14 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
+import pytest
 import trio
 import trio.testing
 
-from k8slite.api.kinds import ENDPOINT_SLICES, SERVICES
+from k8slite.api.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from k8slite.client.client import ClientConfig
 from k8slite.client.informer import open_informers
+from k8slite.proxy.propagation import ANNOTATION
 from k8slite.proxy.proxy import Proxy, ProxyConfig, open_proxy_over
 from k8slite.proxy.table import Table
 from k8slite.proxy.writer import WriteFailed
@@ -133,3 +135,32 @@ async def test_followers_come_after_the_rules(autojump_clock: trio.testing.MockC
         await trio.sleep(20)
         assert proxy.problems == []
     assert follows.seen[:2] == [1, 2]
+
+
+@pytest.mark.parametrize(
+    ("value", "is_delayed"), [("2 until 200", True), ("2 until 50", False), ("soon", False)]
+)
+async def test_a_propagation_delay_postpones_only_removals(
+    value: str, is_delayed: bool, autojump_clock: trio.testing.MockClock
+) -> None:
+    def addresses() -> list[str]:
+        return [found.ip for entry in writer.tables[-1].values() for found in entry.endpoints]
+
+    api = FakeApi()
+    writer = RecordingWriter()
+    old = endpoint_slice(endpoint("10.244.1.1"), suffix="old")
+    api.add(NODES, {"metadata": {"name": "node-1", "annotations": {ANNOTATION: value}}})
+    api.add(SERVICES, service())
+    api.add(ENDPOINT_SLICES, old)
+    async with (
+        open_informers(api, MemoryHost()) as informers,
+        open_proxy_over(informers, CONFIG, writer, (), informers.of(NODES), lambda: 100.0),
+    ):
+        await trio.sleep(5)
+        api.remove(ENDPOINT_SLICES, "{namespace}/{name}".format(**old["metadata"]))
+        await trio.sleep(1.5)
+        api.add(ENDPOINT_SLICES, endpoint_slice(endpoint("10.244.1.2"), suffix="new"))
+        await trio.sleep(0.4)
+        assert addresses() == ["10.244.1.1"] * is_delayed + ["10.244.1.2"]
+        await trio.sleep(0.2)
+        assert addresses() == ["10.244.1.2"]

@@ -16,7 +16,7 @@ from k8slite.lab.service_tests.results import Results, Row
 from k8slite.lab.service_tests.scenarios import QUESTIONS, Backends, ServiceTest, plan_tests
 from k8slite.lab.service_tests.suite import Suite
 from tests.k8slite.lab.checkers.test_diagnoses import rollout, verdict_of
-from tests.k8slite.lab.service_tests.test_simulated import DEPLOYED, POD
+from tests.k8slite.lab.service_tests.test_simulated import DEPLOYED, POD, apart, manifests
 from tests.test_lessons import terminal  # noqa: F401
 
 EXAMPLES = Path(__file__).parents[4] / "examples/service"
@@ -32,6 +32,8 @@ SHOP = str(EXAMPLES / "naive/shop.yaml")
         (["shpo", "-f", SHOP], "did you mean 'default/shop'"),
         (["shop", "-f", SHOP, "--depends-on", "db"], "unknown Service 'default/db'"),
         (["shop", "-f", SHOP, "--path", "x"], "--path: must be"),
+        (["shop", "-f", SHOP, "--optional", "db"], "unknown Service 'default/db'"),
+        (["shop", "-f", SHOP, "--propagation-delay", "1h"], "between 0s and 300s"),
         (["a/b/c", "-f", SHOP], "the Service: must be"),
     ],
 )
@@ -82,6 +84,7 @@ def test_ctrl_c_leaves_a_running_cluster_as_it_was(terminal):  # noqa: F811
     terminal.run("export KUBECONFIG=~/.local/share/k8slite/local/kubeconfig")
     terminal.run(f"kubectl apply -k {EXAMPLES / 'fixed'} && kubectl rollout status deploy/shop")
     state = "kubectl get deploy,rs,nodes -o jsonpath={.items[*].spec}"
+    state += "; kubectl get nodes -o jsonpath={.items[*].metadata.annotations}"
     before = terminal.run(state)
     assert "shop" in before
     for test, sign in (("drain", "unschedulable"), ("rollout", "restartedAt")):
@@ -91,3 +94,37 @@ def test_ctrl_c_leaves_a_running_cluster_as_it_was(terminal):  # noqa: F811
                 assert process.poll() is None
             process.send_signal(signal.SIGINT)
         assert (process.returncode, terminal.run(state)) == (130, before)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.root
+@pytest.mark.tool("runc")
+@pytest.mark.tool("kubectl")
+@pytest.mark.parametrize(
+    ("flag", "words"),
+    [
+        ("--realistic", ["FAIL default/web", "Multi-Attach error", "cause:"]),
+        pytest.param("", ["PASS default/web", "ReadWriteOnce"], marks=pytest.mark.campaign),
+    ],
+    ids=["realistic", "default"],
+)
+def test_a_rollout_that_shares_a_volume_fails_or_says_so(terminal, tmp_path, flag, words):  # noqa: F811
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data"}}
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    service, web = manifests(replicas=1, volumes=volumes, **apart("kubernetes.io/hostname"))
+    web["spec"]["template"]["spec"]["containers"][0] |= {
+        "image": "busybox",
+        "command": ["sh", "-c", "trap exit TERM; httpd -f -h /etc & wait"],
+        "lifecycle": {"preStop": {"sleep": {"seconds": 8}}},
+    }
+    (tmp_path / "web.json").write_text(
+        "".join(map(json.dumps, [service, web, claim | {"spec": spec}]))
+    )
+    terminal.run(f"k8slite up --detach --control-planes 1 --nodes 2 --zones 1 {flag}")
+    terminal.run("export KUBECONFIG=~/.local/share/k8slite/local/kubeconfig")
+    terminal.run(f"kubectl apply -f {tmp_path / 'web.json'}")
+    said = terminal.run("k8slite chaos service web --name local --path /hostname --only rollout")
+    assert all(word in said for word in words), said

@@ -48,9 +48,20 @@ def manifests(replicas=2, available=None, **spec):
     ]
 
 
+def apart(key):
+    terms = [{"topologyKey": key, "labelSelector": {"matchLabels": LABELS}}]
+    return {
+        "affinity": {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
+    }
+
+
 def run(kind, setup):
     (test,) = plan_tests(DEPLOYED, {"service": "web", "rate": 5, "timeout": "1s"}, [kind])
-    spec = {**test.spec, "setup": setup, "cluster": {"controlPlanes": 1, "nodes": 3, "zones": 2}}
+    spec = {
+        **test.spec,
+        "setup": setup,
+        "cluster": {"controlPlanes": 1, "nodes": 3, "zones": 2},
+    }
     uncordoned = {
         "name": "uncordoned",
         "ref": "nodes",
@@ -92,3 +103,33 @@ def test_a_mistake_fails_with_its_cause(kind, mistake, causes):
     assert (row.result, [each.cause for each in row.diagnoses]) == ("fail", causes), (
         row.verdict.headline
     )
+
+
+def test_one_replica_with_a_sleep_survives_a_rollout_that_waits_for_min_ready_seconds():
+    setup = manifests(replicas=1)
+    setup[1]["spec"]["minReadySeconds"] = 15
+    row = run("rollout", setup)
+    assert (row.result, list(row.verdict.leniencies)) == ("pass", [])
+    assert "propagation delay: 2s" in row.finding
+
+
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("obstacle", ["cannot be scheduled", "exceeded quota"])
+def test_a_rollout_that_cannot_progress_fails_before_its_timeout(obstacle):
+    quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q"}}
+    setups = {
+        "cannot be scheduled": manifests(replicas=3, **apart("kubernetes.io/hostname")),
+        "exceeded quota": [*manifests(), {**quota, "spec": {"hard": {"pods": "2"}}}],
+    }
+    row = run("rollout", setups[obstacle])
+    assert (row.result, obstacle in row.finding) == ("fail", True), row.finding
+    assert row.verdict.duration < 60, "in simulated time"
+
+
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize(("available", "result"), [(None, "fail"), (1, "pass")])
+def test_only_a_budget_makes_a_drain_wait_for_a_slow_replacement(available, result):
+    setup = manifests(available=available)
+    (container,) = setup[1]["spec"]["template"]["spec"]["containers"]
+    container["readinessProbe"]["initialDelaySeconds"] = 15
+    assert run("drain", setup).result == result
