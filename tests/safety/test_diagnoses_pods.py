@@ -68,7 +68,7 @@ SHUTDOWNS = {
     "a reset backlog": ([AT_ONCE], (29.5, 32, LOST), {"lasts": 1}, "terminatingPod", "add"),
     "another pod": ([AT_ONCE], (30, 32), {"at": C}, "", ""),
     "before SIGTERM": ([SLEEPS], (30, 32), {}, "", ""),
-    "a short sleep": ([stopping(sleep=30, signal=31)], (31, 32), {}, "terminatingPod", "to 6s"),
+    "a short sleep": ([stopping(sleep=30, signal=31)], (31, 32), {}, "terminatingPod", "to 5s"),
     "slow proxies": ([SLEEPS], (35, 36), {}, "terminatingPod~", "to 10s"),
     "a hook that stops it": (
         [stopping(hook=30, signal=35)],
@@ -140,6 +140,13 @@ def test_a_shutdown_is_blamed_for_its_stage_at_the_request(stops, failures, opti
     found = diagnoses(deleted(*stops), *failures, **options)
     assert causes(found) == cause
     assert all(fix in diagnosis.fix for diagnosis in found)
+
+
+def test_the_advised_sleep_outlasts_the_propagation_delay_and_fits_the_grace_period():
+    task = fault("maintenance", A, maintenance={"task": "drain", "propagationDelay": "20s"})
+    (found,) = diagnoses([*deleted(SLEEPS), *task], 35, 39)
+    assert causes([found]) == "terminatingPod"
+    assert "to 23s, and raise terminationGracePeriodSeconds" in found.fix
 
 
 def test_a_server_behind_a_shell_is_not_told_to_handle_sigterm():

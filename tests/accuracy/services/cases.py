@@ -56,7 +56,7 @@ BUGS = {
 }
 FIXES = {
     "add a preStop sleep of 5s": {"sleep": 5},
-    "lengthen the preStop sleep to 6s": {"sleep": 6},
+    "lengthen the preStop sleep to 5s": {"sleep": 5},
     "{sleep: {seconds: 5}}": {"hook": "", "sleep": 5},
     "finish open requests": {"graceful": True},
     "`exec`": {"execs": True},

@@ -8,9 +8,11 @@ from typing import Final
 
 import attrs
 
+from k8slite.grammar.fields import DURATION
 from k8slite.lab.checkers.diagnosis.episodes import LAG_SECONDS, ROUTED_SECONDS, settings_of, short
 from k8slite.lab.journal import Journal, Op, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.service_records import (
     LOST,
     STATUS,
@@ -23,11 +25,11 @@ from k8slite.lab.journal.verdict import seconds
 KILLED: Final = 137
 SKEW_SECONDS: Final = 0.5
 """How much later than a kubelet the runner may learn of a deletion."""
-SHORT_HOOK_SECONDS: Final = 2.0
-"""A preStop hook that ends sooner is too short for the proxies, however idle the machine is."""
+PROXY_SECONDS: Final = 2.0
+"""How long proxies may keep a terminating pod on an idle machine, unless a step asks for more."""
+MARGIN_SECONDS: Final = 3
 REACTION_SECONDS: Final = 1.0
 """A server that still takes requests so long after SIGTERM has not reacted to it."""
-SLEEP: Final = "add a preStop sleep of 5s, and finish open requests on SIGTERM"
 FINISH: Final = "on SIGTERM, finish open requests and close connections within the grace period"
 
 
@@ -47,6 +49,14 @@ class Stop:
     exit: float = math.inf
     code: int = 0
 
+    @property
+    def has_hook(self) -> bool:
+        return not math.isinf(self.hook)
+
+    @property
+    def hook_seconds(self) -> float:
+        return self.signal - self.hook if self.has_hook else 0.0
+
     def was_signalled(self, op: Op) -> bool:
         """Whether SIGTERM came before the request ended. An estimate may put it too late."""
         may_be_late = not self.container and op.error == LOST and self.hook <= op.end
@@ -62,6 +72,17 @@ class Shutdown:
     stops: Sequence[Stop]
     servers: Sequence[str]
     shells: Sequence[str]
+    delay: float
+    """For how long the proxies were expected to send it new connections."""
+
+    @property
+    def name(self) -> str:
+        return short(self.pod)
+
+    @property
+    def sleep(self) -> int:
+        """The seconds of a preStop sleep that outlasts the proxies."""
+        return math.ceil(self.delay) + MARGIN_SECONDS
 
 
 def shutdowns(journal: Journal) -> list[Shutdown]:
@@ -75,8 +96,17 @@ def shutdowns(journal: Journal) -> list[Shutdown]:
         stops = _reported(reports) or [_estimated(journal, deleted)]
         settings = settings_of(journal, pod)
         servers = settings.servers if reports and settings.servers else [s.container for s in stops]
-        found.append(Shutdown(pod, until, stops, servers, settings.shells))
+        delay = max(PROXY_SECONDS, _propagation_delay(journal, deleted.t))
+        found.append(Shutdown(pod, until, stops, servers, settings.shells, delay))
     return found
+
+
+def _propagation_delay(journal: Journal, t: float) -> float:
+    for span in journal.faults:
+        step = span.fault.step.get(MAINTENANCE)
+        if span.start <= t <= span.end and isinstance(step, dict):
+            return float(DURATION.read(step.get("propagationDelay", "0s")))
+    return 0.0
 
 
 def _reported(reports: Sequence[ContainerStopping]) -> list[Stop]:
@@ -118,11 +148,11 @@ def _estimated(journal: Journal, deleted: PodTerminating) -> Stop:
 
 def explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | None:
     """Say how a shutdown has made `op` fail, if it has. `requests` are all that the pod got."""
-    name = short(shutdown.pod)
+    name = shutdown.name
     servers = [stop for stop in shutdown.stops if stop.container in shutdown.servers]
     signalled = [stop for stop in servers if stop.was_signalled(op)]
     if early := _stopped_first(shutdown, op):
-        return _failed_hook(name, early) or Diagnosis(
+        return _failed_hook(shutdown, early) or Diagnosis(
             "containerExitedFirst",
             f"the container {early.container} of {name} stopped while the pod was still serving",
             f"make {early.container} a sidecar, which stops last: "
@@ -131,16 +161,18 @@ def explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | N
     if signalled:
         stop = min(signalled, key=lambda stop: stop.signal)
         later = [other for other in requests if stop.signal < other.sent < shutdown.until]
-        if stop.code == KILLED and op.end >= stop.deadline and not stop.hook_timed_out:
-            return _killed(name, stop, later, is_shell=stop.container in shutdown.shells)
-        return _failed_hook(name, stop) or _stopped_early(name, stop, op, later)
+        is_cut = op.sent < stop.deadline or op.reused or op.error == LOST
+        if stop.code == KILLED and op.end >= stop.deadline and is_cut and not stop.hook_timed_out:
+            return _killed(shutdown, stop, later)
+        return _failed_hook(shutdown, stop) or _stopped_early(shutdown, stop, op, later)
     if any(stop.hook <= op.end and not stop.only_sleeps for stop in servers):
         first = min(stop.hook for stop in servers)
         # Only a pod that never answers a new connection again was stopped by its hook.
         served = (o.sent for o in requests if o.outcome == "ok" and not o.reused)
         if op.pod and not any(max(first, op.end) < t < shutdown.until for t in served):
             text = f"{name} stopped serving while its preStop hook ran"
-            return Diagnosis("terminatingPod", text, "begin the preStop hook with a sleep of 5s")
+            fix = f"begin the preStop hook with a sleep of {shutdown.sleep}s"
+            return Diagnosis("terminatingPod", text, fix)
     return None
 
 
@@ -157,46 +189,60 @@ def _stopped_first(shutdown: Shutdown, op: Op) -> Stop | None:
     return first if is_answered and op.error != f"{STATUS}503" else None
 
 
-def _failed_hook(name: str, stop: Stop) -> Diagnosis | None:
+def _failed_hook(shutdown: Shutdown, stop: Stop) -> Diagnosis | None:
+    hook = f"the preStop hook of {shutdown.name}"
     if stop.hook_timed_out:
-        text = f"the preStop hook of {name} used up its grace period"
         fix = "raise terminationGracePeriodSeconds above the hook's time plus the longest request"
-        return Diagnosis("gracePeriod", text, fix)
+        return Diagnosis("gracePeriod", f"{hook} used up its grace period", fix)
     if stop.hook_error:
-        text = f"the preStop hook of {name} failed ({stop.hook_error})"
-        fix = "repair the hook, or use preStop: {sleep: {seconds: 5}}, which needs no program"
-        return Diagnosis("hookFailed", text, fix)
+        action = f"preStop: {{sleep: {{seconds: {shutdown.sleep}}}}}"
+        fix = f"repair the hook, or use {action}, which needs no program"
+        return Diagnosis("hookFailed", f"{hook} failed ({stop.hook_error})", fix)
     return None
 
 
-def _killed(name: str, stop: Stop, later: Sequence[Op], *, is_shell: bool) -> Diagnosis:
+def _killed(shutdown: Shutdown, stop: Stop, later: Sequence[Op]) -> Diagnosis:
     """Explain a request that SIGKILL has cut off. `later` were sent to the pod after SIGTERM."""
     killed = f"until it was killed at the end of its grace period (exit code {KILLED})"
     taken = (op for op in later if op.outcome == "ok" or op.error == LOST)
     if any(stop.signal + REACTION_SECONDS < op.sent < stop.deadline for op in taken):
-        fix = "on SIGTERM, finish open requests, close connections and exit"
-        shell = "start the server with `exec`, because a shell does not forward SIGTERM"
-        fix = shell if is_shell else f"{fix}; an entrypoint script must `exec` the server"
-        fix += "; also add a preStop sleep of 5s" if math.isinf(stop.hook) else ""
-        return Diagnosis("ignoredSigterm", f"{name} ignored SIGTERM {killed}", fix)
+        fix = f"{FINISH}; an entrypoint script must `exec` the server"
+        if stop.container in shutdown.shells:
+            fix = "start the server with `exec`, because a shell does not forward SIGTERM"
+        if not stop.has_hook:
+            fix += f"; also {_more_sleep(shutdown, stop)}"
+        return Diagnosis("ignoredSigterm", f"{shutdown.name} ignored SIGTERM {killed}", fix)
     fix = "raise terminationGracePeriodSeconds above the preStop sleep plus the longest request"
-    return Diagnosis("gracePeriod", f"{name} had open requests {killed}", fix)
+    if not later:  # nothing shows whether it was shutting down
+        fix = f"make sure that SIGTERM reaches the server, and {fix}"
+    return Diagnosis("gracePeriod", f"{shutdown.name} had open requests {killed}", fix)
 
 
-def _stopped_early(name: str, stop: Stop, op: Op, later: Sequence[Op]) -> Diagnosis:
+def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, later: Sequence[Op]) -> Diagnosis:
     """Tell a pod that proxies still chose after SIGTERM from one that cut open requests."""
-    # Closing a port also resets the connections in its backlog, which were opened before.
+    # Closing a port also resets the newest connections, which are still in its backlog.
     was_chosen = any(other.outcome != "ok" and not other.reused for other in later)
+    was_queued = was_chosen and op.sent > stop.signal - REACTION_SECONDS
     was_open = op.error == LOST or (op.pod is not None and op.sent < stop.signal)
-    has_hook = not math.isinf(stop.hook)
-    if op.reused or (was_open and not was_chosen):
-        text = f"{name} dropped open requests while it was terminating"
+    if op.reused or (was_open and not was_queued):
+        text = f"{shutdown.name} dropped open requests while it was terminating"
         return Diagnosis("droppedRequests", text, FINISH)
-    text = f"requests reached {name} while it was terminating"
-    if not has_hook:
-        return Diagnosis("terminatingPod", text, SLEEP)
-    lasted = stop.signal - stop.hook
-    text += f", after a preStop hook of {seconds(lasted)}" if stop.container else ""
-    fix = f"lengthen the preStop sleep to {round(lasted) + 5}s, and the grace period by as much"
-    is_slow = lasted >= SHORT_HOOK_SECONDS or not stop.container
-    return Diagnosis("terminatingPod", text, fix, is_slow)
+    text = f"requests reached {shutdown.name} while it was terminating"
+    if stop.has_hook and stop.container:
+        text += f", after a preStop hook of {seconds(stop.hook_seconds)}"
+    is_slow = stop.hook_seconds > shutdown.delay or (stop.has_hook and not stop.container)
+    return Diagnosis("terminatingPod", text, _more_sleep(shutdown, stop), is_slow)
+
+
+def _more_sleep(shutdown: Shutdown, stop: Stop) -> str:
+    sleep = max(shutdown.sleep, round(2 * stop.hook_seconds))
+    if not stop.has_hook:
+        fix = f"add a preStop sleep of {sleep}s"
+    elif stop.only_sleeps:
+        fix = f"lengthen the preStop sleep to {sleep}s"
+    else:
+        fix = f"begin the preStop hook with a sleep of {sleep}s"
+    grace = stop.hook_seconds + stop.deadline - stop.signal
+    if stop.container and grace < sleep + MARGIN_SECONDS:
+        fix += ", and raise terminationGracePeriodSeconds well above that"
+    return fix

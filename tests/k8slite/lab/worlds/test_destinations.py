@@ -1,0 +1,68 @@
+"""conntrack events tell where a connection went, in a user namespace and without root."""
+
+import contextlib
+import socket
+import subprocess
+import sys
+
+import pytest
+
+from k8slite.lab.base.delivery import NO_ENDPOINT, begin_delivery
+from k8slite.lab.worlds.processes.destinations import Destinations
+from k8slite.lab.worlds.processes.node_sockets import open_node_sockets
+from k8slite.lab.worlds.processes.source_ports import connect_from_fresh_port
+from raftkv.base.host import Address
+
+pytestmark = [pytest.mark.slow, *map(pytest.mark.tool, ("nft", "ip", "unshare"))]
+
+RULES = """
+table ip test {
+  chain services {
+    type nat hook output priority -100
+    tcp sport 20001 dnat to 127.0.0.2:8080
+    tcp sport 20002 dnat to 127.0.0.3:8080
+  }
+  chain empty {
+    type filter hook output priority 0
+    tcp sport 20003 reject with tcp reset
+  }
+}
+"""
+NODE = """
+import socket, subprocess, sys
+subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+subprocess.run(["nft", "-f", "-"], input=sys.argv[1], text=True, check=True)
+with socket.create_server(("127.0.0.2", 8080)):
+    print(flush=True)
+    sys.stdin.read()
+"""
+SERVICE = Address("127.0.0.9", 80)
+
+
+async def test_accepted_refused_and_rejected_connections_are_told_apart():
+    async def destination_from(port):
+        delivery = begin_delivery()
+        sock = sockets.take(0, socket.AF_INET)
+        sock.bind(("127.0.0.1", port))
+        with contextlib.suppress(ConnectionRefusedError):
+            stream = await connect_from_fresh_port(lambda: sock, SERVICE, destinations)
+            await stream.aclose()
+        return delivery.destination
+
+    with (
+        open_node() as pid,
+        open_node_sockets([pid]) as sockets,
+        sockets.conntrack_events(0) as events,
+    ):
+        destinations = Destinations(events, SERVICE)
+        found = [await destination_from(port) for port in (20001, 20002, 20003)]
+    assert found == [("127.0.0.2", 8080), ("127.0.0.3", 8080), NO_ENDPOINT]
+
+
+@contextlib.contextmanager
+def open_node():
+    command = ["unshare", "--map-root-user", "--net", sys.executable, "-c", NODE, RULES]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as node:
+        if not node.stdout.readline():
+            pytest.skip("needs nftables in a user namespace")
+        yield node.pid
