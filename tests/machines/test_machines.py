@@ -69,6 +69,11 @@ def test_as_root(passes, machine):
 
 
 @pytest.mark.campaign
+def test_a_service_test_and_a_leader_test(passes):
+    assert passes("debian-13", f"{INSIDE}/suites.py") == 2
+
+
+@pytest.mark.campaign
 def test_as_a_user(passes):
     assert passes("debian-13", f"{INSIDE}/user.py")
 
