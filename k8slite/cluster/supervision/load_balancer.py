@@ -42,9 +42,12 @@ class Health:
 
     is_up: bool = True
     _contrary: int = 0
+    is_starting: bool = True
+    """Whether it has yet to pass a check while it is up."""
 
     def record(self, passed: bool) -> bool:
         """Record the result of a check, and return whether the decision has changed."""
+        self.is_starting &= not (passed and self.is_up)
         self._contrary = 0 if passed == self.is_up else self._contrary + 1
         if self._contrary < (FALL if self.is_up else RISE):
             return False
@@ -145,6 +148,8 @@ class LoadBalancer:
         failed: set[str] = set()
         for _ in range(1 + RETRIES):
             up = {name: address for name, address in self._servers().items() if self.is_up(name)}
+            # After a slow start, the cluster is reported ready before the checks have caught up.
+            up = up or {n: a for n, a in self._servers().items() if self._health[n].is_starting}
             if not up:
                 break
             candidates = [name for name in up if name not in failed] or list(up)

@@ -117,8 +117,17 @@ class ClusterState:
                 if refusal := self._last_event(obj, "FailedCreate"):
                     is_starting = "failed calling webhook" in refusal
                     yield Blocker(obj, refusal, Outlook.TIME if is_starting else Outlook.NEW_OBJECT)
+                elif failures := self._failures_below(obj):
+                    is_futile = failures[RESTARTS_MAX:] and not obj["status"].get("readyReplicas")
+                    reason = f"its pods fail: {failures[-1]}"
+                    yield Blocker(obj, reason, Outlook.NOTHING if is_futile else Outlook.TIME)
                 elif self.workload_of(obj) is obj:
                     yield Blocker(obj, problem, Outlook.TIME)
+
+    def _failures_below(self, workload: Obj) -> list[str]:
+        """Return why a kubelet has rejected or evicted pods, which the workload then replaces."""
+        statuses = (pod["status"] for pod in self._pods if meta.is_controlled_by(pod, workload))
+        return [s["message"] for s in statuses if s.get("phase") == "Failed" and s.get("message")]
 
     def _of_failed_job(self, job: Obj, reason: str) -> Blocker:
         for pod in (pod for pod in self._pods if meta.is_controlled_by(pod, job)):

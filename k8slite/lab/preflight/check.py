@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import difflib
 import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
@@ -168,7 +169,8 @@ class Check:
         def may_be(document: Any) -> bool:
             if not isinstance(document, dict):  # the file could not be read
                 return kind == "Service"
-            return document.get("kind") == kind and key.rpartition("/")[2] in str(document)
+            is_kind = difflib.get_close_matches(str(document.get("kind")).lower(), [kind.lower()])
+            return bool(is_kind) and key.rpartition("/")[2] in str(document)
 
         return any(may_be(document) for source in self._sources for document in source.rejected)
 

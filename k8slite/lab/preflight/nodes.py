@@ -14,6 +14,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
 from k8slite.api.values import quantity
 from k8slite.cluster.node_settings import ZONE
+from k8slite.kubelet.node.apparmor import wants_profile
 from k8slite.lab.objects.templates import Template
 from k8slite.lab.preflight.findings import Supply
 
@@ -21,6 +22,7 @@ HOSTNAME: Final = "kubernetes.io/hostname"
 ZONE_KEYS: Final = (ZONE, "failure-domain.beta.kubernetes.io/zone")
 SYSTEM: Final = {"kubernetes.io/os": "linux", "beta.kubernetes.io/os": "linux"}
 ARCH_KEYS: Final = ("kubernetes.io/arch", "beta.kubernetes.io/arch")
+APPARMOR: Final = "container.apparmor.security.beta.kubernetes.io/"
 GIB: Final = 2**30
 ALLOCATABLE: Final = 0.9
 """The share of a node's capacity that eviction thresholds leave to pods, at least."""
@@ -35,6 +37,7 @@ class Hardware:
     may_grow: bool
     """Whether the number of nodes is only a default."""
     architecture: str
+    has_apparmor: bool
     capacity: Mapping[str, float]
 
     @property
@@ -76,7 +79,10 @@ class Nodes:
             yield Supply("node capacity", f"{name}={amount}", "more than this machine has")
 
     def why_no_room(self, pod: Template) -> tuple[str, str] | None:
-        """Return the problem and its remedy, if some replica would never be scheduled."""
+        """Return the problem and its remedy, if some replica would never get a node."""
+        if _wants_apparmor(pod) and not self.hardware.has_apparmor:
+            remedy = "remove its AppArmor annotation or appArmorProfile in an overlay"
+            return "asks for an AppArmor profile, but this machine has no AppArmor", remedy
         usable = [node for node in self.labels if allows(pod.spec, node, node[HOSTNAME])]
         if not usable:
             wanted = ", ".join(
@@ -117,6 +123,14 @@ def plan_nodes(pods: Sequence[Template], hardware: Hardware) -> Nodes:
     for node, key in itertools.product(nodes, keys):
         node.setdefault(key, node[ZONE])
     return Nodes(hardware, nodes, dict(_capacity(pods, nodes, hardware)))
+
+
+def _wants_apparmor(pod: Template) -> bool:
+    metadata = pod.owner["spec"].get("template", pod.owner).get("metadata") or {}
+    # The API server turns these annotations into fields only when it creates the pod.
+    annotations = (metadata.get("annotations") or {}).items()
+    profiles = {value for key, value in annotations if key.startswith(APPARMOR)}
+    return bool(profiles - {"unconfined"}) or wants_profile({"spec": pod.spec})
 
 
 def _pod_terms(pod: Template, affinity: str) -> list[Obj]:

@@ -16,6 +16,7 @@ from k8slite.api import meta
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.kubelet.images.archive import architecture
+from k8slite.kubelet.node import apparmor
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal import JournalWriter, Note, Record
 from k8slite.lab.journal.hiding import Passwords
@@ -55,7 +56,12 @@ def this_machine(nodes: int, zones: int, *, may_grow: bool) -> Hardware:
         "ephemeral-storage": shutil.disk_usage("/").free,
     }
     return Hardware(
-        nodes=nodes, zones=zones, may_grow=may_grow, architecture=architecture(), capacity=capacity
+        nodes=nodes,
+        zones=zones,
+        may_grow=may_grow,
+        architecture=architecture(),
+        has_apparmor=apparmor.is_enabled(),
+        capacity=capacity,
     )
 
 

@@ -84,9 +84,18 @@ async def test_slow_servers_stay_up(autojump_clock):
 
 async def test_without_a_server_connections_are_closed(autojump_clock):
     async with open_servers() as servers:
+        await trio.sleep(1)
         servers.ready = set()
         await trio.sleep(7)
         assert await servers.connect().receive_some() == b""
+
+
+async def test_after_a_slow_start_the_first_connection_is_served(autojump_clock):
+    async with open_servers() as servers:
+        servers.ready = set()
+        await trio.sleep(7)
+        servers.ready = {"a", "b"}
+        assert await ask(servers.connect())
 
 
 async def test_a_partition_holds_data_back_until_it_heals(autojump_clock):

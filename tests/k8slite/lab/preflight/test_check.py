@@ -192,6 +192,17 @@ def test_an_undeclared_port_warns_and_a_headless_service_offers_any_port(dry_run
     assert [main([*command, write(service, pods)]) for service in (SERVICE, headless)] == [2, 0]
 
 
+@pytest.mark.parametrize("is_enabled", [True, False])
+def test_an_apparmor_profile_needs_a_machine_with_apparmor(dry_run, monkeypatch, is_enabled):
+    monkeypatch.setattr("k8slite.kubelet.node.apparmor.is_enabled", lambda: is_enabled)
+    pods = deployment(securityContext={"appArmorProfile": {"type": "RuntimeDefault"}})
+    assert bool(dry_run(write(SERVICE, pods))["obstacles"]) != is_enabled
+
+
+def test_a_service_with_a_misspelt_kind_is_not_also_missing(dry_run):
+    assert len(dry_run(write(SERVICE | {"kind": "SERVICE"}, deployment()))["obstacles"]) == 1
+
+
 def test_piped_manifests_may_repeat_a_key_as_with_kubectl(dry_run, monkeypatch):
     pipe(monkeypatch, f"kind: Pod\n{yaml.dump_all([SERVICE, deployment()])}")
     setup = dry_run("-")

@@ -115,6 +115,16 @@ def test_a_crash_is_final_only_if_it_recurs_after_the_other_pods_are_ready(
     assert state.is_final(state.blockers[0]) == is_final
 
 
+def test_pods_that_a_kubelet_keeps_rejecting_give_their_reason():
+    workload = deployment() | {"kind": "ReplicaSet", "status": {}}
+    workload["metadata"]["uid"] = "owner"
+    pod = named("v1", "Pod", spec={}, status={"phase": "Failed", "message": "forbidden sysctl"})
+    pod["metadata"] |= {"uid": "pod", "ownerReferences": [{"uid": "owner", "controller": True}]}
+    state = ClusterState([workload, *[pod] * 4])
+    (blocker,) = state.blockers
+    assert (blocker.reason, state.is_final(blocker)) == ("its pods fail: forbidden sysctl", True)
+
+
 def test_an_error_of_several_lines_is_kept_whole():
     result = CommandResult(1, "pulling\nError: no kind ExternalSecret\nensure CRDs are installed\n")
     error = _recorded(result, JournalWriter(None, float))
