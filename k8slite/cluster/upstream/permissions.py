@@ -20,14 +20,23 @@ FOR_CLOUD: Final = (
     (CHANGE, "-", "services services/status persistentvolumeclaims persistentvolumeclaims/status"),
     (f"{CHANGE} create delete", "-", "persistentvolumes"),
     (f"{READ} create", "storage.k8s.io", "storageclasses"),
+    (READ, "-", "pods"),
     (READ, "apiextensions.k8s.io", "customresourcedefinitions"),
     ("*", "snapshot.storage.k8s.io", "*"),
 )
 
 
 async def grant(api: Api) -> None:
-    """Create the roles and bindings that are missing. Raises the errors of requests."""
+    """Create or update the roles and bindings. Raises the errors of requests."""
     ours = [(kind, obj) for kind, obj in rbac_objects() if obj["metadata"]["name"] in FOR_NODES]
     for kind, obj in (*ours, *cluster_role_for(CLOUD.user, FOR_CLOUD)):
         with ignoring(CONFLICT):
             await api.create(kind, obj)
+            continue
+        if "rules" in obj:  # an earlier release may have granted less
+            await api.patch(
+                kind,
+                obj["metadata"]["name"],
+                obj["metadata"].get("namespace"),
+                {"rules": obj["rules"]},
+            )
