@@ -129,6 +129,7 @@ SHUTDOWNS = {
         "finish",
     ),
     "it serves until SIGKILL": ([KILLED], (40, 40, LOST), REUSED, "ignoredSigterm", "on SIGTERM"),
+    "it stops reading": ([KILLED], (35, 39, LOST), {**REUSED, "lasts": 5}, "gracePeriod", "raise"),
     "it drains until SIGKILL": ([KILLED], (31, 32, LOST), {"lasts": 9}, "gracePeriod", "raise"),
 }
 

@@ -6,11 +6,15 @@ import socket
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 LATENCY = float(os.environ["LATENCY"])
 WARM_AT = time.monotonic() + float(os.environ["WARM_UP"])
 CLIENT = os.environ["CLIENT"]
 """How it uses the dependency: "", "good", "optional", "pins-address" or "no-timeout"."""
+NAMESPACE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace").read_text()
+DB = (f"db.{NAMESPACE}.svc.cluster.local.", 6379)
+"""An absolute name, because a lookup that leaves the cluster ignores the socket's timeout."""
 PING = b"PING\r\n"
 
 stopping = threading.Event()
@@ -22,7 +26,7 @@ def ping():
     """Call the dependency. Raises OSError."""
     if CLIENT == "no-timeout":
         return ping_on_shared_connection()
-    with socket.create_connection(pinned[0] if pinned else ("db", 6379), 1.5) as connection:
+    with socket.create_connection(pinned[0] if pinned else DB, 1.5) as connection:
         if CLIENT == "pins-address":
             pinned[:] = [connection.getpeername()]
         connection.sendall(PING)
@@ -33,7 +37,7 @@ def ping_on_shared_connection():
     if not lock.acquire(timeout=2):
         raise TimeoutError
     try:
-        connection = pinned.pop() if pinned else socket.create_connection(("db", 6379), 1.5)
+        connection = pinned.pop() if pinned else socket.create_connection(DB, 1.5)
         connection.settimeout(None)
         connection.sendall(PING)
         if answer := connection.recv(100):

@@ -30,6 +30,8 @@ PROXY_SECONDS: Final = 2.0
 MARGIN_SECONDS: Final = 3
 REACTION_SECONDS: Final = 1.0
 """A server that still takes requests so long after SIGTERM has not reacted to it."""
+LAST_ANSWERS: Final = 2
+"""A server that is shutting down may still answer once on each idle connection."""
 FINISH: Final = "on SIGTERM, finish open requests and close connections within the grace period"
 
 
@@ -204,10 +206,11 @@ def _failed_hook(shutdown: Shutdown, stop: Stop) -> Diagnosis | None:
 def _killed(shutdown: Shutdown, stop: Stop, later: Sequence[Op]) -> Diagnosis:
     """Explain a request that SIGKILL has cut off. `later` were sent to the pod after SIGTERM."""
     killed = f"until it was killed at the end of its grace period (exit code {KILLED})"
-    taken = (op for op in later if op.outcome == "ok" or op.error == LOST)
-    if any(stop.signal + REACTION_SECONDS < op.sent < stop.deadline for op in taken):
+    is_wrapped = stop.container in shutdown.shells
+    late = [op for op in later if stop.signal + REACTION_SECONDS < op.sent < stop.deadline]
+    if sum(op.outcome == "ok" for op in late) > LAST_ANSWERS or (is_wrapped and late):
         fix = f"{FINISH}; an entrypoint script must `exec` the server"
-        if stop.container in shutdown.shells:
+        if is_wrapped:
             fix = "start the server with `exec`, because a shell does not forward SIGTERM"
         if not stop.has_hook:
             fix += f"; also {_more_sleep(shutdown, stop)}"

@@ -13,6 +13,7 @@ import { faultTitle, isPause } from "./story.js";
 const GROUP_GAP = 10;
 const LANES_MAX = 8;
 const LEASES_MAX = 16;
+const OWN_LEASE = /^kube-system\/(kube-scheduler|(kube|cloud)-controller-manager)$/;
 const SERVICES_MAX = 16;
 /** Above so many, nodes or pods share a row that counts them. */
 const OWN_ROWS_MAX = 8;
@@ -266,7 +267,7 @@ export function rowsOf(run) {
     loads.filter((load) => !isOurs(load) && (run.appOfLoad.get(load.name) ?? "") === app).map(charts);
   const leaseRows = (ours) =>
     leases
-      .filter((track) => track.name.startsWith("kube-system/kube-") === ours)
+      .filter((track) => OWN_LEASE.test(track.name) === ours)
       .flatMap((track) => [leaseRow(run, track), ...failoverRows(run, track.name)]);
   const controlPlane = [
     [
