@@ -9,7 +9,7 @@ import attrs
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import EVENTS, PODS
+from k8slite.api.kinds import EVENTS, LEASES, POD_DISRUPTION_BUDGETS, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.lab.objects.states import why_unschedulable
@@ -17,6 +17,9 @@ from k8slite.lab.targets.pods import PodInfo
 
 CALM_SECONDS: Final = 12.0
 """Longer than the scheduler's longest back-off, after which it retries a pod."""
+DECIDERS: Final = ("kube-controller-manager", "kube-scheduler")
+RENEWALS_MIN: Final = 4
+"""How often each decider must renew its Lease to show that the calm is not its own outage."""
 MULTI_ATTACH: Final = "Multi-Attach error"
 
 
@@ -56,6 +59,7 @@ class StallDetector:
     _began: float = attrs.Factory(trio.current_time)
     _progressed: float = attrs.Factory(trio.current_time)
     _state: object = None
+    _renewals: dict[str, set[str]] = attrs.Factory(dict)
 
     async def why_stalled(
         self, pods: Sequence[PodInfo], creators: Collection[str] = (), refusal: str = ""
@@ -67,13 +71,22 @@ class StallDetector:
         """
         now = trio.current_time()
         unready = [pod for pod in pods if not meta.condition_is(pod.obj, "Ready")]
-        state = {(pod.uid, pod.node, pod in unready) for pod in pods}
+        listed = (await self._client.list(LEASES, "kube-system")).items
+        leases = {meta.name(obj): obj["spec"] for obj in listed if meta.name(obj) in DECIDERS}
+        terms = [lease.get("acquireTime") for lease in leases.values()]
+        state = terms, {(pod.uid, pod.node, pod in unready) for pod in pods}
         if state != self._state or any(meta.deleting(pod.obj) for pod in pods):
             self._state = state
             self._progressed = now
+            self._renewals = {}
+        for name, lease in leases.items():
+            self._renewals.setdefault(name, set()).add(lease.get("renewTime", ""))
         overdue = now - self._progressed - CALM_SECONDS - self._min_ready_seconds
-        if overdue < 0:
+        if overdue < 0 or any(len(seen) <= RENEWALS_MIN for seen in self._renewals.values()):
             return ""
+        budgets = (await self._client.list(POD_DISRUPTION_BUDGETS)).items if refusal else []
+        if any(budget.get("status", {}).get("disruptedPods") for budget in budgets):
+            return ""  # its controller has not seen the last eviction yet
         everything = PodInfo.of((await self._client.list(PODS)).items)
         events = (await self._client.list(EVENTS, fields="type=Warning")).items
         attach_errors = _messages(events, "FailedAttachVolume", MULTI_ATTACH)
