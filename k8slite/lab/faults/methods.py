@@ -200,15 +200,18 @@ class FaultMethods(BasicFaultMethods):
         direction: Direction | None = None,
         groups: Sequence[TargetLike] | None = None,
         shape: Literal["majority", "halves", "ring", "bridge"] | None = None,
+        allow_idle: bool | None = None,
         seconds: Time | None = None,
     ) -> ActiveFault:
         """Isolate the target from its peers, by default from everything else.
 
         Alternatively, isolate `groups` from each other, or split the target (by default the store)
-        into a `shape`.
+        into a `shape`. With `allow_idle`, a run may pass even if no packet was dropped.
         """
         ends = {"target": target, "peers": peers, "direction": direction}
-        return self._inject("partition", **ends, groups=groups, shape=shape, seconds=seconds)
+        return self._inject(
+            "partition", **ends, groups=groups, shape=shape, allow_idle=allow_idle, seconds=seconds
+        )
 
     def drop(
         self,
