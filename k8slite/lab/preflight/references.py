@@ -121,9 +121,7 @@ def _keys_of(obj: Obj) -> set[str]:
 def _references(template: Template) -> Iterator[Reference]:
     if name := template.spec.get("runtimeClassName"):
         yield "RuntimeClass", name, []
-    mounts: list[Obj] = []
     for container in template.containers:
-        mounts += container.get("volumeMounts") or ()
         for source in container.get("envFrom") or ():
             yield from _keyed(source, "Ref")
         for variable in container.get("env") or ():
@@ -134,8 +132,6 @@ def _references(template: Template) -> Iterator[Reference]:
             continue
         if claim := volume.get("persistentVolumeClaim"):
             yield "PersistentVolumeClaim", claim["claimName"], []
-        if all(mount["name"] != volume["name"] for mount in mounts):
-            continue  # the kubelet sets up only the volumes that a container mounts
         if "csi" in volume:
             yield "CSIDriver", volume["csi"]["driver"], []
         for source in (volume, *(volume.get("projected", {}).get("sources") or ())):

@@ -79,6 +79,7 @@ def test_one_run_lists_the_obstacles_of_all_files(dry_run, suite):
 @pytest.mark.parametrize(
     ("objects", "words"),
     [
+        ([deployment(volumes=[{"name": "v", "configMap": {"name": "x"}}])], "create configmap x"),
         ([ROLLOUT], "without Argo Rollouts"),
         ([deployment("other")], "selects no pods (app=web)"),
         ([deployment(), named("policy.k8s.io/v1", "PodDisruptionBudget")], "apiVersion: policy/v1"),
