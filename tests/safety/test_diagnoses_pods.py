@@ -184,6 +184,12 @@ def test_a_silent_dependency_is_named_although_it_stays_an_endpoint(stop, expect
     assert causes(diagnoses(silent, 30, stop, ERROR)) == expected
 
 
+def test_a_cause_that_all_possible_pods_share_is_named_without_a_pod():
+    records = [BOTH, PodTerminating(30, A), PodTerminating(30, B), endpoints(30, C)]
+    (found,) = diagnoses(records, 30, 31, at=None)
+    assert found.text == "requests reached a pod while it was terminating"
+
+
 def test_the_last_replica_is_not_told_to_sleep_longer():
     records = [endpoints(2, A), *gap(), evicted(30, A), *SLEEPS]
     assert causes(diagnoses(records, 35, 37)) == "noBudget"

@@ -13,6 +13,8 @@ from functools import cached_property
 from itertools import pairwise
 from typing import Final
 
+from attrs import evolve
+
 from k8slite.lab.checkers.diagnosis import turnover
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
@@ -71,9 +73,12 @@ class Traffic:
             outage = outage or max(begun, key=lambda outage: outage.start, default=None)
         if outage or op.pod == "" or op.error == NOT_SENT:
             return outage.diagnoses if outage else ()
-        answers = (self._pod(pod).causes(op, None) for pod in self._candidates(op))
-        fitting = {tuple(causes) for causes in answers if causes is not None}
-        return fitting.pop() if len(fitting) == 1 else ()
+        answers = {pod: self._pod(pod).causes(op, None) for pod in self._candidates(op)}
+        fitting = {pod: causes for pod, causes in answers.items() if causes is not None}
+        if len(fitting) > 1:  # only what has happened to all of them is certain
+            fitting = {pod: _unnamed(pod, causes) for pod, causes in fitting.items()}
+        distinct = set(map(tuple, fitting.values()))
+        return distinct.pop() if len(distinct) == 1 else ()
 
     def _candidates(self, op: Op) -> set[str]:
         """The pods that may have got a request whose pod is unknown."""
@@ -89,6 +94,10 @@ class Traffic:
         if name not in self._pods:
             self._pods[name] = Pod(self, name)
         return self._pods[name]
+
+
+def _unnamed(pod: str, causes: Sequence[Diagnosis]) -> list[Diagnosis]:
+    return [evolve(cause, text=cause.text.replace(short(pod), "a pod")) for cause in causes]
 
 
 class Pod:
