@@ -54,6 +54,8 @@ BUGS = {
     ),
     "no-fallback": Bug("needsDependency", {"client": "good"}, ("optional",), WSGI),
 }
+CONSEQUENCES = {"sameNode": "unschedulable"}
+"""The affinity that puts the pods on one node also ties their replacements to the dead node."""
 FIXES = {
     "add a preStop sleep of 5s": {"sleep": 5},
     "lengthen the preStop sleep to 5s": {"sleep": 5},
@@ -119,4 +121,5 @@ def mistakes_of(cause, result, causes):
         return [f"wrong {result.upper()}"]
     if cause and not causes:
         return ["no cause"]
-    return ["wrong cause"] if set(causes) - {cause} else []
+    true = {cause, CONSEQUENCES.get(cause)}
+    return ["wrong cause"] if cause and (causes[0] != cause or set(causes) - true) else []
