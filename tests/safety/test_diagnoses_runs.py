@@ -15,6 +15,7 @@ NO_ROOM = [pod(5, C, "unready", ""), Unschedulable(5, C, "full", [A])]
     ("records", "expected"),
     [
         ([DrainBlocked(8, A, "b"), DrainBlocked(10, A, "b")], ""),
+        ([DrainBlocked(9, A, "b", healthy=2, required=1)], ""),
         ([DrainBlocked(9, A, "b"), DrainBlocked(9, B, "b")], "drainBlocked"),
         ([DrainBlocked(9, A, "b"), *NO_ROOM, pod(8.5, C)], "drainBlocked unschedulable"),
         ([DrainBlocked(9, A, "b"), *NO_ROOM, pod(7, C)], "drainBlocked"),

@@ -79,7 +79,8 @@ def _of_workload(journal: Journal, pods: Sequence[str]) -> list[Diagnosis]:
 
 
 def _of_drain(journal: Journal, t: float) -> Iterator[Diagnosis]:
-    for each in [each for each in journal.of(DrainBlocked) if each.t == t][:1]:
+    # With more healthy pods than required, a budget only waits for its controller.
+    for each in [b for b in journal.of(DrainBlocked) if b.t == t and b.healthy <= b.required][:1]:
         text = (
             f"the PodDisruptionBudget {each.budget} blocked the drain: it requires {each.required} "
             f"healthy pods, and there were {each.healthy}"
