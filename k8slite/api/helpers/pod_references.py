@@ -35,6 +35,18 @@ def references_of(pod: Obj) -> Iterator[tuple[str, str]]:
             yield "resourceclaims", claim["resourceClaimName"]
 
 
+def used_volumes(spec: Obj) -> list[Obj]:
+    """Returns the volumes that some container uses. As upstream, the kubelet ignores the others."""
+    names = set()
+    for container in (container for kind in CONTAINERS for container in spec.get(kind) or ()):
+        for field in ("volumeMounts", "volumeDevices"):
+            names |= {entry["name"] for entry in container.get(field) or ()}
+        for variable in container.get("env") or ():
+            if file := (variable.get("valueFrom") or {}).get("fileKeyRef"):
+                names.add(file["volumeName"])
+    return [volume for volume in spec.get("volumes") or () if volume["name"] in names]
+
+
 def _of_container(container: Obj) -> Iterator[tuple[str, str]]:
     for source in container.get("envFrom") or ():
         yield from _keyed(source, "secretRef", "configMapRef")

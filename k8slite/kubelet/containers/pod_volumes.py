@@ -11,6 +11,7 @@ from pathlib import Path
 import attrs
 import trio
 
+from k8slite.api.helpers.pod_references import used_volumes
 from k8slite.api.meta import Obj
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.kubelet.containers.pulling import ensure_image
@@ -71,6 +72,7 @@ class PodVolumes:
         self._devices: dict[str, BlockDevice] = {}
         self._images: dict[str, ImageRoot] = {}
         self._read_only: frozenset[str] = frozenset()
+        self._made: frozenset[str] = frozenset()
         self.are_attached = True
         """Whether this node could use all ReadWriteOnce volumes at the last update."""
         self.made_at = 0.0
@@ -84,6 +86,11 @@ class PodVolumes:
         """Return whether changed ConfigMaps and expiring tokens should be looked for."""
         interval = 0.8 * self._context.config.timings.resync  # at each resync
         return self._context.host.now() >= self.made_at + interval
+
+    def are_complete(self, pod: Obj) -> bool:
+        """Return whether this kubelet has created all volumes that the containers use."""
+        used = {volume["name"] for volume in used_volumes(pod["spec"])}
+        return bool(self.made_at) and used <= self._made
 
     async def renew(self, pod: Obj, pod_ip: str) -> None:
         """Update the files of a pod that runs. If that fails, the old ones stay."""
@@ -99,7 +106,7 @@ class PodVolumes:
             log.info("old volumes are kept pod=%s: %s", pod["metadata"]["name"], error)
 
     async def make(self, pod: Obj, pod_ip: str) -> None:
-        """Create or update all volumes except images (see `unpack_images`).
+        """Create or update all used volumes except images (see `unpack_images`).
 
         Raises VolumeFailure, ApiError or ClientError.
         """
@@ -115,6 +122,7 @@ class PodVolumes:
         self._images = {n: c for n, c in contents.items() if isinstance(c, ImageRoot)}
         if self._context.on_disk:
             await self._set_up_volumes(pod, contents)
+        self._made = frozenset(contents)
         self.made_at = self._context.host.now()
 
     async def _set_up_volumes(self, pod: Obj, contents: Mapping[str, Content]) -> None:
@@ -201,9 +209,9 @@ class PodVolumes:
             raise StartProblem("CreateContainerError", str(error)) from None
 
     async def _contents(self, pod: Obj, pod_ip: str) -> dict[str, Content]:
-        volumes = pod["spec"].get("volumes") or ()
-        if not volumes:
+        if not pod["spec"].get("volumes"):
             return {}
+        volumes = used_volumes(pod["spec"])
         api = self._context.api
         namespace = pod["metadata"]["namespace"]
         wanted = [r for volume in volumes for r in object_references(volume)]

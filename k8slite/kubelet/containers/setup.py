@@ -129,7 +129,8 @@ class PodSetup:
 
     async def _update_volumes(self, pod: Obj, sandbox: SandboxStatus, *, restart: bool) -> None:
         with self._step(pod, PENDING, "FailedMount"):
-            if not self._volumes.made_at:  # adopted by a new kubelet, which has not created them
+            # A new kubelet has adopted the pod, or an ephemeral container mounts an unused volume.
+            if not self._volumes.are_complete(pod):
                 await self._volumes.make(pod, sandbox.ip)
             elif restart:
                 await self._volumes.renew(pod, sandbox.ip)

@@ -148,3 +148,14 @@ async def test_anothers_claim_is_not_taken(autojump_clock: MockClock) -> None:
         await trio.sleep(3)
         text = "PVC default/p-own was not created for pod default/p (pod is not owner)"
         assert ("FailedMount", text) in node.api.events()
+
+
+async def test_a_volume_is_needed_only_once_it_is_mounted(autojump_clock: MockClock) -> None:
+    async with open_fake_node() as (node, _):
+        node.api.add(PODS, pod(volumes=[{"name": "v", "secret": {"secretName": "absent"}}]))
+        await trio.sleep(3)
+        assert node.status()["phase"] == "Running"
+        debug = container("debug", volumeMounts=[{"name": "v", "mountPath": "/v"}])
+        node.api.change(PODS, "default/p", lambda p: p["spec"].update(ephemeralContainers=[debug]))
+        await trio.sleep(3)
+        assert "FailedMount" in dict(node.api.events())
