@@ -5,6 +5,8 @@ check.py         the entry point, which returns the values of findings.py
 custom_kinds.py  what to skip, and which controller a custom kind needs
 supplies.py      the objects that are harmless to add
 nodes.py         node labels and capacity
+volumes.py       the volumes that exist only in production
+salvage.py       the valid parts of an invalid workload
 policies.py      lets the load through NetworkPolicies
 references.py    the objects that only the user can provide, such as Secrets
 """

@@ -18,6 +18,7 @@ from k8slite.lab.preflight.policies import passes_for
 from k8slite.lab.preflight.references import unmet_needs
 from k8slite.lab.preflight.sources import RENDER, Source
 from k8slite.lab.preflight.supplies import lacks_provisioner, supplies_for
+from k8slite.lab.preflight.volumes import is_remote, local_claim, unmountable
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.services import port_doubt
 
@@ -41,15 +42,20 @@ class Check:
         self._is_early = existing is None
         self._existing = existing or ()
         self._manifests = [manifest for source in sources for manifest in source.manifests]
+        self._fragments = [fragment for source in sources for fragment in source.fragments]
         # As with kubectl, the last definition of an object wins.
         self._last = {_identity(manifest.obj): manifest for manifest in self._manifests}
         everything = [*self._existing, *(manifest.obj for manifest in self._last.values())]
         self._defined = custom.defined_kinds(everything)
         self._unknown = [m for m in self._manifests if custom.is_unknown(m.obj, self._defined)]
         clouds = [m for m in self._manifests if lacks_provisioner(m.obj, everything)]
-        self._skipped = [*self._unknown, *clouds]
+        remote = [m for m in self._manifests if is_remote(m.obj, everything)]
+        claims = of_kind((manifest.obj for manifest in remote), "PersistentVolumeClaim")
+        self._local_claims = list(dict.fromkeys(map(local_claim, claims)))
+        self._skipped = [*self._unknown, *clouds, *remote]
         left_out = {_identity(manifest.obj) for manifest in self._skipped}
         self._applied = [m.obj for key, m in self._last.items() if key not in left_out]
+        self._applied += [supply.obj for supply in self._local_claims if supply.obj]
         self._objects = [*self._existing, *self._applied]
         self._known = {meta.key(obj): obj for obj in of_kind(self._objects, "Service")}
         self._tested = [self._known[key] for key in self._services if key in self._known]
@@ -62,9 +68,11 @@ class Check:
         obstacles = [obstacle for source in self._sources for obstacle in source.obstacles]
         obstacles += self._mistakes(nodes)
         expected: list[Obstacle] = []
-        for obstacle, may_come in (*self._missing_pods(), *self._missing_objects()):
+        missing = (*self._missing_pods(), *self._missing_objects(), *self._missing_volumes(nodes))
+        for obstacle, may_come in missing:
             (expected if may_come or self._is_early else obstacles).append(obstacle)
         supplied = [*supplies_for(self._applied, self._existing), *nodes.supplied]
+        supplied += self._local_claims
         doubt = ""
         if self._loaded:
             supplied += passes_for(self._loaded, self._objects)
@@ -88,7 +96,8 @@ class Check:
         ]
 
     def _place(self, obj: Obj) -> str:
-        manifest = self._last.get(_identity(obj))
+        fragments = (fragment for fragment in self._fragments if fragment.obj is obj)
+        manifest = next(fragments, self._last.get(_identity(obj)))
         return manifest.place if manifest else "--setup"
 
     def _mistakes(self, nodes: Nodes) -> Iterator[Obstacle]:
@@ -144,12 +153,25 @@ class Check:
             return Obstacle("", problem, "correct the name, or add its manifest with -f or -R")
         return Obstacle("", f"{problem} The files have none.", "add its manifest with -f or -R")
 
+    @property
+    def _invalid_pods(self) -> list[Template]:
+        return [Template(part.obj, {}, part.obj["spec"], 1) for part in self._fragments]
+
+    def _missing_volumes(self, nodes: Nodes) -> Iterator[tuple[Obstacle, bool]]:
+        obstacles = (
+            Obstacle(self._place(pod.owner), f"{title_of(pod.owner)} {problem}", remedy)
+            for pod in (*self._starting(self._applied), *self._invalid_pods)
+            for problem, remedy in unmountable(pod, nodes.hardware.has_path)
+        )
+        return ((obstacle, False) for obstacle in dict.fromkeys(obstacles))
+
     def _missing_objects(self) -> Iterator[tuple[Obstacle, bool]]:
         pods = [
             pod
             for pod in self._starting(self._objects)
             if _identity(pod.owner) in self._last or any(map(pod.is_behind, self._tested))
         ]
+        pods += self._invalid_pods
         served = [o for o in self._applied if (custom.group_of(o), o["kind"]) in self._defined]
         for need in unmet_needs(pods, self._objects):
             if self._is_rejected(need.kind, need.key):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -38,6 +38,8 @@ class Hardware:
     """Whether the number of nodes is only a default."""
     architecture: str
     has_apparmor: bool
+    has_path: Callable[[str], bool]
+    """Whether a hostPath volume would find this path."""
     capacity: Mapping[str, float]
 
     @property

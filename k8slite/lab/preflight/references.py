@@ -10,6 +10,7 @@ from typing import Final
 import attrs
 
 from k8slite.api import meta
+from k8slite.api.helpers.pod_references import used_volumes
 from k8slite.api.meta import Obj
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.templates import Template, creators_of, of_kind
@@ -127,11 +128,14 @@ def _references(template: Template) -> Iterator[Reference]:
         for variable in container.get("env") or ():
             yield from _keyed(variable.get("valueFrom") or {}, "KeyRef")
     own_claims = set(map(meta.name, template.owner["spec"].get("volumeClaimTemplates") or ()))
+    used = used_volumes(template.spec)
     for volume in template.spec.get("volumes") or ():
         if volume["name"] in own_claims:
             continue
         if claim := volume.get("persistentVolumeClaim"):
             yield "PersistentVolumeClaim", claim["claimName"], []
+        if volume not in used:  # the kubelet ignores it, but the scheduler needs every claim
+            continue
         if "csi" in volume:
             yield "CSIDriver", volume["csi"]["driver"], []
         for source in (volume, *(volume.get("projected", {}).get("sources") or ())):

@@ -7,14 +7,14 @@ import os
 import re
 import shlex
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
 import attrs
 import orjson
 
-from k8slite.api import meta
+from k8slite.api import meta, schema
 from k8slite.api.defaults import apply_defaults
 from k8slite.api.encoding import codec
 from k8slite.api.kinds import KINDS, by_gvk
@@ -25,12 +25,14 @@ from k8slite.api.validation import validate_create
 from k8slite.grammar.documents import BadFile, Document, parse_documents, read_text
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.preflight.findings import Manifest, Obstacle
+from k8slite.lab.preflight.salvage import fragments_of
 from k8slite.lab.scenario.files import include_from, is_chart, is_kustomization, paths_in
-from k8slite.lab.scenario.manifests import in_namespace, objects_of
+from k8slite.lab.scenario.manifests import in_namespace, objects_of, unknown_fields
 
 STDIN: Final = "-"
 PLACEHOLDER: Final = re.compile(r"\$\{?[A-Za-z_]|\{\{")
 RENDER: Final = "fill in the placeholders, for example with envsubst, and pipe the result to -f -"
+ANY_POD: Final = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "any"}}
 ANY_UID: Final = "00000000-0000-0000-0000-000000000000"
 
 
@@ -45,6 +47,8 @@ class Source:
     obstacles: list[Obstacle] = attrs.Factory(list)
     rejected: list[Any] = attrs.Factory(list)
     """The documents with mistakes, whose objects must not be reported as missing too."""
+    fragments: list[Manifest] = attrs.Factory(list)
+    """The valid parts of rejected workloads. The `spec` of each is a pod spec."""
     repeated_keys: list[str] = attrs.Factory(list)
     needs_copy: bool = False
     """Whether a scenario could not read it again: it is a pipe, or repeats a YAML key."""
@@ -115,36 +119,79 @@ class Source:
         try:
             objects = [in_namespace(obj, self.namespace) for obj in objects_of(data)]
         except Invalid as error:
-            self.obstacles.append(Obstacle(place(*error.path), str(error), "correct this field"))
+            self.obstacles.append(_obstacle(data, error, place))
             self.rejected.append(data)
-            self._add_as_meant(data, place())
+            self._add_as_meant(data, place, error)
             return
         for written in objects:
-            try:
-                obj = _as_stored(written)
-                mistakes = list(_mistakes_in(obj))
-            except ApiError as error:
-                mistakes = [("", error.message)]
-            for field, text in mistakes:
-                path = (int(key) if key.isdigit() else key for key in re.findall(r"\w+", field))
-                problem = f"{written['kind']} {meta.shown_name(written)}: {text}"
-                remedy = RENDER if PLACEHOLDER.search(text) else "correct this field"
-                self.obstacles.append(Obstacle(place(*path), problem, remedy))
-            if mistakes:
-                self.rejected.append(written)
-            else:
-                self.manifests.append(Manifest(written, obj, place()))
+            self._validate(written, place)
 
-    def _add_as_meant(self, data: Any, place: str) -> None:
-        """Keep an object with an old apiVersion or a misspelt field, to find what it needs too."""
-        name = data.get("kind") if isinstance(data, dict) else None
-        for kind in [kind for kind in KINDS if kind.kind == name][:1]:
-            with contextlib.suppress(Invalid, ApiError):
-                body = orjson.dumps({**data, "apiVersion": kind.api_version}, str)
-                (written,) = objects_of(codec.decode(body, codec.JSON, kind).obj)
-                obj = _as_stored(in_namespace(written, meta.namespace(written) or self.namespace))
-                if not any(_mistakes_in(obj)):
-                    self.manifests.append(Manifest(written, obj, place))
+    def _validate(
+        self, written: Obj, place: Callable[..., str], *, is_misspelt: bool = False
+    ) -> None:
+        try:
+            obj = _as_stored(written)
+            mistakes = list(_mistakes_in(obj))
+        except ApiError as error:
+            mistakes = [("", error.message)]
+        for field, text in mistakes:
+            if is_misspelt and field:  # a misspelt field would be reported again as missing
+                continue
+            path = (int(key) if key.isdigit() else key for key in re.findall(r"\w+", field))
+            problem = f"{written['kind']} {meta.shown_name(written)}: {text}"
+            remedy = RENDER if PLACEHOLDER.search(text) else _remedy_for(written)
+            self.obstacles.append(Obstacle(place(*path), problem, remedy))
+        if mistakes:
+            self.rejected.append(written)
+            self._salvage(written, place())
+        else:
+            self.manifests.append(Manifest(written, obj, place()))
+
+    def _add_as_meant(self, data: Any, place: Callable[..., str], reported: Invalid) -> None:
+        """Look past an old apiVersion or a misspelt field, for further mistakes and needs."""
+        if not _title_of(data):
+            return
+        kind = by_gvk(str(data.get("apiVersion")), data["kind"])
+        kind = kind or next((known for known in KINDS if known.kind == data["kind"]), None)
+        if kind is None:
+            return
+        unknown = list(unknown_fields(schema.type_of(kind), data))
+        further = [error for error in unknown if error.path != reported.path]
+        self.obstacles += [_obstacle(data, error, place) for error in further]
+        meant = {**data, "apiVersion": kind.api_version}
+        written = in_namespace(meant, meta.namespace(meant) or self.namespace)
+        self._validate(written, place, is_misspelt=further != unknown)
+
+    def _salvage(self, written: Obj, place: str) -> None:
+        metadata = {
+            "name": meta.shown_name(written),
+            "namespace": meta.namespace(written) or "default",
+        }
+        for spec in fragments_of(written):
+            with contextlib.suppress(ApiError):
+                pod = _as_stored({**ANY_POD, "spec": spec})
+                if not any(_mistakes_in(pod)):
+                    obj = {**written, "metadata": metadata, "spec": pod["spec"]}
+                    self.fragments.append(Manifest(written, obj, place))
+
+
+def _title_of(data: Any) -> str:
+    """Return a document's kind and name, or "" if they or its namespace are malformed."""
+    match data:
+        case {"kind": str(kind), "metadata": {"name": str(name), **metadata}} if name:
+            return f"{kind} {name}" if isinstance(metadata.get("namespace") or "", str) else ""
+    return ""
+
+
+def _obstacle(data: Any, error: Invalid, place: Callable[..., str]) -> Obstacle:
+    problem = ": ".join(filter(None, [_title_of(data), str(error)]))
+    return Obstacle(place(*error.path), problem, _remedy_for(data))
+
+
+def _remedy_for(data: Any) -> str:
+    if isinstance(data, dict) and data.get("kind") == "Ingress":
+        return "leave out the Ingress, which the test does not use, or correct this field"
+    return "correct this field"
 
 
 def _as_stored(written: Obj) -> Obj:

@@ -31,7 +31,7 @@ def supplies_for(applied: Sequence[Obj], existing: Sequence[Obj]) -> list[Supply
     objects = [*applied, *existing]
     present = {(obj["kind"], meta.key(obj)) for obj in of_kind(objects, *BUILT_IN)}
     # A class that only pairs claims with the user's own volumes needs no object.
-    present |= {("StorageClass", _class_of(pv)) for pv in of_kind(objects, "PersistentVolume")}
+    present |= {("StorageClass", class_of(pv)) for pv in of_kind(objects, "PersistentVolume")}
     return [
         supply
         for supply in dict.fromkeys(_assumed(applied, objects))
@@ -53,7 +53,7 @@ def _assumed(applied: Sequence[Obj], objects: Sequence[Obj]) -> Iterator[Supply]
         claims += template.owner["spec"].get("volumeClaimTemplates") or ()
         volumes = template.spec.get("volumes") or ()
         claims += [v["ephemeral"]["volumeClaimTemplate"] for v in volumes if "ephemeral" in v]
-    for name in filter(None, map(_class_of, claims)):
+    for name in filter(None, map(class_of, claims)):
         yield Supply.of({**STANDARD, "metadata": {"name": name}}, "local volumes, in every zone")
 
 
@@ -89,7 +89,7 @@ def _namespace(name: str) -> Supply:
     return Supply.of(_object("v1", "Namespace", name))
 
 
-def _class_of(obj: Obj) -> str:
+def class_of(obj: Obj) -> str:
     annotations = (obj.get("metadata") or {}).get("annotations") or {}
     return str(annotations.get(CLASS_ANNOTATION) or obj["spec"].get("storageClassName") or "")
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 import attrs
@@ -46,7 +46,8 @@ def objects_of(manifest: Any) -> list[Obj]:
         if not metadata.get("name") and not metadata.get("generateName"):
             raise Invalid("'name' is missing")
     if kind := by_gvk(manifest["apiVersion"], manifest["kind"]):
-        _check_fields(schema.type_of(kind), manifest)
+        for error in unknown_fields(schema.type_of(kind), manifest):
+            raise error
     return [dict(manifest)]
 
 
@@ -80,21 +81,19 @@ def in_namespace(obj: Obj, namespace: str) -> Obj:
     return {**obj, "metadata": {**obj["metadata"], "namespace": own}}
 
 
-def _check_fields(struct: schema.Type | None, value: Any) -> None:
-    """Refuse misspelt fields of a built-in kind. All else is left to the API server."""
+def unknown_fields(struct: schema.Type | None, value: Any, *path: str | int) -> Iterator[Invalid]:
+    """Yield the misspelt fields of a built-in kind. All else is left to the API server."""
     if struct is None or not isinstance(value, Mapping):
         return
     for key, inner in value.items():
         field = struct.fields.get(key)
         if field is None:
-            raise Invalid(unknown("field", key, struct.fields), key)
-        if field.code == "@" and field.shape == "":
-            with at(key):
-                _check_fields(field.type, inner)
+            yield Invalid(unknown("field", key, struct.fields), *path, key)
+        elif field.code == "@" and field.shape == "":
+            yield from unknown_fields(field.type, inner, *path, key)
         elif field.code == "@" and field.shape == "[" and isinstance(inner, list):
             for index, item in enumerate(inner):
-                with at(key, index):
-                    _check_fields(field.type, item)
+                yield from unknown_fields(field.type, item, *path, key, index)
 
 
 def _check_kind(api_version: str, kind: str) -> None:

@@ -17,6 +17,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.kubelet.images.archive import architecture
 from k8slite.kubelet.node import apparmor
+from k8slite.kubelet.paths import KUBELET_DIRECTORY, LOG_DIRECTORY
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal import JournalWriter, Note, Record
 from k8slite.lab.journal.hiding import Passwords
@@ -61,8 +62,13 @@ def this_machine(nodes: int, zones: int, *, may_grow: bool) -> Hardware:
         may_grow=may_grow,
         architecture=architecture(),
         has_apparmor=apparmor.is_enabled(),
+        has_path=_nodes_have,
         capacity=capacity,
     )
+
+
+def _nodes_have(path: str) -> bool:
+    return path.startswith((KUBELET_DIRECTORY, LOG_DIRECTORY)) or os.path.exists(path)
 
 
 class Deployment:

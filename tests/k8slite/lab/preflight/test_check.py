@@ -21,6 +21,7 @@ from tests.k8slite.lab.preflight.samples import (
     LABELS,
     MONITOR,
     SERVICE,
+    VOLUMES,
     claim,
     deployment,
     named,
@@ -34,6 +35,12 @@ ZONE = "topology.kubernetes.io/zone"
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 APART = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": LABELS}}
 ROLLOUT = {**deployment(), "apiVersion": "argoproj.io/v1alpha1", "kind": "Rollout"}
+NFS = {"server": "files.example", "path": "/"}
+
+
+def mounting(**source):
+    mounts = {"volumeMounts": [{"name": "v", "mountPath": "/v"}]}
+    return deployment(container=mounts, volumes=[{"name": "v", **source}])
 
 
 def write(*objects, name="app.yaml"):
@@ -79,7 +86,10 @@ def test_one_run_lists_the_obstacles_of_all_files(dry_run, suite):
 @pytest.mark.parametrize(
     ("objects", "words"),
     [
-        ([deployment(volumes=[{"name": "v", "configMap": {"name": "x"}}])], "create configmap x"),
+        ([mounting(configMap={"name": "x"})], "create configmap x"),
+        ([mounting(nfs=NFS)], "the nfs volume 'v'"),
+        ([mounting(hostPath={"path": "/no/such", "type": "Directory"})], "Directory /no/such"),
+        ([deployment(volumes=VOLUMES)], "PersistentVolumeClaim default/web is missing"),
         ([ROLLOUT], "without Argo Rollouts"),
         ([deployment("other")], "selects no pods (app=web)"),
         ([deployment(), named("policy.k8s.io/v1", "PodDisruptionBudget")], "apiVersion: policy/v1"),
@@ -103,6 +113,9 @@ def test_each_mistake_is_one_obstacle(dry_run, objects, words):
     "objects",
     [
         [deployment(container=reading("a", optional=True), imagePullSecrets=[{"name": "pull"}])],
+        [deployment(volumes=[{"name": "unused", "secret": {"secretName": "x"}}])],
+        [mounting(hostPath={"path": "/", "type": "Directory"})],
+        [mounting(hostPath={"path": "/no/such", "type": "DirectoryOrCreate"})],
         [deployment(), deployment("idle", 0, reading("a"))],
         [deployment(container=reading("a")), *operator("create")],
         [deployment(container=reading("a")), named("v1", "Secret", "db", stringData={"a": "b"})],
@@ -183,6 +196,48 @@ def test_a_command_gets_the_namespace_that_it_names_but_does_not_create(command,
 def test_a_mistake_in_a_workload_does_not_hide_its_missing_secret(dry_run, mistake):
     _, secret = dry_run(write(SERVICE, deployment(container=reading("a")) | mistake))["obstacles"]
     assert "Secret default/db" in secret["problem"]
+
+
+@pytest.mark.parametrize("variable", [{"name": "PORT", "value": 80}, {"value": "x"}, "PORT=80"])
+def test_an_invalid_value_does_not_hide_a_missing_secret(dry_run, variable):
+    pods = deployment(container={"env": [variable, *reading("a", "b")["env"]]})
+    _, secret = dry_run(write(pods, SERVICE), "-n", "shop")["obstacles"]
+    assert secret["file"] == "app.yaml:1"
+    assert "shop/db is missing, and is needed by deployment/web (keys: a, b)" in secret["problem"]
+
+
+def test_an_old_api_version_is_listed_with_all_that_the_new_version_needs(dry_run):
+    pods = deployment() | {"apiVersion": "extensions/v1beta1"}
+    pods["spec"] = {"template": pods["spec"]["template"], "rollbackTo": {}}
+    problems = str(dry_run(write(SERVICE, pods))["obstacles"])
+    for words in ("apps/v1", "rollbackTo", "spec.selector: Required"):
+        assert words in problems
+
+
+def test_each_misspelt_field_is_one_obstacle(dry_run):
+    pods = deployment(container={"ports": [{"containerport": 80}]}, nodeselector={})
+    assert len(dry_run(write(SERVICE, pods))["obstacles"]) == 2
+
+
+@pytest.mark.parametrize("binding", [{"volumeName": "disk"}, {}])
+@pytest.mark.parametrize(
+    ("source", "is_replaced"),
+    [
+        ({"nfs": NFS}, True),
+        ({"csi": {"driver": "ebs.csi.aws.com", "volumeHandle": "vol-1"}}, True),
+        ({"hostPath": {"path": "/data"}}, False),
+        (None, True),
+    ],
+)
+def test_a_claim_for_a_production_volume_gets_a_local_volume(dry_run, binding, source, is_replaced):
+    wanted = claim("")
+    wanted["spec"] |= binding
+    spec = {"accessModes": ["ReadWriteMany"], "capacity": {"storage": "1Gi"}}
+    volumes = [named("v1", "PersistentVolume", "disk", spec=spec | source)] if source else []
+    setup = dry_run(write(SERVICE, deployment(volumes=VOLUMES), wanted, *volumes))
+    kinds = ["StorageClass", "PersistentVolumeClaim"] if is_replaced else []
+    assert [supply["kind"] for supply in setup["supplied"]] == kinds
+    assert setup["obstacles"] == []
 
 
 def test_an_undeclared_port_warns_and_a_headless_service_offers_any_port(dry_run):
