@@ -119,6 +119,7 @@ def test_a_rollout_that_shares_a_volume_fails_or_says_so(terminal, tmp_path, fla
         "image": "busybox",
         "command": ["sh", "-c", "trap exit TERM; httpd -f -h /etc & wait"],
         "lifecycle": {"preStop": {"sleep": {"seconds": 8}}},
+        "volumeMounts": [{"name": "data", "mountPath": "/data"}],
     }
     (tmp_path / "web.json").write_text(
         "".join(map(json.dumps, [service, web, claim | {"spec": spec}]))
