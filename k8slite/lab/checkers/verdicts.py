@@ -1,8 +1,6 @@
 """Combines a journal's checks into a verdict (pure)."""
 
 from __future__ import annotations
-from k8slite.lab.checkers.scope import concerns_control_plane
-from k8slite.lab.journal.service_records import PodSettings
 
 import math
 from collections import Counter
@@ -28,6 +26,7 @@ from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
 from k8slite.lab.checkers.run.faults import unless_injector_failed
+from k8slite.lab.checkers.scope import concerns_control_plane
 from k8slite.lab.checkers.starvation import unless_starved
 from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry, history_checkers
 from k8slite.lab.journal import AppState, ClientStarted, Journal, LoadStarted, Readiness, Step
@@ -35,6 +34,7 @@ from k8slite.lab.journal.contents import without_collector
 from k8slite.lab.journal.failovers import failovers
 from k8slite.lab.journal.fault_records import NeverServed
 from k8slite.lab.journal.leniency import leniency_caveat
+from k8slite.lab.journal.service_records import PodSettings
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict, Violation
 
 __all__ = ["judge"]

@@ -1,18 +1,18 @@
 """Shows a run's progress on the terminal: one line per event, above a status line with totals."""
 
 from __future__ import annotations
-from collections import Counter
-from k8slite.lab.checkers.scope import targets_control_plane
 
 import contextlib
 import sys
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final, TextIO
 
 from k8slite.lab import journal as j
+from k8slite.lab.checkers.scope import targets_control_plane
 from k8slite.lab.experiments.experiment import Experiment, Outcome
 from k8slite.lab.journal.fault_records import FaultArmed, StepStarted
 from k8slite.lab.journal.verdict import Cause

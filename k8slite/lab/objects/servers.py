@@ -1,10 +1,10 @@
 """Reads from a pod's manifest which containers serve, and how. Pure."""
 
 from __future__ import annotations
-from typing import Final
 
 import re
 from collections.abc import Collection, Iterator
+from typing import Final
 
 from k8slite.api.meta import Obj
 

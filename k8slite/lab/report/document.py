@@ -1,9 +1,6 @@
 """Renders the report page: the verdict, the viewer, and how to reproduce the run."""
 
 from __future__ import annotations
-from k8slite.lab.report.conclusion import remark_rows
-from k8slite.lab.report.conclusion import listed_checks, remarks_of, sentence_of
-from k8slite.lab.checkers.loads import load_subject
 
 import json
 from collections.abc import Iterator, Mapping, Sequence
@@ -11,6 +8,7 @@ from typing import Any, Final
 
 import yaml
 
+from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.journal import AppState, FaultSpan, Journal, LoadStarted, LogLine, Op, Unsent
 from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.journal.records import NOT_SENT
@@ -24,6 +22,7 @@ from k8slite.lab.journal.verdict import (
     seconds,
 )
 from k8slite.lab.report import anomaly, sequence, updates, views
+from k8slite.lab.report.conclusion import listed_checks, remark_rows, remarks_of, sentence_of
 from k8slite.lab.report.pods import pods_section
 from raftkv.base.page import (
     Child,

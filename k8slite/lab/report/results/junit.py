@@ -1,13 +1,13 @@
 """Formats verdicts as JUnit XML, with a suite per run and a test case per check (pure)."""
 
 from __future__ import annotations
-from k8slite.lab.report.conclusion import listed_checks
 
 from collections.abc import Sequence
 from typing import Final
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
+from k8slite.lab.report.conclusion import listed_checks
 from k8slite.lab.report.results.summary import printable, violation_lines
 from raftkv.base.version import VERSION
 

@@ -1,13 +1,12 @@
 """The summary of a verdict for a terminal."""
 
 from __future__ import annotations
-from attrs import evolve
-from collections.abc import Iterable
-from k8slite.lab.report.conclusion import listed_checks, remarks_of, sentence_of
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
+
+from attrs import evolve
 
 from k8slite.lab.journal.verdict import (
     Check,
@@ -18,6 +17,7 @@ from k8slite.lab.journal.verdict import (
     Violation,
     seconds,
 )
+from k8slite.lab.report.conclusion import listed_checks, remarks_of, sentence_of
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.table import format_table
 

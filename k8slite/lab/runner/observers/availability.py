@@ -1,7 +1,6 @@
 """Records the endpoints of Services, and the events in pods' lives that can explain an outage."""
 
 from __future__ import annotations
-from k8slite.lab.objects.servers import has_data_volume
 
 import math
 from collections import deque
@@ -15,7 +14,7 @@ from k8slite.lab.journal import FaultStarted, JournalWriter, LogLine, Record, St
 from k8slite.lab.journal import service_records as r
 from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.objects.draining import is_drained
-from k8slite.lab.objects.servers import is_probed, is_wrapped_in_shell, servers_of
+from k8slite.lab.objects.servers import has_data_volume, is_probed, is_wrapped_in_shell, servers_of
 from k8slite.lab.objects.states import why_unschedulable
 from k8slite.lab.runner.observers.pods import PodObserver, containers_of
 from k8slite.lab.targets.places import nodes_to_hit
