@@ -176,3 +176,12 @@ class InspectsPods(Protocol):
         With `needs_writes`, API servers are restarted if they cannot begin to audit otherwise.
         """
         ...
+
+
+@runtime_checkable
+class TracksFlows(Protocol):
+    """A world whose nodes have conntrack."""
+
+    async def forget_dead_flows(self) -> None:
+        """Keep new connections from following unanswered ones to a pod that is gone."""
+        ...

@@ -1,4 +1,4 @@
-"""Lists and deletes UDP flows in the kernel's conntrack table, and parses its TCP events.
+"""Lists and deletes flows in the kernel's conntrack table, and parses its events.
 
 Does not use pyroute2, which takes a millisecond for each flow; DNS alone causes thousands. The
 message format is in linux/netfilter/nfnetlink_conntrack.h.
@@ -9,7 +9,8 @@ from __future__ import annotations
 import errno
 import os
 import socket
-from collections.abc import AsyncGenerator, Iterable, Iterator
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping
+from contextlib import aclosing
 from struct import pack, unpack_from
 from typing import Final, NamedTuple
 
@@ -28,6 +29,10 @@ IP, PROTOCOL = 1, 2
 NUMBER, SOURCE_PORT, TARGET_PORT = 1, 2, 3
 BY_NUMBER, BY_TARGET_PORT = 1 << 3, 1 << 5
 SEEN_REPLY: Final = 0x2
+PROTOCOL_INFO: Final = 4
+TIMEOUT: Final = 7
+TCP_STATE_AT: Final = 8
+"""The state comes first in a TCP flow's PROTOCOL_INFO, after two attribute headers."""
 RECEIVE_BYTES: Final = 1 << 16
 MESSAGES_AT_ONCE: Final = 100
 FAMILIES: Final = {4: socket.AF_INET, 16: socket.AF_INET6}
@@ -59,6 +64,31 @@ async def datagram_flows(
         ends, by = ends + _attribute(TARGET_PORT, pack(">H", port)), BY_NUMBER | BY_TARGET_PORT
     wanted = _attribute(ORIGINAL | NESTED, _attribute(PROTOCOL | NESTED, ends))
     wanted += _attribute(FILTER | NESTED, _attribute(1, pack("=I", by)))
+    async with aclosing(_dump(kernel, family, wanted)) as messages:
+        async for data, at, end in messages:
+            if flow := flow_of(data, at, end):
+                yield flow
+
+
+async def expiring_connections(
+    kernel: trio.socket.SocketType, family: int, limits: Mapping[int, int]
+) -> list[Flow]:
+    """TCP flows to Services with fewer seconds left than their state's limit. Raises OSError."""
+    found = []
+    async with aclosing(_dump(kernel, family, b"")) as messages:
+        async for data, at, end in messages:
+            starts = {kind: first for kind, first, _ in _attributes(data, at + 4, end)}
+            if PROTOCOL_INFO not in starts or TIMEOUT not in starts:
+                continue
+            limit = limits.get(data[starts[PROTOCOL_INFO] + TCP_STATE_AT], 0)
+            if unpack_from(">I", data, starts[TIMEOUT])[0] < limit:
+                found.append(flow_of(data, at, end, socket.IPPROTO_TCP))
+    return [flow for flow in found if flow and flow.asked != flow.answers]
+
+
+async def _dump(
+    kernel: trio.socket.SocketType, family: int, wanted: bytes
+) -> AsyncGenerator[tuple[bytes, int, int]]:
     await kernel.send(_message(GET, DUMP, family, wanted))
     while True:
         data = await kernel.recv(RECEIVE_BYTES)
@@ -66,9 +96,7 @@ async def datagram_flows(
             if kind in (ERROR, DONE):
                 _raise_for(data, at)
                 return
-            flow = flow_of(data, at, end)
-            if flow is not None:
-                yield flow
+            yield data, at, end
 
 
 async def forget(kernel: trio.socket.SocketType, family: int, flows: Iterable[Flow]) -> None:
@@ -86,13 +114,13 @@ async def forget(kernel: trio.socket.SocketType, family: int, flows: Iterable[Fl
                 _raise_for(data, at)
 
 
-def flow_of(data: bytes, at: int, end: int) -> Flow | None:
-    """Parse the attributes of a message. Returns None if it is not a UDP flow."""
+def flow_of(data: bytes, at: int, end: int, protocol: int = socket.IPPROTO_UDP) -> Flow | None:
+    """Parse the attributes of a message. Returns None for a flow of another protocol."""
     ends: dict[int, _Ends] = {}
     status, key = 0, b""
     for kind, first, last in _attributes(data, at + 4, end):
         if kind in (ORIGINAL, REPLY):
-            found = _ends_of(data, first, last, socket.IPPROTO_UDP)
+            found = _ends_of(data, first, last, protocol)
             if found is None:
                 return None
             ends[kind] = found

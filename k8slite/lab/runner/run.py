@@ -37,7 +37,7 @@ from k8slite.lab.scenario.steps import Wait, expand
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.workloads import NotReady, open_loads
 from k8slite.lab.workloads.loads import Loads
-from k8slite.lab.world import WorldError
+from k8slite.lab.world import TracksFlows, WorldError
 from k8slite.pinned_code import require_unchanged
 from raftkv.base.version import VERSION
 
@@ -158,6 +158,8 @@ async def _experiment(
                     is_stuck = await run_steps(
                         steps, world, journal, nemesis, objects, directory, observers.apps
                     )
+                if isinstance(world, TracksFlows):
+                    await world.forget_dead_flows()
                 journal.write(Phase(journal.now(), "recovery"))
                 if is_stuck:
                     scenario = attrs.evolve(scenario, recovery_timeout=MARGIN_SECONDS)

@@ -44,15 +44,15 @@ class NodeSockets:
             self._spare[request] = list(descriptors)
         return socket.socket(family, socket.SOCK_STREAM, 0, self._spare[request].pop())
 
-    def conntrack_events(self, node: int) -> socket.socket | None:
-        """A non-blocking socket with the node's conntrack events, if it has any. Raises OSError."""
-        self._channel.send(bytes((node, socket.AF_NETLINK)))
+    def conntrack(self, node: int, *, events: bool = False) -> socket.socket | None:
+        """A socket for a node's conntrack requests or events, if it has any. Raises OSError."""
+        self._channel.send(bytes((node, socket.AF_NETLINK, CONNTRACK_NEW if events else 0)))
         _, descriptors, _, _ = socket.recv_fds(self._channel, 1024, 1)
         if not descriptors:
             return None
-        events = socket.socket(fileno=descriptors[0])
-        events.setblocking(False)
-        return events
+        sock = socket.socket(fileno=descriptors[0])
+        sock.setblocking(False)
+        return sock
 
     def close(self) -> None:
         self._channel.close()
@@ -82,23 +82,23 @@ def _serve(channel: socket.socket, pids: Sequence[str]) -> None:
     users = f"/proc/{pids[0]}/ns/user"
     if not os.path.samefile(users, "/proc/self/ns/user"):
         checked(libc.setns(os.open(users, os.O_RDONLY), 0))
-    while request := channel.recv(2):
-        node, family = request
+    while request := channel.recv(3):
+        node, family = request[:2]
         checked(libc.setns(networks[node], 0))
         if family == socket.AF_NETLINK:
-            _send_conntrack_events(channel)
+            _send_conntrack_socket(channel, request[2])
             continue
         with contextlib.ExitStack() as stack:
             made = [stack.enter_context(socket.socket(family)) for _ in range(BATCH)]
             socket.send_fds(channel, [b"."], [each.fileno() for each in made])
 
 
-def _send_conntrack_events(channel: socket.socket) -> None:
-    """Subscribe here, because that needs CAP_NET_ADMIN in the cluster's user namespace."""
+def _send_conntrack_socket(channel: socket.socket, groups: int) -> None:
+    """Open it here, because that needs CAP_NET_ADMIN in the cluster's user namespace."""
     try:
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as events:
-            events.bind((0, CONNTRACK_NEW))
-            socket.send_fds(channel, [b"."], [events.fileno()])
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as sock:
+            sock.bind((0, groups))
+            socket.send_fds(channel, [b"."], [sock.fileno()])
     except OSError as error:  # requests still work, but their pods are unknown
         channel.send(str(error).encode())
 

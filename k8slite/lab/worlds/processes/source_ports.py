@@ -2,15 +2,17 @@
 
 For two minutes, conntrack remembers the pod that it chose for an unanswered SYN. A connection that
 reuses the source port goes to the same pod, even if that has long left the Service. No service can
-prevent such errors, so the load must not count them against it.
+prevent such errors, so the load must not count them against it. The load avoids the ports that it
+knows about, and the entries of pods and of earlier runs are deleted.
 """
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final
 
 import trio
@@ -18,10 +20,18 @@ import trio
 from k8slite.lab.base.delivery import current_delivery
 from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
 from k8slite.lab.worlds.processes.destinations import Destinations
+from k8slite.proxy.conntrack_netlink import expiring_connections, forget
 from raftkv.base.host import Address
 
 REMEMBERED_SECONDS: Final = 125.0
 ATTEMPTS_MAX: Final = 50
+SYN_SENT: Final = 1
+ESTABLISHED: Final = 3
+FIN_WAIT: Final = 4
+ABANDONED: Final = {SYN_SENT: 119, FIN_WAIT: 119}
+"""By TCP state: an entry with fewer seconds left has waited over a second for its peer."""
+UNACKNOWLEDGED: Final = {ESTABLISHED: 298}
+"""Deleting such an entry resets its connection, which would rescue a client without a timeout."""
 
 _unanswered: dict[tuple[str, int], float] = {}
 """Until when to avoid each source IP and port. Like conntrack's entries, it outlasts a run."""
@@ -59,3 +69,10 @@ async def connect_from_fresh_port(
     finally:
         if destinations:
             current_delivery().destination = destinations.take(source, refused=refused)
+
+
+async def forget_dead_flows(conntrack: socket.socket, limits: Mapping[int, int]) -> None:
+    """Delete a node's entries for Service connections whose pod is silent. Closes the socket."""
+    with trio.socket.from_stdlib_socket(conntrack) as kernel, contextlib.suppress(OSError):
+        for family in (socket.AF_INET, socket.AF_INET6):
+            await forget(kernel, family, await expiring_connections(kernel, family, limits))

@@ -41,7 +41,12 @@ from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
 from k8slite.lab.worlds.processes.destinations import Destinations
 from k8slite.lab.worlds.processes.inspecting import ProcessInspector
 from k8slite.lab.worlds.processes.node_sockets import NodeSockets, open_node_sockets
-from k8slite.lab.worlds.processes.source_ports import connect_from_fresh_port
+from k8slite.lab.worlds.processes.source_ports import (
+    ABANDONED,
+    UNACKNOWLEDGED,
+    connect_from_fresh_port,
+    forget_dead_flows,
+)
 from k8slite.lab.worlds.services import find_service, port_of, service_address
 from raftkv import client as store
 from raftkv.base.host import Address, Tls
@@ -204,6 +209,14 @@ class ProcessWorld:
 
         return connect
 
+    async def forget_dead_flows(self, limits: Mapping[int, int] = ABANDONED) -> None:
+        if self._node_sockets is None:
+            return
+        nodes, sockets = self._node_sockets
+        for node in range(len(nodes)):
+            if conntrack := sockets.conntrack(node):
+                await forget_dead_flows(conntrack, limits)
+
     async def _dialer(
         self, cluster_ip: Address | None
     ) -> Callable[[Address], Awaitable[trio.abc.Stream]]:
@@ -218,12 +231,13 @@ class ProcessWorld:
                 raise WorldError("no node is running, so Services cannot be reached")
             made = open_node_sockets([pids[name] for name in names])
             self._node_sockets = names, self._stack.enter_context(made)
+            await self.forget_dead_flows(ABANDONED | UNACKNOWLEDGED)  # of earlier runs
         nodes, sockets = self._node_sockets
         turns = itertools.count()
         destinations = {
             node: Destinations(self._stack.enter_context(events), cluster_ip)
             for node in range(len(nodes))
-            if cluster_ip and (events := sockets.conntrack_events(node))
+            if cluster_ip and (events := sockets.conntrack(node, events=True))
         }
 
         async def connect(address: Address) -> trio.abc.Stream:

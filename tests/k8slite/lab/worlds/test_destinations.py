@@ -6,11 +6,18 @@ import subprocess
 import sys
 
 import pytest
+import trio
 
 from k8slite.lab.base.delivery import NO_ENDPOINT, begin_delivery
 from k8slite.lab.worlds.processes.destinations import Destinations
 from k8slite.lab.worlds.processes.node_sockets import open_node_sockets
-from k8slite.lab.worlds.processes.source_ports import connect_from_fresh_port
+from k8slite.lab.worlds.processes.source_ports import (
+    ABANDONED,
+    UNACKNOWLEDGED,
+    connect_from_fresh_port,
+    forget_dead_flows,
+)
+from k8slite.proxy.conntrack_netlink import expiring_connections
 from raftkv.base.host import Address
 
 pytestmark = [pytest.mark.slow, *map(pytest.mark.tool, ("nft", "ip", "unshare"))]
@@ -21,6 +28,11 @@ table ip test {
     type nat hook output priority -100
     tcp sport 20001 dnat to 127.0.0.2:8080
     tcp sport 20002 dnat to 127.0.0.3:8080
+    tcp sport 20004 dnat to 127.0.0.4:8080
+  }
+  chain silent {
+    type filter hook input priority 0
+    ip daddr 127.0.0.4 drop
   }
   chain empty {
     type filter hook output priority 0
@@ -52,11 +64,33 @@ async def test_accepted_refused_and_rejected_connections_are_told_apart():
     with (
         open_node() as pid,
         open_node_sockets([pid]) as sockets,
-        sockets.conntrack_events(0) as events,
+        sockets.conntrack(0, events=True) as events,
     ):
         destinations = Destinations(events, SERVICE)
         found = [await destination_from(port) for port in (20001, 20002, 20003)]
     assert found == [("127.0.0.2", 8080), ("127.0.0.3", 8080), NO_ENDPOINT]
+
+
+async def test_only_the_flows_to_a_silent_pod_are_forgotten():
+    async def pods():
+        with trio.socket.from_stdlib_socket(sockets.conntrack(0)) as kernel:
+            flows = await expiring_connections(
+                kernel, socket.AF_INET, dict.fromkeys(range(9), 2**31)
+            )
+        return {flow.answers[0] for flow in flows}
+
+    with open_node() as pid, open_node_sockets([pid]) as sockets:
+        with sockets.take(0, socket.AF_INET) as live:
+            live.bind(("127.0.0.1", 20001))
+            live.connect(SERVICE)
+            with sockets.take(0, socket.AF_INET) as dead:
+                dead.bind(("127.0.0.1", 20004))
+                dead.setblocking(False)
+                dead.connect_ex(SERVICE)
+            assert await pods() == {"127.0.0.2", "127.0.0.4"}
+            await trio.sleep(1.5)
+            await forget_dead_flows(sockets.conntrack(0), ABANDONED | UNACKNOWLEDGED)
+            assert await pods() == {"127.0.0.2"}
 
 
 @contextlib.contextmanager
