@@ -37,6 +37,7 @@ from tests.k8slite.controllers import (
     test_attachments,
     test_claims_of_pods,
     test_housekeeping,
+    test_local_attacher,
     test_snapshots,
 )
 from tests.k8slite.controllers.memory_volumes import MemoryVolumes
@@ -301,6 +302,7 @@ SCENARIOS += [
     test_claims_of_pods.SCENARIO,
     test_attachments.SCENARIO,
     test_housekeeping.SCENARIO,
+    test_local_attacher.SCENARIO,
     *cluster_scenarios.SCENARIOS,
 ]
 BY_NAME = {scenario.name: scenario for scenario in SCENARIOS}
