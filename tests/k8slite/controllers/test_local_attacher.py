@@ -20,11 +20,11 @@ def replace_the_pod(api):
 
 
 SCENARIO = Scenario(
-    "local-attacher",
-    ("local-attacher-controller",),
-    arrange,
-    lambda api: meta.annotations(api.read(PERSISTENT_VOLUMES, "pv")).get(ATTACHED_TO),
-    replace_the_pod,
+    name="local-attacher",
+    controllers=("local-attacher-controller",),
+    arrange=arrange,
+    outcome=lambda api: meta.annotations(api.read(PERSISTENT_VOLUMES, "pv")).get(ATTACHED_TO),
+    act=replace_the_pod,
     config={"volumes": MemoryVolumes(), "zonal_volumes": True},
 )
 
