@@ -1,6 +1,7 @@
 """Finds what production manifests assume about their cluster, before a test cluster starts.
 
-sources.py       reads and validates the manifests; all other modules are pure
+sources.py       reads and validates the manifests
+generators.py    the missing inputs of a kustomization; all modules below are pure
 check.py         the entry point, which returns the values of findings.py
 custom_kinds.py  what to skip, and which controller a custom kind needs
 supplies.py      the objects that are harmless to add

@@ -10,7 +10,7 @@ from typing import Any, Final
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import unknown
-from k8slite.lab.objects.templates import Template, creators_of, of_kind, templates_in
+from k8slite.lab.objects.templates import REPLICATED, Template, creators_of, of_kind, templates_in
 from k8slite.lab.preflight import custom_kinds as custom
 from k8slite.lab.preflight.findings import Findings, Manifest, Obstacle, title_of
 from k8slite.lab.preflight.nodes import Hardware, Nodes, plan_nodes
@@ -23,6 +23,7 @@ from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.services import port_doubt
 
 IMAGE: Final = re.compile(r"[\w\[][-\w.:/@\]]*(?<![:/])")
+SERVICE_KEY: Final = re.compile(r"[-a-z0-9]+/[-a-z0-9]+")
 WORKLOADS: Final = ("pods", "deployments", "statefulsets", "replicasets", "daemonsets")
 
 
@@ -58,6 +59,8 @@ class Check:
         self._applied += [supply.obj for supply in self._local_claims if supply.obj]
         self._objects = [*self._existing, *self._applied]
         self._known = {meta.key(obj): obj for obj in of_kind(self._objects, "Service")}
+        invalid = (key for source in sources for key in source.rejected_keys("Service"))
+        self._declared = dict.fromkeys([*self._known, *filter(SERVICE_KEY.fullmatch, invalid)])
         self._tested = [self._known[key] for key in self._services if key in self._known]
         self._loaded = self._known.get(self._services[0]) if services else None
 
@@ -116,21 +119,26 @@ class Check:
     def _missing_pods(self) -> Iterator[tuple[Obstacle, bool]]:
         """Yield why there would be nothing to test, and whether an operator may change that."""
         pods = [pod for pod in templates_in(self._objects) if pod.replicas]
-        absent = [key for key in self._services if key not in self._known]
+        absent = [key for key in self._services if key not in self._declared]
+        names = {meta.split_key(key)[1] for key in self._declared}
+        elsewhere = [key for key in absent if meta.split_key(key)[1] in names]
+        unexplained = [
+            key for key in absent if key not in elsewhere and not self._is_rejected("Service", key)
+        ]
+        has_invalid_pods = any(any(source.rejected_keys(*REPLICATED)) for source in self._sources)
         empty = [s for s in self._tested if not any(pod.is_behind(s) for pod in pods)]
         needed = [
             manifest
             for manifest in self._unknown
             if custom.is_workload(manifest.obj) and not custom.intended_version(manifest.obj)
-            if absent
-            or empty
-            or not pods
+            if unexplained
+            or ((empty or not pods) and not has_invalid_pods)
             or any(custom.has_pods_behind(manifest.obj, service) for service in self._tested)
         ]
         for manifest in needed:
             yield _needs_controller(manifest), False
         for key in absent:
-            if not self._is_rejected("Service", key) and (self._known or not needed):
+            if key in elsewhere or (key in unexplained and (self._known or not needed)):
                 may_come = self._defined or creators_of(["services"], self._objects)
                 yield self._no_service(key), bool(may_come)
         if needed or any(source.rejected for source in self._sources):
@@ -146,10 +154,10 @@ class Check:
 
     def _no_service(self, key: str) -> Obstacle:
         namespace, name = meta.split_key(key)
-        problem = unknown("Service", key, self._known)
-        if f"default/{name}" in self._known:
+        problem = unknown("Service", key, self._declared)
+        if f"default/{name}" in self._declared:
             return Obstacle("", problem, f"add -n {namespace} to deploy the files there")
-        if self._known:
+        if self._declared:
             return Obstacle("", problem, "correct the name, or add its manifest with -f or -R")
         return Obstacle("", f"{problem} The files have none.", "add its manifest with -f or -R")
 

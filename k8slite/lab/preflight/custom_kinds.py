@@ -40,6 +40,7 @@ CONTROLLERS: Final = {
     "monitoring.coreos.com": ("the Prometheus operator", ""),
     "monitoring.googleapis.com": ("Google's managed Prometheus", ""),
     "grafana.integreatly.org": ("the Grafana operator", ""),
+    "image.toolkit.fluxcd.io": ("Flux", ""),
     "cert-manager.io": ("cert-manager", ""),
     "ManagedCertificate.networking.gke.io": ("GKE", ""),
     "external-secrets.io": ("the External Secrets operator", ""),

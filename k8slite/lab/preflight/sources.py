@@ -7,6 +7,7 @@ import os
 import re
 import shlex
 import sys
+import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Final
@@ -25,6 +26,7 @@ from k8slite.api.validation import validate_create
 from k8slite.grammar.documents import BadFile, Document, parse_documents, read_text
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.preflight.findings import Manifest, Obstacle
+from k8slite.lab.preflight.generators import copy_with_empty_inputs, mirrored
 from k8slite.lab.preflight.salvage import fragments_of
 from k8slite.lab.scenario.files import include_from, is_chart, is_kustomization, paths_in
 from k8slite.lab.scenario.manifests import in_namespace, objects_of, unknown_fields
@@ -92,7 +94,25 @@ class Source:
         try:
             include_from(Path(), name, lambda data: self._add(data, name))
         except Invalid as error:
-            self._refuse(error.message)
+            if not (is_kustomization(Path(name)) and self._include_with_empty_inputs(name)):
+                self._refuse(error.message)
+
+    def _include_with_empty_inputs(self, name: str) -> bool:
+        """Report a kustomization's missing inputs, and return whether it builds with empty ones."""
+        directory = Path(name) if os.path.isdir(name) else Path(name).parent
+        with contextlib.suppress(OSError, BadFile, Invalid), tempfile.TemporaryDirectory() as root:
+            if missing := list(copy_with_empty_inputs(directory, Path(root))):
+                self.obstacles += missing
+                copy = mirrored(directory, Path(root))
+                include_from(copy, ".", lambda data: self._add(data, name))
+                return True
+        return False
+
+    def rejected_keys(self, *kinds: str) -> Iterator[str]:
+        """Yield NAMESPACE/NAME for each invalid object of these kinds."""
+        for data in self.rejected:
+            if _title_of(data) and data["kind"] in kinds:
+                yield f"{self.namespace or meta.namespace(data) or 'default'}/{meta.name(data)}"
 
     def _read_file(self, path: Path | None) -> None:
         name = str(path or "<stdin>")

@@ -279,3 +279,49 @@ def test_a_saved_scenario_deploys_the_same_objects_on_the_same_nodes(monkeypatch
         SERVICE["spec"],
     ]
     assert {node.labels for node in scenario.cluster.nodes} == {(("pool", "web"),)}
+
+
+@pytest.mark.parametrize("labels", [{}, {"env": "${env}"}])
+def test_a_service_in_another_namespace_is_suggested_even_if_it_is_invalid(dry_run, labels):
+    metadata = {"metadata": {"name": "web", "namespace": "shop", "labels": labels}}
+    cache = named("example.com/v1", "Cache") | {"spec": {"image": "cache"}}
+    *invalid, name = dry_run(write(SERVICE | metadata, deployment() | metadata, cache))["obstacles"]
+    assert len(invalid) == 2 * len(labels)
+    assert "Valid: shop/web" in name["problem"]
+
+
+def test_a_placeholder_is_not_suggested_as_a_namespace(dry_run):
+    service = SERVICE | {"metadata": {"name": "web", "namespace": "${NS}"}}
+    (obstacle,) = dry_run(write(service, deployment()))["obstacles"]
+    assert "envsubst" in obstacle["remedy"]
+
+
+def test_an_unrelated_mistake_does_not_hide_a_missing_controller(dry_run):
+    invalid = named("v1", "ConfigMap", "Upper")
+    _, rollout = dry_run(write(invalid, ROLLOUT))["obstacles"]
+    assert "Argo Rollouts" in rollout["problem"]
+
+
+@pytest.mark.slow
+@pytest.mark.tool("kubectl")
+def test_missing_generator_files_are_listed_with_the_keys_that_pods_read(dry_run):
+    write(SERVICE, deployment(container=reading("user", "cert")), name="base/app.yaml")
+    settings = [{"name": "settings", "files": ["app.ini"]}]
+    base = {"resources": ["app.yaml"], "configMapGenerator": settings}
+    secrets = [{"name": "db", "envs": [".env"], "files": ["cert=tls/db.pem"]}]
+    write(base, name="base/kustomization.yaml")
+    write({"resources": ["../base"], "secretGenerator": secrets}, name="prod/kustomization.yaml")
+    before = set(Path().rglob("*"))
+    *files, keys = dry_run("prod")["obstacles"]
+    names = {obstacle["problem"].split()[0] for obstacle in files}
+    assert names == {"prod/.env", "prod/tls/db.pem", "base/app.ini"}
+    assert keys["problem"].endswith("deployment/web: user")
+    assert set(Path().rglob("*")) == before
+
+
+@pytest.mark.parametrize("generators", [7, [7], [{"name": "db", "envs": [".env"]}]])
+@pytest.mark.slow
+@pytest.mark.tool("kubectl")
+def test_a_kustomization_that_includes_itself_keeps_the_error_of_kubectl(dry_run, generators):
+    write({"resources": ["."], "secretGenerator": generators}, name="prod/kustomization.yaml")
+    assert "` fails: " in dry_run("prod")["obstacles"][-1]["problem"]
