@@ -13,6 +13,8 @@ from k8slite.lab.journal import Op
 
 REQUESTS_PER_POD: Final = 20
 """After so many requests for each ready pod, a pod without any is taken to be out of reach."""
+REQUESTS_ENOUGH: Final = 200
+"""After so many requests in all, one success is enough for a pod that has not failed any."""
 RELAPSE_FACTOR: Final = 3
 RELAPSE_STREAK_MAX: Final = 50
 
@@ -53,10 +55,12 @@ def replicas_of(ops: Sequence[Op], ready: Collection[str]) -> list[Replica]:
 def all_serve(ops: Sequence[Op], ready: Collection[str], streak: int) -> bool:
     """Whether further requests would show nothing new."""
     has_tried_all = len(ops) >= REQUESTS_PER_POD * len(ready)
-    return all(
-        replica.serves(streak) or (has_tried_all and replica.streaks == [len(replica.ops)])
-        for replica in replicas_of(ops, ready)
-    )
+    for replica in replicas_of(ops, ready):
+        is_flawless = all(op.outcome == "ok" for op in replica.ops)
+        is_tried = has_tried_all or (replica.ops and len(ops) >= REQUESTS_ENOUGH)
+        if not (replica.serves(streak) or (is_flawless and is_tried)):
+            return False
+    return True
 
 
 def broken_replicas(ops: Sequence[Op], ready: Collection[str]) -> list[Replica]:

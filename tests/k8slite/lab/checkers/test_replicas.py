@@ -55,3 +55,9 @@ def test_a_lucky_streak_among_failures_is_no_recovery(pod):
     ops = [request(pod, rng.random() > 0.25) for _ in range(800)]
     assert not any(all_serve(ops[:count], [A], 10) for count in range(800))
     assert all_serve([*ops, *[request(pod)] * 50], [A], 10)
+
+
+def test_many_flawless_pods_need_no_streak_each():
+    pods = [f"default/web-{number}" for number in range(50)]
+    assert all_serve([*map(request, pods)] * 4, pods, 10)
+    assert not all_serve([*map(request, pods[1:])] * 5, pods, 10)
