@@ -114,12 +114,20 @@ for word; do
 done
 [ -z "$exact" ] || pattern="^($pattern)\\$"
 status=1
-for directory in /proc/[0-9]*; do
-  pid=${directory#/proc/}
+[ -n "$whole" ] && file=cmdline || file=comm
+set -- /proc/[0-9]*
+# One awk reads all processes, because a fork for each is slow. It also splits lines at NUL bytes.
+pids=$(file=$file pattern=$pattern awk 'BEGIN {
+  for (i = 1; i < ARGC; i++) {
+    path = ARGV[i] "/" ENVIRON["file"]
+    name = ""
+    while ((getline part < path) > 0) name = name " " part
+    close(path)
+    if (name != "" && substr(name, 2) ~ ENVIRON["pattern"]) print substr(ARGV[i], 7)
+  }
+}' "$@")
+for pid in $pids; do
   [ "$pid" != $$ ] && [ "$pid" != "$PPID" ] || continue
-  read -r name 2>/dev/null < "$directory/comm" || continue
-  [ -z "$whole" ] || name=$(tr '\\0' ' ' 2>/dev/null < "$directory/cmdline")
-  echo "$name" | grep -Eq -- "$pattern" || continue
   status=0
   case ${0##*/} in pkill) kill ${signal:--TERM} "$pid" ;; *) echo "$pid" ;; esac
 done
