@@ -76,7 +76,7 @@ class AvailabilityObserver:
             for each in endpoints or ()
             if each.get("conditions", {}).get("ready") is not False
         }
-        for key in slices[meta.name(obj)]:
+        for key in sorted(slices[meta.name(obj)]):
             self._saw_endpoint(key, ports)
         if deleted:
             del slices[meta.name(obj)]
