@@ -65,6 +65,7 @@ raftkv compact 2 -o json
 """.strip().splitlines()
 """They run in this order, in one directory and with one member of the store."""
 
+# With seed 0, this pause makes a client log a line, which the fields of `violation.logs` need.
 SCENARIO = """
 apiVersion: k8slite.io/v1
 kind: Scenario
@@ -72,7 +73,7 @@ metadata: {name: pause}
 spec:
   parameters: {limit: {default: 30s}}
   cluster: {controlPlanes: 1, nodes: 0}
-  steps: [{pause: {target: raft-leader, for: 2s}}]
+  steps: [{pause: {target: raft-leader, for: 2800ms}}]
   expect: [{writeGap: {max: "$(params.limit)"}}]
 """
 HISTORY = """\
