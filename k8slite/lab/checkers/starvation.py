@@ -11,8 +11,6 @@ import math
 import re
 from typing import Final, NamedTuple
 
-from attrs import evolve
-
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.checkers.lost_quorum import fails_without_quorum
 from k8slite.lab.journal import Health, Journal, ProcessorTime, Step
@@ -77,8 +75,7 @@ def unless_starved(check: Check, journal: Journal) -> Check:
         cause = None
     if cause is None:
         return check
-    text = f"{check.text}; but {cause}"
-    return evolve(check, result=Result.INCONCLUSIVE, text=text, cause=Cause.STARVED)
+    return check.doubted(cause, Cause.STARVED)
 
 
 def was_starved(journal: Journal) -> bool:

@@ -223,8 +223,7 @@ def _unjudged(name: str, why: str) -> Check:
 def _doubted(check: Check, why: str, cause: Cause | None) -> Check:
     if check.result is not Result.FAIL:
         return check
-    text = f"{check.text}; but {why}"
-    return evolve(check, result=Result.INCONCLUSIVE, text=text, violation=None, cause=cause)
+    return evolve(check.doubted(why, cause), violation=None)
 
 
 def _named_apart(checks: Sequence[Check]) -> list[Check]:

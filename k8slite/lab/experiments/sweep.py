@@ -19,7 +19,7 @@ import attrs
 from k8slite.lab.experiments.experiment import Experiment, directory_names
 from k8slite.lab.experiments.progress import say, several, show
 from k8slite.lab.faults.vocabulary import describe
-from k8slite.lab.journal.leniency import Leniency, leniency_caveat
+from k8slite.lab.journal.leniency import Leniency, leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result, Verdict
 from k8slite.lab.report.directory import report_files
 from k8slite.lab.report.results import show_verdict, write_junit
@@ -163,7 +163,8 @@ class Sweep:
                 print(f"  {printable(text)}")
             print(f"It fails with {printable(shrunk.verdict.reason)}")
             print(f"Repeat it with: {shrunk.command}\n")
-        summary = _counts(verdicts) + remark_lines(("note", text) for text in _caveats(verdicts))
+        notes = [*_caveats(verdicts), *leniency_notes(_leniencies(verdicts))]
+        summary = _counts(verdicts) + remark_lines(("note", text) for text in notes)
         print(f"{gravest.result.upper()} {printable(gravest.name)}: {summary}")
         if self.report is not None:
             print(f"Report of seed {gravest.seed}: {(self.report / 'report.html').absolute()}")
@@ -174,7 +175,8 @@ class Sweep:
         report = self.report and str(self.report / "report.html")
         fields: dict[str, Any] = {**gravest.to_json(), "seeds": seeds, "report": report}
         fields["leniencies"] = [each.to_json() for each in _leniencies(verdicts)]
-        fields["caveats"] = list(dict.fromkeys([*gravest.caveats, *_caveats(verdicts)]))
+        caveats = [*gravest.caveats, *_caveats(verdicts), leniency_caveat(_leniencies(verdicts))]
+        fields["caveats"] = list(dict.fromkeys(filter(None, caveats)))
         fields["shrunk"] = shrunk and {
             "file": str(shrunk.file),
             "faults": shrunk.faults,
@@ -200,12 +202,12 @@ def _leniencies(verdicts: Sequence[Verdict]) -> list[Leniency]:
 
 
 def _caveats(verdicts: Sequence[Verdict]) -> list[str]:
-    """What the passes must not hide: the first caveat of each check, and the leniencies."""
+    """What the passes must not hide: the first caveat of each check."""
     first: dict[str, str] = {}
     for verdict in (each for each in verdicts if each.result is Result.PASS):
         for check in (each for each in verdict.checks if each.caveat):
             first.setdefault(check.name, f"with seed {verdict.seed}, {check.caveat}")
-    return [*first.values(), *filter(None, [leniency_caveat(_leniencies(verdicts))])]
+    return list(first.values())
 
 
 def _counts(verdicts: Sequence[Verdict]) -> str:

@@ -44,9 +44,16 @@ def shortened(timeouts: Iterable[tuple[str, float, float]]) -> Leniency:
     return Leniency("timeouts", f"timeouts were shortened ({figures})", distinct)
 
 
-def leniency_caveat(leniencies: Iterable[Leniency]) -> str:
-    """Combine the leniencies of any number of runs into one sentence, or "" if there are none."""
+def leniency_notes(leniencies: Iterable[Leniency]) -> list[str]:
+    """List the distinct leniencies of any number of runs. The last says how to avoid them."""
     all_ = list(leniencies)
     merged = shortened(timeout for each in all_ for timeout in each.timeouts)
-    listed = ", and ".join(dict.fromkeys((merged if e.timeouts else e).text for e in all_))
-    return listed and f"{listed}: use --realistic to test without this help"
+    notes = list(dict.fromkeys((merged if e.timeouts else e).text for e in all_))
+    if notes:
+        notes[-1] += ": use --realistic to test without this help"
+    return notes
+
+
+def leniency_caveat(leniencies: Iterable[Leniency]) -> str:
+    """Combine the leniencies into one sentence, or "" if there are none."""
+    return ", and ".join(leniency_notes(leniencies))

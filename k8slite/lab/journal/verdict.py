@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import Any, Final, Literal, NamedTuple
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 
 from k8slite.lab.journal.anomaly import Anomaly
 from k8slite.lab.journal.cluster_records import LogLine
@@ -219,6 +219,23 @@ class Check:
     """Why it did not pass. None if it passed, or if its name says all."""
     caveat: str = ""
     """What the result does not show. The verdict repeats it as a note."""
+    doubts: Sequence[str] = ()
+    """Why what it found may be wrong. `text` ends with them."""
+
+    def doubted(self, why: str, cause: Cause | None) -> Check:
+        """Return this check as inconclusive, because something else can explain its finding."""
+        text = self.text + _doubts_text([why])
+        doubts = (*self.doubts, why)
+        return evolve(self, result=Result.INCONCLUSIVE, text=text, cause=cause, doubts=doubts)
+
+    @property
+    def finding(self) -> str:
+        """The text without the doubts."""
+        return self.text.removesuffix(_doubts_text(self.doubts))
+
+
+def _doubts_text(doubts: Sequence[str]) -> str:
+    return "".join(f"; but {doubt}" for doubt in doubts)
 
 
 @frozen

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
-from k8slite.lab.journal.leniency import leniency_caveat
+from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
 from raftkv.base.page import Html, tag
 
 
 def sentence_of(verdict: Verdict) -> str:
-    if verdict.decisive:
-        return verdict.reason.partition("; but ")[0]
+    if decisive := verdict.decisive:
+        return f"{decisive.name}: {decisive.finding}"
     passed = [check.subject for check in verdict.checks if check.result is Result.PASS]
     if not verdict.concerns_control_plane:
         count = passed.count(Subject.APPLICATION)
@@ -25,7 +25,8 @@ def remarks_of(verdict: Verdict) -> Iterator[tuple[str, str]]:
     """Yield what follows the sentence, each with its label: `but`, `cause`, `fix` or `note`."""
     check = verdict.decisive
     diagnoses = check.violation.diagnoses if check and check.violation else ()
-    yield from (("but", doubt) for doubt in verdict.reason.split("; but ")[1:])
+    for doubt in check.doubts if check else ():
+        yield "but", doubt
     for diagnosis in diagnoses:
         if diagnosis.text not in verdict.reason:
             yield "cause", diagnosis.text
@@ -35,9 +36,7 @@ def remarks_of(verdict: Verdict) -> Iterator[tuple[str, str]]:
         yield "note", f"{check.name} is a check of {check.subject.words}"
     for caveat in dict.fromkeys(verdict.caveats):
         if caveat == leniency_caveat(verdict.leniencies):
-            *first, last = verdict.leniencies
-            yield from (("note", leniency.text) for leniency in first)
-            yield "note", leniency_caveat([last])
+            yield from (("note", text) for text in leniency_notes(verdict.leniencies))
         elif all(caveat != diagnosis.text for diagnosis in diagnoses):
             yield "note", caveat
 

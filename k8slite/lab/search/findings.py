@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from k8slite.lab.experiments.progress import several
 from k8slite.lab.search.candidates import size_of, without_faults
@@ -16,6 +16,12 @@ from k8slite.lab.search.trials import Trial
 
 def finding_words(subject: str, failure: Failure, is_simulated: bool) -> str:
     """Describe what fails under which faults, how often, and what is still unconfirmed."""
+    notes = (note[0].upper() + note[1:] for note in finding_notes(failure, is_simulated))
+    return ". ".join([finding_sentence(subject, failure), *notes])
+
+
+def finding_sentence(subject: str, failure: Failure) -> str:
+    """Say what fails under which faults."""
     failure = failure.proven()
     kind, best = failure.first.kinds[0], failure.best
     who = "k8slite's control plane" if kind.is_ours else subject
@@ -26,10 +32,24 @@ def finding_words(subject: str, failure: Failure, is_simulated: bool) -> str:
         when = f"if {best.schedule.words(failure.first.pods, best.seen)}"
     else:
         when = "without any fault"
-    if count and not best.had_data:
-        when += ". No data had been acknowledged yet"
-    often = "The simulation repeats this exactly" if is_simulated else _rate_words(failure)
-    return f"{who} {kind.words} {when}. {often}{_caveat(failure)}"
+    return f"{who} {kind.words} {when}"
+
+
+def finding_notes(failure: Failure, is_simulated: bool) -> Iterator[str]:
+    """Say how often a failure repeats, and what is still unconfirmed."""
+    failure = failure.proven()
+    if failure.best.schedule.faults and not failure.best.had_data:
+        yield "no data had been acknowledged yet"
+    often = "the simulation repeats this exactly" if is_simulated else _rate_words(failure)
+    if failure.is_minimal or not size_of(failure.best.schedule):
+        yield often
+        return
+    passed = failure.tally(failure.runs_of(without_faults(failure.best))).passed
+    if len(failure.best.schedule.faults) > 1:
+        yield f"{often}, and may need fewer faults{'' if passed else ' or none'}"
+    else:
+        yield often
+        yield _unconfirmed(failure, passed)
 
 
 def fate_of_last_call(run: Trial) -> str:
@@ -44,28 +64,23 @@ def fate_of_last_call(run: Trial) -> str:
 def _rate_words(failure: Failure) -> str:
     failed, runs = failure.rate()
     if not runs:
-        return "This failed once and was not rerun"
+        return "this failed once and was not rerun"
     if not failed:
-        return f"This failed once but not in {several(runs, 'rerun')}, so check its journal"
-    words = f"This failed {failed} of {several(runs, 'run')}"
+        return f"this failed once but not in {several(runs, 'rerun')}, so check its journal"
+    words = f"this failed {failed} of {several(runs, 'run')}"
     if short := sum(each.is_suspect and failure.repeats(each) for each in failure.later_runs):
         words += f" ({short} with a shorter recoveryTimeout)"
     return words
 
 
-def _caveat(failure: Failure) -> str:
-    size = size_of(failure.best.schedule)
-    if failure.is_minimal or not size:
-        return ""
-    passed = failure.tally(failure.runs_of(without_faults(failure.best))).passed
-    if len(failure.best.schedule.faults) > 1:
-        return ", and may need fewer faults" if passed else ", and may need fewer faults or none"
-    if passed and size > 1:
-        return ". There were too few runs to confirm that it needs this crash point"
-    if passed:
-        runs = several(passed, "run")
-        return f". Without the fault, {runs} passed, which is too few to confirm the cause"
-    return ". No run has confirmed that the fault is the cause"
+def _unconfirmed(failure: Failure, passed: int) -> str:
+    """Say what is not known about a single fault, without which `passed` runs have passed."""
+    if not passed:
+        return "no run has confirmed that the fault is the cause"
+    if size_of(failure.best.schedule) > 1:
+        return "there were too few runs to confirm that it needs this crash point"
+    runs = several(passed, "run")
+    return f"without the fault, {runs} passed, which is too few to confirm the cause"
 
 
 def is_distinct(failure: Failure, earlier: Sequence[Failure]) -> bool:

@@ -8,6 +8,7 @@ from urllib.parse import quote
 
 from k8slite.lab.experiments.progress import several
 from k8slite.lab.journal.verdict import Result, seconds
+from k8slite.lab.report.conclusion import remark_rows
 from k8slite.lab.report.views import asset
 from k8slite.lab.search.fault_kinds import profile_of
 from k8slite.lab.search.findings import fate_of_last_call
@@ -75,8 +76,10 @@ def _banner(result: SearchResult) -> Html:
         known.append(("Shards", f"{len(result.parts)} of {first.shard[1]}"))
     if len(result.findings) > 1:
         known.append(("Findings", str(len(result.findings))))
-    words = tag("strong", result.headline if result.sequel else f"{result.headline}.")
-    return banner(result.result.value, result.name, words, facts(known))
+    words = tag("strong", f"{result.sentence}.")
+    return banner(
+        result.result.value, result.name, words, remark_rows(result.remarks), facts(known)
+    )
 
 
 def _finding(number: int, finding: Finding, scenario: str, link: str | None) -> Html:
@@ -84,7 +87,8 @@ def _finding(number: int, finding: Finding, scenario: str, link: str | None) -> 
     span = _span([best] if best else [])
     return section(
         "The failing run" if number == 1 else f"Finding {number}",
-        tag("p", tag("strong", f"{finding.headline}.")) if number > 1 else None,
+        tag("p", tag("strong", f"{finding.sentence}.")) if number > 1 else None,
+        remark_rows(finding.remarks) if number > 1 else None,
         tag("p", best.reason) if best else None,
         tag("div", _timeline(best, span), _axis(span)) if best and best.seen else None,
         _crash(best) if best and best.calls else None,

@@ -13,11 +13,11 @@ import attrs
 
 from k8slite.cluster.health.reasons import listed
 from k8slite.lab.experiments.progress import several
-from k8slite.lab.journal.leniency import Leniency, leniency_caveat
+from k8slite.lab.journal.leniency import Leniency, leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, Violation
 from k8slite.lab.search.coverage import Coverage
 from k8slite.lab.search.fault_kinds import KINDS
-from k8slite.lab.search.findings import finding_words, is_known
+from k8slite.lab.search.findings import finding_notes, finding_sentence, finding_words, is_known
 from k8slite.lab.search.planned_fault import PlannedFault
 from k8slite.lab.search.point_map import FAILURE_MODES, PointMap
 from k8slite.lab.search.scope import Scope
@@ -109,6 +109,16 @@ class Finding(NamedTuple):
             first = next(each for each in self.part.trials if each.result is Result.FAIL)
             return f"{self.part.unit} {first.number} fails: {first.reason}"
         return finding_words(self.part.subject, self.failure, self.part.is_simulated)
+
+    @property
+    def sentence(self) -> str:
+        """The headline without the `remarks`."""
+        return finding_sentence(self.part.subject, self.failure) if self.failure else self.headline
+
+    @property
+    def remarks(self) -> list[tuple[str, str]]:
+        notes = finding_notes(self.failure, self.part.is_simulated) if self.failure else ()
+        return [("note", text) for text in notes]
 
 
 @attrs.frozen(slots=False)
@@ -231,19 +241,44 @@ class SearchResult:
                 yield "no crash point could be tested; see the list under Not tested"
 
     @property
+    def sentence(self) -> str:
+        """The result in a few words."""
+        if self.failing:
+            return self.findings[0].sentence
+        passed = self.counts[Result.PASS]
+        doubt = next(self._inconclusive_reasons(), "")
+        if doubt and not passed:
+            return doubt
+        return f"no failure in {several(passed, self.parts[0].unit)}"
+
+    @property
+    def remarks(self) -> list[tuple[str, str]]:
+        """What follows the `sentence`, each with its label."""
+        if self.failing:
+            return self.findings[0].remarks
+        notes = [("note", text) for text in leniency_notes(self.leniencies)]
+        sequel = [("to continue", self.sequel)] if self.trials and self.sequel else []
+        return [*self._extent(), *notes, *sequel]
+
+    def _extent(self) -> Iterator[tuple[str, str]]:
+        """Yield the remarks on how far a search without findings got."""
+        passed = self.counts[Result.PASS]
+        doubt = next(self._inconclusive_reasons(), "")
+        if doubt and passed:
+            yield "but", doubt
+        if not doubt and passed < len(self.trials):
+            yield "note", f"{len(self.trials) - passed:,} more had no conclusive result"
+        if self.trials and str(self.coverage):
+            yield "note", str(self.coverage)
+
+    @property
     def headline(self) -> str:
-        """One or two sentences on the result."""
+        """The sentence and the remarks on one line, for JSON and logs."""
         if self.failing:
             return self.findings[0].headline
-        passed = self.counts[Result.PASS]
-        others = len(self.trials) - self.counts[Result.PASS]
-        text = f"no failure in {several(passed, self.parts[0].unit)}"
-        if doubt := next(self._inconclusive_reasons(), ""):
-            text = f"{text}, but {doubt}" if passed else doubt
-        elif others:
-            text += f"; {others:,} more had no conclusive result"
-        if self.trials and str(self.coverage):
-            text += f"; {self.coverage}"
+        text = self.sentence
+        for label, remark in self._extent():
+            text += f", but {remark}" if label == "but" else f"; {remark}"
         if self.leniencies:
             text += f"; but {leniency_caveat(self.leniencies)}"
         return f"{text}. To continue: {self.sequel}" if self.trials and self.sequel else text

@@ -11,7 +11,7 @@ from typing import Final
 
 from k8slite.lab.experiments.progress import say, several, show
 from k8slite.lab.faults.points import Point
-from k8slite.lab.report.results.summary import COLOURS, printable
+from k8slite.lab.report.results.summary import COLOURS, printable, remark_lines
 from k8slite.lab.search.findings import fate_of_last_call
 from k8slite.lab.search.private_files import private_words
 from k8slite.lab.search.results import Finding, SearchResult
@@ -53,20 +53,22 @@ class TerminalProgress(Progress):
 def summary(result: SearchResult, page: Path | None = None) -> str:
     """Format the coverage or the findings, the report's path `page`, and the verdict.
 
-    The verdict comes last, because CI logs often show only the last line.
+    The verdict comes last, because CI logs often show only the last lines.
     """
     report = [f"Report: {page}"] if page else []
     word = colour(result.result.upper(), COLOURS[result.result])
     name = printable(result.name)
     if not result.failing:
         covered = map(printable, _coverage(result)) if result.parts[0].unit == "trial" else ()
-        return "\n".join([*covered, *report, f"{word} {name}: {printable(result.headline)}"])
+        verdict = f"{word} {name}: {printable(result.sentence)}{remark_lines(result.remarks)}"
+        return "\n".join([*covered, *report, verdict])
     blocks = []
     for finding in result.findings:
-        headline = printable(finding.headline if finding.failure else f"{name}: {finding.headline}")
+        sentence = finding.sentence if finding.failure else f"{name}: {finding.sentence}"
+        verdict = f"{word} {printable(sentence)}{remark_lines(finding.remarks)}"
         if finding.command:
-            headline += f":\n    {printable(finding.command)}"
-        blocks.append("\n".join([*map(printable, _evidence(finding)), f"{word} {headline}"]))
+            verdict += f"\nRepeat it with:\n    {printable(finding.command)}"
+        blocks.append("\n".join([*map(printable, _evidence(finding)), verdict]))
     return "\n\n".join([*report, *blocks])
 
 

@@ -12,7 +12,7 @@ import attrs
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.leniency import leniency_caveat
+from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import GRAVEST_FIRST, Check, Result, Subject, Verdict
 from k8slite.lab.preflight.findings import Findings
 from k8slite.lab.report.conclusion import remark_rows
@@ -139,16 +139,20 @@ class Results:
         return f"{text} ({skipped} skipped)" if skipped else text
 
     @property
-    def _remarks(self) -> list[tuple[str, str]]:
+    def _caveats(self) -> list[str]:
         passed = [row for row in self.rows if row.result is Result.PASS]
-        caveat = leniency_caveat(each for row in passed for each in row.verdict.leniencies)
+        helps = leniency_notes(each for row in passed for each in row.verdict.leniencies)
         warned = "see the warnings about the setup" if passed and self.setup.warnings else ""
-        return [("but", text) for text in (self.kind.caveat_of(passed), caveat, warned) if text]
+        return [text for text in (self.kind.caveat_of(passed), *helps, warned) if text]
+
+    @property
+    def _remarks(self) -> list[tuple[str, str]]:
+        return [("but", text) for text in self._caveats]
 
     @property
     def headline(self) -> str:
         """The result with its caveats, on one line."""
-        caveats = "; ".join(text for _, text in self._remarks)
+        caveats = "; ".join(self._caveats)
         return f"{self._sentence}, but {caveats}" if caveats else self._sentence
 
     def to_json(self) -> dict[str, Any]:

@@ -18,7 +18,7 @@ from k8slite.lab.journal import AppState, Health, Journal, LoadEnded, LoadStarte
 from k8slite.lab.journal.application_records import LastError
 from k8slite.lab.journal.records import NOT_SENT
 from k8slite.lab.journal.service_records import TRACKS_PODS, ServiceEndpoints
-from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject, Violation
+from k8slite.lab.journal.verdict import Cause, Check, Measurement, Subject, Violation
 
 STREAK_MAX: Final = 10
 STREAK_SECONDS: Final = 3.0
@@ -116,8 +116,8 @@ class Serving(Checker):
         )
         check = self.conclude("", [violation], measured)
         if not journal.completed or any(each.problems for each in journal.of(Health)[-1:]):
-            why = f"{text}; but the cluster itself had not recovered"
-            return evolve(check, result=Result.INCONCLUSIVE, text=why, violation=None, cause=None)
+            doubted = check.doubted("the cluster itself had not recovered", None)
+            return evolve(doubted, violation=None)
         return check
 
 

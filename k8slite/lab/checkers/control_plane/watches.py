@@ -41,7 +41,8 @@ class Watches(Checker):
         unwatched = [f"nothing watched {each.load}" for each in loads if each.load not in watched]
         doubt = "; ".join(unwatched) if events else "no watcher received an event"
         if found and journal.holes:  # a damaged line may hold the event that seems to be missed
-            found, doubt = [], f"{found[0].text}; but the journal is damaged"
+            check = self.conclude("", (), measured, found[0].text)
+            return check.doubted("the journal is damaged", None)
         return self.conclude("watches are ordered and complete", found, measured, doubt)
 
 

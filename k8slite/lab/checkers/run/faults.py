@@ -39,10 +39,7 @@ def unless_injector_failed(check: Check, checker: Checker, journal: Journal) -> 
     needs_healing = check.subject is Subject.RUN or check.cause is Cause.DIVERGED
     if checker.safety and not needs_healing:
         return check
-    text = f"{check.text}; but {trouble}"
-    return evolve(
-        check, result=Result.INCONCLUSIVE, text=text, violation=None, cause=Cause.INJECTOR
-    )
+    return evolve(check.doubted(trouble, Cause.INJECTOR), violation=None)
 
 
 def _injector_trouble(journal: Journal) -> str:

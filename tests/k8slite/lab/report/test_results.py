@@ -11,6 +11,7 @@ from k8slite.cli.main import main
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal import Finding, LogLine, PodEvent, Probe, Run, read_journal
 from k8slite.lab.journal.codec import encode
+from k8slite.lab.journal.verdict import Check, Result, Verdict
 from k8slite.lab.report.results import show_verdict, write_results
 from tests.k8slite.lab.journals import RECORDS
 
@@ -134,3 +135,16 @@ def test_no_values_in_a_journal_make_judging_or_drawing_fail(tmp_path):
         assert verdict.result.upper() in show_verdict(verdict)
         json.dumps(verdict.to_json(), allow_nan=False)
         write_results(journal, verdict, tmp_path)
+
+
+def test_doubts_get_their_own_lines_but_a_users_text_stays_whole():
+    failed = Check("mine", Result.FAIL, "sent 3; but got 2")
+    shown = show_verdict(Verdict("run", [failed]), False)
+    assert shown.endswith("\nFAIL run: mine: sent 3; but got 2")
+    verdict = Verdict("run", [failed.doubted("no CPU", None).doubted("a hole", None)])
+    assert verdict.reason == "mine: sent 3; but got 2; but no CPU; but a hole"
+    assert show_verdict(verdict, False).splitlines()[-3:] == [
+        "INCONCLUSIVE run: mine: sent 3; but got 2",
+        "  but: no CPU",
+        "  but: a hole",
+    ]

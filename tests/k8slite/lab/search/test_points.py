@@ -146,7 +146,7 @@ def test_a_pass_says_what_it_covers_and_its_command_goes_on(search):
     first = search(trials=1)
     assert "  truncate /d/log.# (recovery)" in summary(first)
     words = "tried 0 of 12 crashes and 0 of 8 I/O errors"
-    assert words in summary(first).splitlines()[-1]
+    assert words in summary(first).splitlines()[-2]
     assert words in Path("out/junit.xml").read_text()
     assert "app.yaml --until-covered --report out" in first.to_json()["coverage"]["command"]
     assert (first.exit_code, search(trials=1, until_covered=True).exit_code) == (0, 3)
@@ -158,12 +158,15 @@ def test_a_pass_says_what_it_covers_and_its_command_goes_on(search):
     assert stages[20:] == [Stage.FIRST_START] * 3
 
 
-def test_the_verdict_is_the_last_line_of_a_merged_report(search, capsys):
+def test_the_verdict_ends_a_merged_report(search, capsys):
     search(trials=1)
     assert main(["chaos", "report", "out", "--report", "merged"]) == 0
-    *_, report, verdict = capsys.readouterr().out.splitlines()
+    *_, report, verdict, coverage, sequel = capsys.readouterr().out.splitlines()
     assert report == f"Report: {Path('merged/report.html').absolute()}"
-    assert verdict.startswith("PASS app: no failure in 1 trial; tried 0 of 12 crashes")
+    assert verdict == "PASS app: no failure in 1 trial"
+    assert coverage.startswith("  note: tried 0 of 12 crashes")
+    assert sequel.startswith("  to continue: k8slite chaos search app.yaml --until-covered")
+    assert "<strong>no failure in 1 trial.</strong>" in Path("merged/report.html").read_text()
 
 
 def unlike_paths(count):
@@ -297,7 +300,8 @@ def test_keep_going_reports_each_failure_once_with_its_own_file(search):
     occasions = sorted(each.failure.best.schedule.faults[0].stage for each in result.findings)
     assert occasions == [Stage.RECOVERY, Stage.TASK]
     assert sorted(map(str, Path("out").glob("*.yaml"))) == sorted(e.file for e in result.findings)
-    assert "it truncates log.* while it recovers from a kill. This failed 5 of 5" in summary(result)
+    assert "it truncates log.* while it recovers from a kill. This failed 5 of 5" in result.headline
+    assert "recovers from a kill\n  note: this failed 5 of 5" in summary(result)
 
 
 def test_the_file_of_a_failure_runs_beside_its_scenario_in_another_clone(search, tmp_path):
