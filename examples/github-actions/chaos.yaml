@@ -9,7 +9,7 @@ on:
 permissions: {contents: read}
 env:
   # k8slite is not on PyPI: give the URL of its repository with a tag, or that of a wheel.
-  K8SLITE_URL: git+https://github.com/OWNER/k8slite@v1.4.0
+  K8SLITE_URL: git+https://github.com/OWNER/k8slite@v1.5.0
   # A file of your repository, such as chaos/app.yaml, or a scenario that ships with k8slite.
   SCENARIO: leader-kill
   SEARCH_FOR: 30m

@@ -1,4 +1,4 @@
-"""Rolling upgrades from releases 1.0 to 1.3, whose `raftkv/` are archives of `git archive`."""
+"""Rolling upgrades from releases 1.0 to 1.4, whose `raftkv/` are archives of `git archive`."""
 
 import contextlib
 import itertools
@@ -126,7 +126,9 @@ def test_members_are_replaced_under_load_and_an_old_one_then_stops(tmp_path, old
         store.must("hash")
 
 
-@pytest.mark.parametrize("commit", ["107bb467", "62dec9b9", "daa44686"], ids=["1.1", "1.2", "1.3"])
+@pytest.mark.parametrize(
+    "commit", ["107bb467", "62dec9b9", "daa44686", "a6465597"], ids=["1.1", "1.2", "1.3", "1.4"]
+)
 def test_members_with_users_are_replaced_under_load_and_can_come_back(tmp_path, commit):
     old = unpacked(commit, tmp_path / "old")
     with open_store(tmp_path, 3, "--snapshot-count", "100", started=False) as store:
