@@ -155,6 +155,7 @@ class RunProgress:
             case j.FaultStarted():
                 self._faults[record.id] = record.text
                 self._has_hit_control_plane |= targets_control_plane(record)
+                self._has_application |= any("/" in target for target in record.targets)  # a pod
                 names = [name for name in record.targets if name not in record.text.split()]
                 more = f" and {len(names) - NAMED_MAX} more" if names[NAMED_MAX:] else ""
                 hit = f": {', '.join(names[:NAMED_MAX])}{more}" if names else ""

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from attrs import evolve
+
 from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
 from raftkv.base.page import Html, tag
@@ -54,4 +56,13 @@ def listed_checks(verdict: Verdict) -> Sequence[Check]:
     count = sum(check.result is Result.PASS for check in ours)
     text = f"{count} checks of k8slite itself passed"
     others = [check for check in verdict.checks if check.subject is not Subject.CONTROL_PLANE]
+    others = [_without_totals(check) for check in others]
     return [*others, Check("control plane", Result.PASS, text, subject=Subject.RUN)]
+
+
+def _without_totals(check: Check) -> Check:
+    """Drop the totals of a passed `load` check, which include the control plane's own requests."""
+    if (check.name, check.subject, check.result) != ("load", Subject.RUN, Result.PASS):
+        return check
+    totals = ("requests", "acknowledged writes")
+    return evolve(check, measurements=[m for m in check.measurements if m.name not in totals])

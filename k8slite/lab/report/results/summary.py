@@ -69,7 +69,9 @@ def remark_lines(remarks: Iterable[tuple[str, str]]) -> str:
 
 
 def _checks(checks: Sequence[Check], color: bool) -> str:
-    shown = [c for c in checks if c.group != "run" or c.measurements or c.result in TROUBLES]
+    shown = [
+        c for c in checks if c.group != "run" or c.measurements or c.remark or c.result in TROUBLES
+    ]
     notable = shown if len(shown) <= CHECKS_MAX else [c for c in shown if c.result in TROUBLES]
     notable.sort(key=lambda check: list(Subject).index(check.subject))
     rows = [(printable(c.name), c.result.value, printable(_measured(c))) for c in notable]

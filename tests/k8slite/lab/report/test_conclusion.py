@@ -82,3 +82,17 @@ def test_a_shortened_error_keeps_its_reason_and_is_listed_once():
     ops = [Op(0, 0, 0, "command", "request", "fail", error=error) for error in errors]
     listed = [(text[0], text[-7:]) for text in common_errors(ops).split("; ")]
     assert listed == [("2", "refused"), ("1", "timeout")]
+
+
+@pytest.mark.parametrize(("target", "is_counted"), [(OLD, False), ("raftkv-1", True)])
+def test_the_control_planes_own_load_is_counted_only_if_it_was_hit(target, is_counted):
+    verdict = aimed_at(target)
+    assert (str(verdict.check("load").measurements[0]) in show_verdict(verdict)) == is_counted
+
+    stream = io.StringIO()
+    progress = RunProgress(stream, 1)
+    progress(LoadStarted(0, "api", "api"))
+    progress(FaultStarted(0, 0, "kill", "kill", [target]))
+    progress(Op(0, 0, 0, "api", "request", "ok"))
+    progress._say_activity()
+    assert ("1 requests" in stream.getvalue()) == is_counted
