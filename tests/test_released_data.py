@@ -1,10 +1,13 @@
-"""Files that commit 464416b3 wrote open, and mean what they did.
+"""Files that earlier releases wrote open, and mean what they did.
 
-| In the archive | From |
+| In the archive of 464416b3 | From |
 |---|---|
 | `old/`, `description.yaml`, `backup-2.tar` | a cluster with a token file and a node `big` |
 | `report/` | a run with six loads, of which `lossy` and `stale` had a broken client |
 | `joined` | a member that joined a store |
+
+The archive of a6465597 (1.4.0) has the journals and verdicts of `app-leader`, and of a rollout of
+both versions of examples/service.
 
 The keys in the backup protect nothing. Its certificate authority expires in 2036.
 """
@@ -32,14 +35,15 @@ from tests.ports import free_port
 @pytest.fixture(scope="module")
 def old(tmp_path_factory):
     directory = tmp_path_factory.mktemp("released")
-    with tarfile.open(Path(__file__).parent / "release/data-of-464416b3.tar.xz") as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)
-        archive.extractall(directory)
+    for name in ("data-of-464416b3", "journals-of-a6465597"):
+        with tarfile.open(Path(__file__).parent / f"release/{name}.tar.xz") as archive:
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)
+            archive.extractall(directory)
     return directory
 
 
-def results_then(old):
-    checks = json.loads((old / "report/verdict.json").read_text())["checks"]
+def results_then(old, run="report"):
+    checks = json.loads((old / run / "verdict.json").read_text())["checks"]
     return {check["name"]: check["result"] for check in checks}
 
 
@@ -66,6 +70,19 @@ def test_a_journal_keeps_its_results_and_is_drawn_as_a_new_one(old):
     assert drawn["wait 3s"] == "sleep"
     assert drawn["wait until pod/db Ready"] == "wait"
     assert drawn["pause scheduler-1"] == "pause"
+
+
+@pytest.mark.parametrize(
+    ("run", "causes"), [("naive", ["terminatingPod"]), ("fixed", []), ("app-leader", [])]
+)
+def test_a_journal_without_observed_pods_keeps_its_results(old, capsys, run, causes):
+    assert main(["chaos", "report", str(old / run), "-o", "json"]) == (1 if causes else 0)
+    checks = json.loads(capsys.readouterr().out)["checks"]
+    assert {check["name"]: check["result"] for check in checks} == results_then(old, run)
+    violations = [check["violation"] for check in checks if check["violation"]]
+    assert [
+        found["cause"] for violation in violations for found in violation["diagnoses"]
+    ] == causes
 
 
 def test_a_member_knows_what_it_has_joined(old):
