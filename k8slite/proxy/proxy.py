@@ -24,7 +24,7 @@ from k8slite.client.informer import Informer, SharedInformers, open_informer, op
 from k8slite.proxy.metrics import ProxyMetrics
 from k8slite.proxy.propagation import StaleEndpoints, delay_of
 from k8slite.proxy.table import Endpoint, TableBuilder
-from k8slite.proxy.writer import PostSyncHook, WriteFailed, Writer
+from k8slite.proxy.writer import PostSyncHook, RetryingWriter, WriteFailed, Writer
 from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
 from raftkv.base.prometheus import Metrics
@@ -143,6 +143,9 @@ class Proxy:
         """Write the table. Returns whether everything succeeded."""
         started = trio.current_time()
         table = self._builder.table()
+        if isinstance(self._writer, RetryingWriter):
+            # Retries would hide the errors that a propagation delay is meant to provoke.
+            self._writer.set_retrying(not self._stale.slices)
         try:
             problems = await self._writer.sync(table)
         except WriteFailed as error:

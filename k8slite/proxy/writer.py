@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from k8slite.proxy.table import Table
 
@@ -32,6 +32,15 @@ class Writer(Protocol):
 
     async def cleanup(self) -> None:
         """Remove everything that `sync` has created, also in earlier runs. Raises WriteFailed."""
+        ...
+
+
+@runtime_checkable
+class RetryingWriter(Protocol):
+    """A writer that, unlike the kernel, can try another endpoint when a connection fails."""
+
+    def set_retrying(self, retries: bool) -> None:
+        """Turn the retries on or off, from the next `sync` on."""
         ...
 
 

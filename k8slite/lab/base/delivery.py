@@ -24,6 +24,8 @@ class Delivery:
     destination: Address | None = None
     pod: str | None = None
     reused: bool = False
+    rerouted_from: Address | None = None
+    """The endpoint that got the first SYN, if IPVS gave a retransmitted SYN to another one."""
 
 
 _CURRENT: Final = ContextVar[Delivery]("delivery")

@@ -11,12 +11,11 @@ from itertools import pairwise
 from typing import Final
 
 from k8slite.cluster.timings import REALISTIC
-from k8slite.grammar.fields import DURATION
 from k8slite.lab.checkers.limits.failover import LEASES
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.journal import FaultSpan, Journal, LoadStarted, PodEvent, Readiness, Step
 from k8slite.lab.journal.failovers import failovers
-from k8slite.lab.journal.fault_records import MAINTENANCE
+from k8slite.lab.journal.fault_records import propagation_delay
 from k8slite.lab.journal.leniency import Leniency, shortened
 from k8slite.lab.journal.realism_records import (
     ApiClients,
@@ -99,7 +98,9 @@ def _felt_timeouts(journal: Journal, begin: float, real: dict[str, float]) -> It
         if (pod.state == "ready") != (pod.name in ready):
             ready ^= {pod.name}
             updates += [pod] if pod.t > begin else []
-    delayed = [s for s in journal.faults if _propagation_delay(s) >= real.get("proxy_sync", 0.0)]
+    delayed = [
+        s for s in journal.faults if propagation_delay(s.fault.step) >= real.get("proxy_sync", 0.0)
+    ]
     gaps = (
         b.t - a.t
         for a, b in pairwise(updates)
@@ -108,12 +109,6 @@ def _felt_timeouts(journal: Journal, begin: float, real: dict[str, float]) -> It
     has_load = any(load_subject(journal, load) is Subject.APPLICATION for load in journal.ops)
     if has_load and any(gap < real.get("proxy_sync", 0.0) for gap in gaps):
         yield "proxy_sync"
-
-
-def _propagation_delay(span: FaultSpan) -> float:
-    options = (span.fault.step or {}).get(MAINTENANCE)
-    delay = options.get("propagationDelay") if isinstance(options, dict) else None
-    return float(DURATION.read(delay)) if delay else 0.0
 
 
 def _is_users(pod: str, api_clients: set[str]) -> bool:

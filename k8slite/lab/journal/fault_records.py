@@ -2,11 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
+
+from k8slite.grammar.fields import DURATION
 
 MAINTENANCE: Final = "maintenance"
 """The kind of a `FaultStarted` that stands for a task of maintenance."""
+
+
+def propagation_delay(step: Mapping[str, Any]) -> float:
+    """The seconds for which a maintenance step makes the proxies keep a removed endpoint."""
+    options = step.get(MAINTENANCE)
+    delay = options.get("propagationDelay") if isinstance(options, dict) else None
+    return float(DURATION.read(delay)) if delay else 0.0
 
 
 class FaultArmed(NamedTuple):

@@ -7,6 +7,7 @@ from typing import Final, Literal, NamedTuple
 
 REFUSED: Final = "Connection refused"
 LOST: Final = "connection lost"
+REROUTED: Final = "its first pod did not answer"
 STATUS: Final = "status "
 """The errors of the `http` load. `STATUS` is followed by the status code."""
 NEW_CONNECTION: Final = "new connection"

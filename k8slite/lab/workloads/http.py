@@ -25,8 +25,9 @@ from k8slite.grammar.fields import (
     option,
 )
 from k8slite.lab.base.delivery import NO_ENDPOINT, Delivery, begin_delivery, current_delivery
-from k8slite.lab.journal import LoadStarted, Op
-from k8slite.lab.journal.service_records import LOST, STATUS, TRACKS_PODS
+from k8slite.lab.journal import FaultEnded, FaultStarted, LoadStarted, Op, Record
+from k8slite.lab.journal.fault_records import propagation_delay
+from k8slite.lab.journal.service_records import LOST, REROUTED, STATUS, TRACKS_PODS
 from k8slite.lab.workloads import workload as w
 from k8slite.lab.workloads.connection_pool import POOL_SIZE, ConnectionPool
 from k8slite.lab.world import NO_SERVICES, Connect
@@ -118,6 +119,8 @@ class HttpLoad(w.Workload):
             client.reuses = itertools.cycle((False, True))
         elif self._mode == "reused":
             client.pool = ConnectionPool(least=POOL_SIZE, per_pod=2 * POOL_SIZE)
+        context.journal.listeners.append(client.saw_record)
+        context.stack.callback(context.journal.listeners.remove, client.saw_record)
         if client.pool:
             context.journal.listeners.append(client.pool.saw_record)
             context.stack.callback(context.journal.listeners.remove, client.pool.saw_record)
@@ -143,6 +146,14 @@ class _Client(w.LoadClient):
     pool: ConnectionPool | None = None
     reuses: Iterator[bool] = attrs.Factory(lambda: itertools.repeat(True))
     """For each request, whether it tries to reuse a connection."""
+    delaying: set[int] = attrs.Factory(set)
+    """The IDs of the running maintenance tasks that have a propagation delay."""
+
+    def saw_record(self, record: Record) -> None:
+        if type(record) is FaultStarted and propagation_delay(record.step):
+            self.delaying.add(record.id)
+        elif type(record) is FaultEnded:
+            self.delaying.discard(record.id)
 
     async def prepare(self) -> None:
         """Send some requests. Slow ones overlap, but no more than they will under the load."""
@@ -206,8 +217,15 @@ class _Client(w.LoadClient):
         return True
 
     async def _dial(self, delivery: Delivery) -> Connection:
+        is_race_forced = bool(self.delaying)
         try:
-            return Connection(await self.connect(), Address("", 0))
+            stream = await self.connect()
+            if is_race_forced and delivery.rerouted_from:
+                # Only luck saved it: a stopped pod refuses connections until its network is gone.
+                delivery.destination = delivery.rerouted_from
+                await stream.aclose()
+                raise w.Failed(REROUTED, certain=True)
+            return Connection(stream, Address("", 0))
         except OSError as error:
             reason = os.strerror(error.errno) if error.errno else str(error) or "no connection"
             if error.errno in EXHAUSTED:

@@ -6,6 +6,7 @@ from pathlib import Path
 import yaml
 
 from k8slite.lab.journal import read_journal
+from k8slite.lab.journal.service_records import REROUTED
 from tests.accuracy import cases
 from tests.machines.inside.shell import SMALL, sh
 
@@ -29,7 +30,9 @@ def test_ipvs_tells_which_pod_got_each_request(tmp_path, monkeypatch):
     sh(f"trap 'k8slite down' EXIT; k8slite up {SMALL} --proxy ipvs; {WEB}", code=1)
     assert "terminatingPod" in causes_in(tmp_path / "result")
     with (tmp_path / "out/rollout/journal.jsonl").open("rb") as file:
-        assert [op for op in read_journal(file).ops["http"] if op.pod is None] == []
+        ops = read_journal(file).ops["http"]
+    assert [op for op in ops if op.pod is None] == []
+    assert REROUTED in {op.error for op in ops}  # a refused connection would be luck
 
 
 def test_a_former_leader_is_seen_to_work(tmp_path, monkeypatch):

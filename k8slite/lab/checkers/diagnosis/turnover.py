@@ -8,11 +8,10 @@ from typing import Final
 
 import attrs
 
-from k8slite.grammar.fields import DURATION
 from k8slite.lab.checkers.diagnosis.episodes import LAG_SECONDS, ROUTED_SECONDS, settings_of, short
 from k8slite.lab.journal import Journal, Op, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.fault_records import MAINTENANCE
+from k8slite.lab.journal.fault_records import propagation_delay
 from k8slite.lab.journal.service_records import (
     LOST,
     STATUS,
@@ -98,17 +97,10 @@ def shutdowns(journal: Journal) -> list[Shutdown]:
         stops = _reported(reports) or [_estimated(journal, deleted)]
         settings = settings_of(journal, pod)
         servers = settings.servers if reports and settings.servers else [s.container for s in stops]
-        delay = max(PROXY_SECONDS, _propagation_delay(journal, deleted.t))
+        active = (span.fault.step for span in journal.faults if span.start <= deleted.t <= span.end)
+        delay = max([PROXY_SECONDS, *map(propagation_delay, active)])
         found.append(Shutdown(pod, until, stops, servers, settings.shells, delay))
     return found
-
-
-def _propagation_delay(journal: Journal, t: float) -> float:
-    for span in journal.faults:
-        step = span.fault.step.get(MAINTENANCE)
-        if span.start <= t <= span.end and isinstance(step, dict):
-            return float(DURATION.read(step.get("propagationDelay", "0s")))
-    return 0.0
 
 
 def _reported(reports: Sequence[ContainerStopping]) -> list[Stop]:
@@ -227,7 +219,9 @@ def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, later: Sequence[Op]) 
     was_chosen = any(other.outcome != "ok" and not other.reused for other in later)
     was_queued = was_chosen and op.sent > stop.signal - REACTION_SECONDS
     was_open = op.error == LOST or (op.pod is not None and op.sent < stop.signal)
-    if op.reused or (was_open and not was_queued):
+    # The userspace proxy hides the pod, and passes its refusal on as a reset.
+    was_refused = op.pod is None and bool(stop.container) and op.sent > stop.signal
+    if op.reused or (was_open and not was_queued and not was_refused):
         text = f"{shutdown.name} dropped open requests while it was terminating"
         return Diagnosis("droppedRequests", text, FINISH)
     text = f"requests reached {shutdown.name} while it was terminating"

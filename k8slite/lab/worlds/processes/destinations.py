@@ -9,7 +9,7 @@ import errno
 import socket
 from typing import Final
 
-from k8slite.lab.base.delivery import NO_ENDPOINT
+from k8slite.lab.base.delivery import NO_ENDPOINT, Delivery
 from k8slite.proxy.conntrack_netlink import RECEIVE_BYTES, new_connections
 from raftkv.base.host import Address
 
@@ -24,18 +24,25 @@ class Destinations:
         self._service = service
         family = socket.AF_INET6 if ":" in service.host else socket.AF_INET
         self._packed_ip = socket.inet_pton(family, service.host)
-        self._by_source: dict[tuple[str, int], Address] = {}
+        self._by_source: dict[tuple[str, int], tuple[Address, Address]] = {}
+        """The first and the latest endpoint of each connection."""
         self._is_complete = False
         """Whether events arrive and none was lost, so that a missing event means something."""
 
-    def take(self, source: tuple[str, int], *, refused: bool) -> Address | None:
-        """Return where the latest connection from `source` went, or None if that is unknown."""
+    def forget(self, source: tuple[str, int]) -> None:
+        """Forget the earlier connections from `source`, before a new one's events are read."""
+        self._by_source.pop(source, None)
+
+    def report(self, source: tuple[str, int], delivery: Delivery, *, refused: bool) -> None:
+        """Note in `delivery` where the connection from `source` went, if that is known."""
         self.read_events()
-        destination = self._by_source.pop(source, None)
+        first, last = self._by_source.pop(source, (None, None))
         # iptables and nftables reject a packet before conntrack reports it, and IPVS afterwards.
-        if destination is None or destination == self._service:
-            return NO_ENDPOINT if refused and self._is_complete else None
-        return destination
+        if last is None or last == self._service:
+            delivery.destination = NO_ENDPOINT if refused and self._is_complete else None
+        else:
+            delivery.destination = last
+            delivery.rerouted_from = None if first in (last, self._service) else first
 
     def read_events(self) -> None:
         """Empty the socket's buffer, which all connections of the node fill."""
@@ -57,6 +64,8 @@ class Destinations:
     def _remember(self, data: bytes) -> None:
         for source, target, destination in new_connections(data):
             if target == self._service:
-                self._by_source[source] = Address(*destination)
+                last = Address(*destination)
+                first, _ = self._by_source.get(source, (last, last))
+                self._by_source[source] = first, last
         while len(self._by_source) > REMEMBERED_MAX:
             del self._by_source[next(iter(self._by_source))]

@@ -58,6 +58,8 @@ async def connect_from_fresh_port(
             break
         _unanswered[source] = time.monotonic() + REMEMBERED_SECONDS  # our SYN has renewed the entry
         sock.close()
+    if destinations:
+        destinations.forget(source)
     refused = False
     try:
         return await open_brief_stream(sock, address)
@@ -68,7 +70,7 @@ async def connect_from_fresh_port(
         raise
     finally:
         if destinations:
-            current_delivery().destination = destinations.take(source, refused=refused)
+            destinations.report(source, current_delivery(), refused=refused)
 
 
 async def forget_dead_flows(conntrack: socket.socket, limits: Mapping[int, int]) -> None:

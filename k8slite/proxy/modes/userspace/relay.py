@@ -132,6 +132,8 @@ class TcpRelay:
 
     def __init__(self, sock: trio.socket.SocketType, connect: Connect) -> None:
         self.balancer = Balancer()
+        self.retries = True
+        """Whether a connection that fails at one endpoint is tried at the next."""
         self._sock = sock
         self._connect = connect
         self._accepting = trio.CancelScope()
@@ -168,7 +170,8 @@ class TcpRelay:
             self._room.release()
 
     async def _open(self, client: str) -> trio.abc.Stream | None:
-        for endpoint in self.balancer.candidates(client, trio.current_time()):
+        candidates = self.balancer.candidates(client, trio.current_time())
+        for endpoint in candidates if self.retries else candidates[:1]:
             with trio.move_on_after(CONNECT_SECONDS):
                 try:
                     stream = await self._connect(Address(endpoint.ip, endpoint.port))

@@ -79,6 +79,11 @@ class UserspaceWriter:
         self._cluster_ips = cluster_ips
         self._make_socket = make_socket
         self._relays: dict[Front, TcpRelay | UdpRelay] = {}
+        self._retries = True
+
+    def set_retrying(self, retries: bool) -> None:
+        """Turn the retries of failed TCP connections on or off, from the next `sync` on."""
+        self._retries = retries
 
     @property
     def fronts(self) -> list[str]:
@@ -101,6 +106,8 @@ class UserspaceWriter:
                     continue
                 self._relays[front] = relay
             relay.balancer.set(*want[1:])
+            if isinstance(relay, TcpRelay):
+                relay.retries = self._retries
         await trio.lowlevel.checkpoint()
         return problems
 

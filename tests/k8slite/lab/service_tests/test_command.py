@@ -129,3 +129,37 @@ def test_a_rollout_that_shares_a_volume_fails_or_says_so(terminal, tmp_path, fla
     terminal.run(f"kubectl apply -f {tmp_path / 'web.json'}")
     said = terminal.run("k8slite chaos service web --name local --path /hostname --only rollout")
     assert all(word in said for word in words), said
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.root
+@pytest.mark.tool("runc")
+@pytest.mark.tool("kubectl")
+@pytest.mark.parametrize(
+    "proxy", ["userspace", pytest.param("nftables", marks=pytest.mark.campaign)]
+)
+def test_no_proxy_mode_hides_a_missing_prestop_sleep(terminal, tmp_path, proxy):  # noqa: F811
+    service, web = manifests(replicas=2)
+    container = web["spec"]["template"]["spec"]["containers"][0]
+    container |= {
+        "image": "busybox",
+        "command": ["sh", "-c", "trap 'kill $!' TERM; busybox httpd -f -p $IP:80 -h /etc & wait"],
+        "env": [{"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
+        "readinessProbe": {"tcpSocket": {"port": 80}, "periodSeconds": 1},
+    }
+
+    def result_with(lifecycle):
+        container["lifecycle"] = lifecycle
+        (tmp_path / "web.json").write_text("".join(map(json.dumps, [service, web])))
+        terminal.run(f"kubectl apply -f {tmp_path / 'web.json'}; kubectl rollout status deploy/web")
+        flags = f"--name local --path /hosts --only rollout -o json >{tmp_path / 'result'}"
+        print(terminal.run(f"k8slite chaos service web {flags}"))
+        (row,) = json.loads((tmp_path / "result").read_text())["tests"]
+        return row["result"], [diagnosis["cause"] for diagnosis in row["diagnoses"][:1]]
+
+    print(terminal.run(f"k8slite up --detach --control-planes 1 --nodes 1 --proxy {proxy}"))
+    terminal.run("export KUBECONFIG=~/.local/share/k8slite/local/kubeconfig")
+    assert result_with({}) == ("fail", ["terminatingPod"])
+    assert result_with({"preStop": {"sleep": {"seconds": 8}}}) == ("pass", [])

@@ -7,11 +7,14 @@ import pytest
 import trio.testing
 
 from k8slite.grammar.fields import Invalid
-from k8slite.lab.journal import Readiness
+from k8slite.lab.base.delivery import current_delivery
+from k8slite.lab.journal import FaultEnded, FaultStarted, Readiness
 from k8slite.lab.journal.hiding import Passwords
+from k8slite.lab.journal.service_records import REROUTED
 from k8slite.lab.workloads.connection_pool import ConnectionPool
 from k8slite.lab.workloads.http import POOL_SIZE
 from k8slite.lab.workloads.table import LOAD
+from raftkv.base.host import Address
 from tests.k8slite.lab.workloads.test_load import send
 
 
@@ -123,3 +126,26 @@ async def test_connections_to_a_terminating_pod_are_reused_first(autojump_clock)
     pool.saw_record(Readiness(0, "pod", "c", "unready", "Terminating"))
     assert [(await pool.take()).pod for _ in range(3)] == ["c", "a", "b"]
     assert await pool.take() is None
+
+
+class Rerouting(Server):
+    """Like IPVS, it connects only after the first endpoint has stayed silent."""
+
+    async def connect(self):
+        current_delivery().rerouted_from = Address("10.244.1.2", 80)
+        return await super().connect()
+
+
+def rollout(delay):
+    return FaultStarted(0, 1, "maintenance", "", step={"maintenance": {"propagationDelay": delay}})
+
+
+@pytest.mark.parametrize(
+    ("before", "error"),
+    [([rollout("2s")], REROUTED), ([rollout("0s")], ""), ([rollout("2s"), FaultEnded(0, 1)], "")],
+)
+async def test_a_rerouted_connection_fails_only_under_a_propagation_delay(
+    before, error, nursery, autojump_clock
+):
+    assert await errors(Rerouting(nursery), before=before) == {error}
+    assert await errors(Server(nursery), before=before) == {""}

@@ -63,7 +63,7 @@ class Keys(RegisterLoad):
         return contextlib.nullcontext([world])
 
 
-async def send(server, seconds, kind="keys", *, interrupt=False, **options):
+async def send(server, seconds, kind="keys", *, interrupt=False, before=(), **options):
     """The records of a load, which sends 100 requests a second and 8 at a time by default."""
     needed = {"http": {"service": "web"}, "command": {"run": "true"}}
     load = Keys() if kind == "keys" else LOAD.read({kind: needed[kind]})
@@ -78,7 +78,11 @@ async def send(server, seconds, kind="keys", *, interrupt=False, **options):
         stack=contextlib.AsyncExitStack(),
     )
     with trio.move_on_after(seconds if interrupt else 1000):
-        await Sender(load, await load.open(context), journal).run(trio.move_on_after(seconds))
+        client = await load.open(context)
+        for record in before:
+            journal.write(record)
+            records.remove(record)
+        await Sender(load, client, journal).run(trio.move_on_after(seconds))
     return sorted(records, key=lambda record: record.t)
 
 

@@ -13,6 +13,7 @@ from k8slite.lab.worlds.processes.destinations import Destinations
 from k8slite.lab.worlds.processes.node_sockets import open_node_sockets
 from k8slite.lab.worlds.processes.source_ports import (
     ABANDONED,
+    SYN_SENT,
     UNACKNOWLEDGED,
     connect_from_fresh_port,
     forget_dead_flows,
@@ -69,6 +70,29 @@ async def test_accepted_refused_and_rejected_connections_are_told_apart():
         destinations = Destinations(events, SERVICE)
         found = [await destination_from(port) for port in (20001, 20002, 20003)]
     assert found == [("127.0.0.2", 8080), ("127.0.0.3", 8080), NO_ENDPOINT]
+
+
+async def test_a_retransmitted_syn_that_reaches_another_pod_is_noticed():
+    async def reroute():
+        rule = "insert rule ip test services tcp sport 20004 dnat to 127.0.0.2:8080"
+        enter = ["nsenter", "--preserve-credentials", "--user", "--net", f"--target={pid}"]
+        await trio.run_process([*enter, "nft", rule])
+        await forget_dead_flows(sockets.conntrack(0), {SYN_SENT: 2**31})
+
+    with (
+        open_node() as pid,
+        open_node_sockets([pid]) as sockets,
+        sockets.conntrack(0, events=True) as events,
+    ):
+        delivery = begin_delivery()
+        destinations = Destinations(events, SERVICE)
+        sock = sockets.take(0, socket.AF_INET)
+        sock.bind(("127.0.0.1", 20004))
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(reroute)
+            stream = await connect_from_fresh_port(lambda: sock, SERVICE, destinations)
+            await stream.aclose()
+    assert (delivery.rerouted_from.host, delivery.destination.host) == ("127.0.0.4", "127.0.0.2")
 
 
 async def test_only_the_flows_to_a_silent_pod_are_forgotten():
