@@ -75,7 +75,7 @@ def unless_starved(check: Check, journal: Journal) -> Check:
         cause = None
     if cause is None:
         return check
-    return check.doubted(cause, Cause.STARVED)
+    return check.doubted(str(cause), Cause.STARVED)
 
 
 def was_starved(journal: Journal) -> bool:
