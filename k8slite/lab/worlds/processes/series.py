@@ -122,15 +122,15 @@ class Series:
             cluster.has_disks = True
         pods = clusters.hits_pods_in(scenario)
         with _as_patient_as(cluster), open_process_world(cluster.layout, pods=pods) as world:
-            footprint = _footprint(scenario, cluster, world)
-            if self.is_single:
-                footprint = attrs.evolve(footprint, commands=(), keeps_retained=True)
             has_nothing = self.is_single and (
-                cluster.is_ours or not (scenario.setup or footprint.manifests)
+                cluster.is_ours or not (scenario.setup or _manifests(scenario))
             )
             if not (has_nothing or keep):
                 if not (cluster.is_ours and cluster.runs):
-                    cluster.before = trio.run(_inventory, world)
+                    cluster.before = trio.run(_inventory, world, scenario.setup_timeout)
+                footprint = _footprint(scenario, cluster, world)
+                if self.is_single:
+                    footprint = attrs.evolve(footprint, commands=(), keeps_retained=True)
                 cluster.footprint = footprint
             cluster.tell = tell
             cluster.runs, cluster.parameters = cluster.runs + 1, scenario.parameters
@@ -195,16 +195,24 @@ def _as_patient_as(cluster: _Cluster) -> contextlib.AbstractContextManager[objec
     return stretching(Meter(lambda: times_of(supervisor)))
 
 
+def _entries(scenario: Scenario) -> list[object]:
+    return [*scenario.setup, *(step for _, step in walk(scenario.steps))]
+
+
+def _manifests(scenario: Scenario) -> list[Obj]:
+    files = (entry.manifests if isinstance(entry, Apply) else entry for entry in _entries(scenario))
+    return [obj for file in files if isinstance(file, Manifests) for obj in file.objects]
+
+
 def _footprint(scenario: Scenario, cluster: _Cluster, world: ProcessWorld) -> Footprint:
-    entries = [*scenario.setup, *(step for _, step in walk(scenario.steps))]
-    files = (each.manifests if isinstance(each, Apply) else each for each in entries)
+    """`cluster.before` must be current, because any object that it lacks may be deleted."""
     return Footprint(
         before=cluster.before.keys(),
         is_shared=not cluster.is_ours,
-        manifests=[obj for each in files if isinstance(each, Manifests) for obj in each.objects],
+        manifests=_manifests(scenario),
         namespaces={app.namespace or "default" for app in scenario.apps},
         commands=world.command_times
-        if any(isinstance(each, Run | Maintenance) for each in entries)
+        if any(isinstance(each, Run | Maintenance) for each in _entries(scenario))
         else (),
     )
 
@@ -219,9 +227,10 @@ async def _open_remover(world: ProcessWorld) -> AsyncIterator[Remover]:
         yield Remover(client, is_on_node, not world.spec.api_only)
 
 
-async def _inventory(world: ProcessWorld) -> Inventory:
+async def _inventory(world: ProcessWorld, setup_seconds: float) -> Inventory:
     async with _open_remover(world) as remover:
-        with trio.move_on_after(stretched(REMOVE_SECONDS)):
+        # Like the setup, it waits for a cluster that is still recovering from an earlier run.
+        with trio.move_on_after(stretched(max(REMOVE_SECONDS, setup_seconds))):
             return await remover.inventory()
     raise WorldError(f"cluster {world.spec.name!r} is not ready for a run: {remover.problem}")
 

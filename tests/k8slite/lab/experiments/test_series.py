@@ -71,7 +71,6 @@ def on_real_clusters(test):
 
 
 @on_real_clusters
-@pytest.mark.campaign
 def test_variants_share_a_cluster_but_no_data_until_one_changes_it(compare, tmp_path):
     runs, seen = compare("--vary", "mode=a,label,c")
     assert "error" not in [run["result"] for run in runs], runs
@@ -103,6 +102,22 @@ def test_the_users_cluster_keeps_what_it_had_and_no_variant_inherits_its_claim(c
         assert (len(seen), runs[1]["result"]) == (1, "error")
         assert "persistentvolumeclaim/data-db-0 was in the cluster" in runs[1]["reason"]
         assert left()[:2] == ["data-db-0", "data-db-7"]
+
+
+@on_real_clusters
+def test_a_single_run_removes_only_the_objects_that_it_created(tmp_path):
+    def config_map(name):
+        return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
+
+    spec = {"setup": [config_map("mine"), config_map("new")], "steps": [{"wait": "1s"}]}
+    file = tmp_path / "s.json"
+    file.write_text(json.dumps({"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": spec}))
+    with open_processes(control_planes=1, nodes=0) as cluster:
+        cluster.apply(config_map("mine"))
+        main(["chaos", "run", str(file), "--name", cluster.name, "--report", str(tmp_path / "out")])
+        assert '"name":"steps"' in (tmp_path / "out/journal.jsonl").read_text()
+        names = {obj["metadata"]["name"] for obj in cluster.list("configmaps")}
+    assert names - {"kube-root-ca.crt"} == {"mine"}
 
 
 def test_a_run_that_is_silent_says_what_it_does(monkeypatch):
