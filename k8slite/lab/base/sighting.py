@@ -28,3 +28,12 @@ class Sighting:
     """Whether the request or command succeeded. None if there was none, or it had no result."""
     result: str = ""
     output: str = ""
+
+
+def excerpt(output: bytes, wanted: str) -> str:
+    """Shorten an output, such as a page of metrics, to a part that includes `wanted` if it can."""
+    start = max(0, len(output) - OUTPUT_MAX)
+    found = output.find(wanted.encode())
+    if 0 <= found < start:
+        start = found
+    return output[start : start + OUTPUT_MAX].decode(errors="replace")

@@ -81,7 +81,7 @@ class ProcessInspector:
     async def inspect(self, pod: PodInfo, rule: LeaderRule) -> Sighting:
         if not pod.node:
             return Sighting("stopped")
-        request = InspectPod(_located(pod), http=rule.http)
+        request = InspectPod(_located(pod), http=rule.http, contains=rule.contains)
         if rule.exec and self.can_exec:
             container = rule.container or pod.obj["spec"]["containers"][0]["name"]
             if isinstance(rule.exec, str):

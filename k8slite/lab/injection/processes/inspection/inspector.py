@@ -23,7 +23,7 @@ from k8slite.kubelet.runtime.local.oci.backend import OciBackend
 from k8slite.kubelet.runtime.local.ports import connect, connect_inside
 from k8slite.kubelet.runtime.local.process import ProcessBackend
 from k8slite.kubelet.runtime.local.records import alive, read_json, start_time
-from k8slite.lab.base.sighting import ANSWER_SECONDS, ENDED, LOOP, OUTPUT_MAX, Sighting
+from k8slite.lab.base.sighting import ANSWER_SECONDS, ENDED, LOOP, OUTPUT_MAX, Sighting, excerpt
 from k8slite.lab.injection.processes.inspection.pod_request import InspectPod
 from k8slite.lab.injection.processes.inspection.requests import inspector_socket
 from k8slite.lab.injection.processes.pods.channel import stopped_processes
@@ -84,7 +84,7 @@ class _Inspector:
             if result.succeeded is not None:
                 break
             await trio.sleep(WATCH_SECONDS)
-        output = result.output[-OUTPUT_MAX:].decode(errors="replace")
+        output = excerpt(result.output, request.contains)
         return attrs.evolve(sighting, succeeded=result.succeeded, result=result.text, output=output)
 
     def _containers_of(self, pod: PodInfo) -> list[_Container]:

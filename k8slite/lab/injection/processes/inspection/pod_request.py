@@ -19,3 +19,5 @@ class InspectPod(Request[Sighting]):
     http: str = ""
     script: str = ""
     command: tuple[str, ...] = ()
+    contains: str = ""
+    """A text that must not be cut off when a long output is shortened."""
