@@ -67,6 +67,8 @@ class Footprint:
     in the scenario's namespaces is taken to be the scenario's."""
     keeps_retained: bool = False
     """Whether to leave the volumes whose reclaim policy is Retain."""
+    unlisted: Collection[tuple[str, str]] = ()
+    """The groups and kinds that `before` lacks because they could not be listed."""
 
     def objects_in(self, now: Inventory) -> list[Obj]:
         """The objects that the run has brought about."""
@@ -80,6 +82,8 @@ class Footprint:
 
         def decide(ref: Ref) -> bool:
             if ref in self.before or OF_THE_CLUSTER.fullmatch("/".join(ref[:3])):
+                return False
+            if (ref.group, ref.kind) in self.unlisted:
                 return False
             known = [o for o in owners[ref] if o in now or o in self._found or o in self.before]
             if self._is_named(ref) or is_ours(Ref("Namespace", "", ref.namespace)):

@@ -13,7 +13,7 @@ import trio
 from k8slite.api import meta
 from k8slite.api.kinds import KIND, Kind, by_gvk
 from k8slite.api.meta import Obj
-from k8slite.api.status import CONFLICT, NOT_FOUND, ignoring
+from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.client import Client, error_of
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.objects.ownership import Footprint, Inventory, Ref, ref_of
@@ -44,6 +44,8 @@ class Remover:
     problem: str = "the API does not answer"
     """Why the method that runs has not returned yet."""
     _kinds: dict[tuple[str, str], Kind] = attrs.Factory(dict)
+    unlisted: set[tuple[str, str]] | None = None
+    """If given, it collects the kinds whose conversion webhook fails, instead of retrying them."""
 
     async def inventory(self) -> Inventory:
         """List all deletable objects, including custom resources."""
@@ -62,6 +64,7 @@ class Remover:
         """
         pods: dict[str, Obj] = {}
         patient_until = trio.current_time() + FINALIZE_SECONDS
+        inherited = set(map(meta.key, footprint.inherited_claims(now)))
         is_whole = True
         while True:
             ours = footprint.objects_in(now)
@@ -77,7 +80,7 @@ class Remover:
             self.problem = f"{label_of([*pods.values(), *ours][0])} is still there"
             try:
                 for obj in _due(ours, bool(pods), trio.current_time() < patient_until):
-                    await self._delete(obj)
+                    await self._delete(obj, keeps_data=_has_older_data(obj, footprint, inherited))
                 await trio.sleep(POLL_SECONDS)
                 kinds = {(ref.group, ref.kind) for ref in map(ref_of, ours)}
                 others = {r: obj for r, obj in now.items() if (r.group, r.kind) not in kinds}
@@ -109,20 +112,26 @@ class Remover:
     async def _list(self, kinds: Iterable[Kind]) -> dict[Ref, Obj]:
         found: dict[Ref, Obj] = {}
         for kind in kinds:
-            with ignoring(NOT_FOUND, CONFLICT):  # its definition may have been deleted
-                found |= {ref_of(obj): obj for obj in (await self._client.list(kind)).items}
+            try:
+                with ignoring(NOT_FOUND, CONFLICT):  # its definition may have been deleted
+                    found |= {ref_of(obj): obj for obj in (await self._client.list(kind)).items}
+            except ApiError as error:
+                if self.unlisted is None or "conversion webhook" not in str(error):
+                    raise
+                self.unlisted.add((kind.group, kind.kind))
         return found
 
-    async def _delete(self, obj: Obj) -> None:
+    async def _delete(self, obj: Obj, *, keeps_data: bool) -> None:
         ref = ref_of(obj)
         kind, place = self._kinds[ref.group, ref.kind], (ref.name, ref.namespace or None)
+        is_provisioned = ref.kind == "PersistentVolume" and PROVISIONED_BY in meta.annotations(obj)
         with ignoring(NOT_FOUND, CONFLICT):
-            if ref.kind == "PersistentVolume" and PROVISIONED_BY in meta.annotations(obj):
+            if is_provisioned and not keeps_data:
                 # Only its provisioner can delete the data, and does so once the claim is gone.
                 if obj["spec"].get("persistentVolumeReclaimPolicy") != "Delete":
                     policy = {"spec": {"persistentVolumeReclaimPolicy": "Delete"}}
                     await self._client.patch(kind, *place, policy)
-            elif ref.kind == "Pod":
+            elif ref.kind == "Pod" and not keeps_data:
                 # Its data is about to go, so it need not shut down. A kubelet kills at once only
                 # if a deletion that it has seen is forced.
                 for grace in (1, 0):
@@ -130,6 +139,16 @@ class Remover:
                     await self._client.delete(kind, *place, uid=uid, grace_period_seconds=grace)
             elif not meta.deleting(obj):
                 await self._client.delete(kind, *place, uid=meta.uid(obj), propagation="Background")
+
+
+def _has_older_data(obj: Obj, footprint: Footprint, inherited: set[str]) -> bool:
+    """Whether this is a volume that a manifest attaches, or a pod with an `inherited` claim."""
+    if obj["kind"] == "PersistentVolume":
+        named = (ref_of(manifest)._replace(namespace="") for manifest in footprint.manifests)
+        return ref_of(obj) in named
+    volumes = obj["spec"].get("volumes") if obj["kind"] == "Pod" else None
+    claims = filter(None, (volume.get("persistentVolumeClaim") for volume in volumes or ()))
+    return any(f"{meta.namespace(obj)}/{claim['claimName']}" in inherited for claim in claims)
 
 
 def _due(objects: Sequence[Obj], has_pods: bool, is_patient: bool) -> list[Obj]:

@@ -1,8 +1,12 @@
 """Which objects of a cluster count as those of a run."""
 
+from collections import defaultdict
+from types import SimpleNamespace
+
 from k8slite.api import meta
 from k8slite.lab.journal.work_records import PodWrite
 from k8slite.lab.objects.ownership import Footprint, first_change, ref_of
+from k8slite.lab.objects.removal import PROVISIONED_BY, Remover
 from k8slite.lab.objects.states import condition_state
 
 NOW = "2030-01-01T00:00:10Z"
@@ -92,3 +96,32 @@ def test_an_object_is_the_runs_only_if_one_of_its_pods_was_seen_to_create_it():
     footprint = Footprint(inventory(*users), True, ours[:1], creations=creations)
     assert footprint.objects_in(inventory(*ours, *users, *made, *unseen)) == [*ours, *made[:2]]
     assert footprint.unexplained(inventory(*users, made[2], *unseen)) == unseen
+
+
+def test_no_object_is_taken_for_new_if_its_kind_could_not_be_listed_before():
+    toy = obj("Toy", "a")
+    footprint = Footprint((), True, manifests=[toy], unlisted={("", "Toy")})
+    assert footprint.objects_in(inventory(toy)) == []
+
+
+async def test_the_removal_harms_no_data_that_is_older_than_the_run(autojump_clock):
+    class Cluster(Remover):
+        async def inventory(self):
+            return inventory(*objects)
+
+        async def _list(self, kinds):
+            return inventory(*objects)
+
+    async def delete(kind, name, namespace, grace_period_seconds=None, **_):
+        graces[name] = grace_period_seconds
+        objects[:] = [found for found in objects if meta.name(found) != name]
+
+    _, writer, claim, _ = database("db")
+    volume = obj("PersistentVolume", "saved", "", persistentVolumeReclaimPolicy="Retain")
+    volume["metadata"]["annotations"] = {PROVISIONED_BY: "k8slite.io/local"}
+    objects = [claim, writer, volume, obj("Pod", "other")]
+    graces = {}
+    footprint = Footprint(inventory(claim), True, manifests=objects[1:])
+    remover = Cluster(SimpleNamespace(delete=delete), lambda pod: False, kinds=defaultdict(str))
+    await remover.remove(footprint, inventory(*objects))
+    assert graces == {"db-0": None, "saved": None, "other": 0}

@@ -54,6 +54,8 @@ class _Cluster:
     runs: int = 0
     before: Inventory = attrs.Factory(dict)
     """Its objects before the last run. Our own cluster returns to those that it began with."""
+    unlisted: set[tuple[str, str]] | None = None
+    """See `Remover.unlisted`."""
     footprint: Footprint | None = None
     """What the last run has brought about, until its objects are removed."""
     parameters: tuple[tuple[str, str], ...] = ()
@@ -126,8 +128,10 @@ class Series:
                 cluster.is_ours or not (scenario.setup or _manifests(scenario))
             )
             if not (has_nothing or keep):
+                # Only a series must see every object, since none may be left for its next run.
+                cluster.unlisted = set() if self.is_single else None
                 if not (cluster.is_ours and cluster.runs):
-                    cluster.before = trio.run(_inventory, world, scenario.setup_timeout)
+                    cluster.before = trio.run(_inventory, cluster, world, scenario.setup_timeout)
                 footprint = _footprint(scenario, cluster, world)
                 if self.is_single:
                     footprint = attrs.evolve(footprint, commands=(), keeps_retained=True)
@@ -177,6 +181,9 @@ def _noting_creations(cluster: _Cluster) -> Iterator[None]:
         yield
         return
     footprint.creations = []
+    if cluster.spec.runtime == "fake":  # its pods run no programs
+        yield
+        return
     audit = ProcessInspector(cluster.layout, cluster.spec, inspects=False, restarts=False)
     with contextlib.closing(audit):
         try:
@@ -209,6 +216,7 @@ def _footprint(scenario: Scenario, cluster: _Cluster, world: ProcessWorld) -> Fo
     return Footprint(
         before=cluster.before.keys(),
         is_shared=not cluster.is_ours,
+        unlisted=frozenset(cluster.unlisted or ()),
         manifests=_manifests(scenario),
         namespaces={app.namespace or "default" for app in scenario.apps},
         commands=world.command_times
@@ -218,17 +226,17 @@ def _footprint(scenario: Scenario, cluster: _Cluster, world: ProcessWorld) -> Fo
 
 
 @contextlib.asynccontextmanager
-async def _open_remover(world: ProcessWorld) -> AsyncIterator[Remover]:
+async def _open_remover(cluster: _Cluster, world: ProcessWorld) -> AsyncIterator[Remover]:
     def is_on_node(pod: Obj) -> bool:
         node = pod["spec"].get("nodeName")
         return bool(node) and Paths(world.layout.node(node)).pod(meta.uid(pod)).exists()
 
     async with world.open_api(2) as client:
-        yield Remover(client, is_on_node, not world.spec.api_only)
+        yield Remover(client, is_on_node, not world.spec.api_only, unlisted=cluster.unlisted)
 
 
-async def _inventory(world: ProcessWorld, setup_seconds: float) -> Inventory:
-    async with _open_remover(world) as remover:
+async def _inventory(cluster: _Cluster, world: ProcessWorld, setup_seconds: float) -> Inventory:
+    async with _open_remover(cluster, world) as remover:
         # Like the setup, it waits for a cluster that is still recovering from an earlier run.
         with trio.move_on_after(stretched(max(REMOVE_SECONDS, setup_seconds))):
             return await remover.inventory()
@@ -249,10 +257,15 @@ def _clear(cluster: _Cluster) -> str:
 async def _clear_world(cluster: _Cluster, footprint: Footprint, world: ProcessWorld) -> str:
     if cluster.is_ours and world.spec != cluster.spec:
         return "the cluster has other settings"
-    async with _open_remover(world) as remover:
+    async with _open_remover(cluster, world) as remover:
         with trio.move_on_after(stretched(REMOVE_SECONDS)) as limit:
             now = await remover.inventory()
             cluster.inherited = footprint.inherited_claims(now)
+            if cluster.inherited:  # their pods get time to shut down
+                specs = (obj["spec"] for obj in footprint.objects_in(now) if obj["kind"] == "Pod")
+                limit.deadline += max(
+                    (s["terminationGracePeriodSeconds"] for s in specs), default=0
+                )
             now = await remover.remove(footprint, now)
             if cluster.is_ours:
                 await remover.remove_events(ref.name for ref in now if ref.kind == "Namespace")

@@ -10,7 +10,9 @@ import pytest
 from k8slite.cli.main import main
 from k8slite.cluster.layout import find
 from k8slite.lab.experiments import progress
+from k8slite.lab.experiments.experiment import run_scenario
 from k8slite.testing import open_processes
+from tests.ports import free_port
 
 real = [pytest.mark.machine, pytest.mark.slow, pytest.mark.long, pytest.mark.tool("kubectl")]
 
@@ -130,3 +132,34 @@ def test_a_run_that_is_silent_says_what_it_does(monkeypatch):
     with progress.RunProgress(screen := Screen(), 0.0, "cleaning up").never_silent():
         assert written.wait(60)
     assert re.match(r" +still cleaning up \(\d+s\)\n", screen.getvalue())
+
+
+@on_real_clusters
+def test_a_kind_that_cannot_be_listed_blocks_no_single_run():
+    schema = {"openAPIV3Schema": {"type": "object"}}
+    webhook = {
+        "conversionReviewVersions": ["v1"],
+        "clientConfig": {"url": f"https://127.0.0.1:{free_port()}"},
+    }
+    definition = {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "toys.example.com"},
+        "spec": {
+            "group": "example.com",
+            "scope": "Namespaced",
+            "names": {"plural": "toys", "kind": "Toy"},
+            "versions": [
+                {"name": name, "served": True, "storage": name == "v1", "schema": schema}
+                for name in ("v1", "v2")
+            ],
+            "conversion": {"strategy": "Webhook", "webhook": webhook},
+        },
+    }
+    with open_processes(control_planes=1, nodes=0) as cluster:
+        cluster.apply(definition)
+        cluster.apply({"apiVersion": "example.com/v1", "kind": "Toy", "metadata": {"name": "a"}})
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "new"}}
+        outcome = run_scenario({"setup": [secret], "steps": [{"wait": "1s"}]}, name=cluster.name)
+        assert outcome.verdict.check("baseline").result == "pass"
+        assert cluster.list("secrets") == []
