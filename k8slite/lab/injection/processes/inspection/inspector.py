@@ -74,7 +74,7 @@ class _Inspector:
         (pod,) = PodInfo.of([request.pod])
         result = _Result(None, "")
         for _ in range(ATTEMPTS):
-            containers = [c for c in self._containers_of(pod) if request.container in ("", c.name)]
+            containers = self._containers_of(pod, request.container)
             sighting = self._sighting_of(containers)
             if sighting.state != "running" or not (
                 request.http or request.script or request.command
@@ -87,10 +87,14 @@ class _Inspector:
         output = excerpt(result.output, request.contains)
         return attrs.evolve(sighting, succeeded=result.succeeded, result=result.text, output=output)
 
-    def _containers_of(self, pod: PodInfo) -> list[_Container]:
-        """List a pod's running containers. All processes are read only if one is missing."""
+    def _containers_of(self, pod: PodInfo, only: str) -> list[_Container]:
+        """List a pod's running containers, or `only` the one of that name, which may be a sidecar.
+
+        All processes are read only if a container is missing.
+        """
+        wanted = {only} if only else {c["name"] for c in pod.obj["spec"]["containers"]}
         found = [c for c in self._containers.pop(pod.uid, ()) if alive(c.pid, c.start)]
-        if {c["name"] for c in pod.obj["spec"]["containers"]} - {c.name for c in found}:
+        if wanted - {c.name for c in found}:
             home = self._layout.node(pod.node) / "runtime" / "containers"
             table = ProcessTable(self._layout.nodes, self._spec.runtime)
             found = [
@@ -100,7 +104,7 @@ class _Inspector:
             ]
         if found:
             self._containers[pod.uid] = found
-        return found
+        return [container for container in found if only in ("", container.name)]
 
     def _sighting_of(self, containers: list[_Container]) -> Sighting:
         if not containers:
