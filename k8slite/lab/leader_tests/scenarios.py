@@ -50,6 +50,7 @@ class Controller:
     nodes: int
     control_planes: int
     why_no_rollout: str = ""
+    runtime: str = "oci"
 
 
 def plan_tests(
@@ -92,6 +93,8 @@ def _why_not(kind: str, controller: Controller) -> str:
         return "the cluster has only one node: create it with --nodes 3"
     if kind in ("freeze", "partition") and len(controller.replicas.pods) < 2:
         return "a single replica has no standby that could take over: run two"
+    if kind == "partition" and controller.runtime == "process":
+        return "pods are plain processes, without their own network: see `k8slite doctor`"
     return ""
 
 

@@ -115,6 +115,7 @@ class Survey:
             lease=self._lease,
             lease_seconds=spec.get("leaseDurationSeconds") or DEFAULT_LEASE_SECONDS,
             nodes=self._spec.nodes,
+            runtime=self._spec.runtime,
             control_planes=self._spec.control_planes,
             why_no_rollout=await self.rollback.remember(self._replicas, client),
         )

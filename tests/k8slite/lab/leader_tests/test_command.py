@@ -57,3 +57,9 @@ def test_a_single_replica_skips_only_the_tests_that_need_a_standby():
     single = attrs.evolve(CONTROLLER, replicas=attrs.evolve(REPLICAS, pods=PODS[:1]))
     skipped = [test.name for test in plan_tests(single, Options(), TESTS) if test.skipped]
     assert skipped == ["freeze", "partition"]
+
+
+def test_only_the_partition_is_skipped_where_pods_are_plain_processes():
+    plain = attrs.evolve(CONTROLLER, runtime="process")
+    tests = plan_tests(plain, Options(), ["partition", "rollout"])
+    assert [test.name for test in tests if test.skipped] == ["partition"]
