@@ -30,14 +30,22 @@ def is_probed(container: Obj) -> bool:
 
 def has_data_volume(pod: Obj) -> bool:
     """Whether a pod can write to a volume, apart from an emptyDir for temporary files."""
+    return any(True for _ in _data_volumes(pod))
+
+
+def has_ephemeral_data(pod: Obj) -> bool:
+    """Whether a pod has a data volume that is deleted together with it."""
+    return any(volume.keys() & {"emptyDir", "ephemeral"} for volume in _data_volumes(pod))
+
+
+def _data_volumes(pod: Obj) -> Iterator[Obj]:
     volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or ()}
     for container in pod["spec"]["containers"]:
         for mount in container.get("volumeMounts") or ():
             volume = volumes.get(mount["name"], {})
             is_scratch = "emptyDir" in volume and SCRATCH.match(mount["mountPath"])
             if not (is_scratch or mount.get("readOnly") or volume.keys() & CONFIGURATION):
-                return True
-    return False
+                yield volume
 
 
 def is_wrapped_in_shell(container: Obj) -> bool:

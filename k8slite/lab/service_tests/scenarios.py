@@ -14,6 +14,7 @@ from k8slite.grammar.fields import duration_text
 from k8slite.lab.checkers.windows import PROPAGATION_SECONDS
 from k8slite.lab.objects.draining import controller_of, is_drained
 from k8slite.lab.objects.replacement import min_ready_seconds
+from k8slite.lab.objects.servers import has_ephemeral_data
 from k8slite.lab.service_tests import waits
 from k8slite.lab.service_tests.placement import unenforced_budget, unenforced_spread
 from k8slite.lab.targets.pods import PodInfo
@@ -77,6 +78,17 @@ class Deployed:
     """The PodDisruptionBudgets of the Service's namespace."""
     lone_node: str = ""
     """The node that the `node` test would kill, if the `zone` test would kill only that node."""
+    keeps_data: bool = False
+    """Whether the cluster is the user's, so that the data in its pods may matter."""
+
+
+def why_not_deleted(pod: PodInfo, *, keeps_data: bool) -> str:
+    """Say why a pod must not be deleted just to get a new one, or return ""."""
+    if not controller_of(pod) or controller_of(pod)["kind"] == "Job":
+        return "nothing is sure to replace its pod"
+    if keeps_data and has_ephemeral_data(pod.obj):
+        return "deleting its pod would delete its data"
+    return ""
 
 
 @attrs.frozen(kw_only=True)
@@ -256,11 +268,13 @@ class _Planner:
                 {"partition": {"target": target, "allowIdle": True}},
                 {"wait": duration_text(silence)},
             ]
-            if all(map(controller_of, victim.pods)):
+            keeps_data = self.deployed.keeps_data
+            reasons = (why_not_deleted(pod, keeps_data=keeps_data) for pod in victim.pods)
+            if reason := next(filter(None, reasons), ""):
+                caveats.append(f"{victim.service} kept its address, because {reason}")
+            else:
                 # The partition outlasts the pods, so their last FIN or RST never arrives.
                 steps.append({"maintenance": {"task": "delete-pods", "target": target}})
-            else:
-                caveats.append(f"{victim.service} kept its address, because it has a bare pod")
             steps += [{"heal": "partition"}, _until_back(victim)]
         if restarting := waits.restart_seconds(own.pods):
             steps.append({"wait": duration_text(restarting)})

@@ -58,6 +58,7 @@ class Suite(BaseSuite):
         load = LOAD.read({"http": self.load})
         survey = Survey(load, self.dependencies, layout.read()[0].timings, waiter=self._waiter())
         survey.awaits_services = bool(self._findings.expected)
+        survey.keeps_data = bool(self.name)
         say(f"waiting until {self.service} serves")
         in_world(layout, survey.wait_until_serving)
         deployed = in_world(layout, survey.read)

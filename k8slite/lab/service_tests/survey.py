@@ -20,7 +20,6 @@ from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.service_records import STATUS
 from k8slite.lab.journal.verdict import Cause
-from k8slite.lab.objects.draining import controller_of
 from k8slite.lab.objects.replacement import delete_pods
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.startup import WORKLOADS, list_all
@@ -29,7 +28,7 @@ from k8slite.lab.preflight.policies import blocking, opening
 from k8slite.lab.preflight.references import as_flag
 from k8slite.lab.runner.observers.availability import ZONE
 from k8slite.lab.service_tests.rollback import Rollback
-from k8slite.lab.service_tests.scenarios import Backends, Deployed
+from k8slite.lab.service_tests.scenarios import Backends, Deployed, why_not_deleted
 from k8slite.lab.service_tests.waiting import Waiter
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
@@ -58,6 +57,8 @@ class Survey:
     """Whether an operator may still create the Services."""
     has_damaged_pods: bool = False
     """Whether a failed test may have left pods with dead connections or a crash back-off."""
+    keeps_data: bool = False
+    """See `Deployed.keeps_data`."""
     _workloads: Sequence[Template] = ()
     _rejections: int = 0
 
@@ -125,11 +126,13 @@ class Survey:
         if not self.has_damaged_pods:
             return
         self.has_damaged_pods = False
-        say(f"replacing the pods of {self._service}")
         async with world.open_api(2) as client:
             own, *_ = await self._backends(client)
-            with trio.move_on_after(RECOVERY_SECONDS):
-                await delete_pods([pod for pod in own.pods if controller_of(pod)], client)
+            pods = [pod for pod in own.pods if not why_not_deleted(pod, keeps_data=self.keeps_data)]
+            if pods:
+                say(f"replacing the pods of {self._service}")
+                with trio.move_on_after(RECOVERY_SECONDS):
+                    await delete_pods(pods, client)
 
     async def _try_requests(self, world: World) -> str:
         async with open_clients([self.load], world, JournalWriter(None, trio.current_time)) as made:
@@ -167,6 +170,7 @@ class Survey:
                     dependencies=others,
                     zones={meta.name(each): meta.labels(each).get(ZONE, "") for each in nodes},
                     timings=self.timings,
+                    keeps_data=self.keeps_data,
                     why_no_rollout=await self.rollback.remember(own, client),
                 )
         except REQUEST_ERRORS as error:

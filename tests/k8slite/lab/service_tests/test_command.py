@@ -53,6 +53,23 @@ def test_a_test_that_cannot_apply_says_why_and_is_no_pass():
     )
 
 
+@pytest.mark.parametrize(
+    ("keeps_data", "path", "is_replaced"),
+    [(True, "/data", False), (True, "/tmp", True), (False, "/data", True)],
+)
+def test_a_dependency_in_the_users_cluster_keeps_its_empty_dir(keeps_data, path, is_replaced):
+    spec = {
+        "containers": [{"volumeMounts": [{"name": "v", "mountPath": path}]}],
+        "volumes": [{"name": "v", "emptyDir": {}}],
+    }
+    pod = attrs.evolve(POD, name="db", obj=POD.obj | {"spec": spec})
+    database = Backends("default/db", "app=db", [pod])
+    deployed = attrs.evolve(DEPLOYED, dependencies=[database], keeps_data=keeps_data)
+    (test,) = plan_tests(deployed, {"service": "web"}, ["dependency"])
+    assert ("delete-pods" in str(test.spec)) == is_replaced
+    assert ("kept its address" in str(test.caveats)) != is_replaced
+
+
 def test_every_output_has_the_cause_and_the_fix():
     row = Row(ServiceTest("rollout", "rollout"), verdict_of(rollout(5.5), 5, 6), Result.FAIL)
     results = Results("default/web", "", [row])
