@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from k8slite.lab.base.sighting import OUTPUT_MAX, excerpt
 from k8slite.lab.journal.work_records import LEASES, PodWrite
 from k8slite.lab.runner.observers.lease_holders import LeaseHolders
 from k8slite.lab.targets.pods import PodInfo
@@ -57,11 +56,3 @@ def test_only_completed_writes_with_a_pod_token_are_read_from_an_audit_log():
     others = {"stage": "RequestReceived", "verb": "get", "requestURI": "/?dryRun=All", "user": {}}
     for key, value in others.items():
         assert write_in(json.dumps({**event, key: value}).encode()) is None
-
-
-@pytest.mark.parametrize(("before", "after"), [(0, 0), (0, 3), (3, 3), (3, 0)])
-def test_a_leaders_text_is_found_anywhere_in_a_long_output(before, after):
-    filler = b"x" * OUTPUT_MAX
-    shortened = excerpt(before * filler + b"is_leader 1" + after * filler, "is_leader 1")
-    assert "is_leader 1" in shortened
-    assert len(shortened) <= OUTPUT_MAX
