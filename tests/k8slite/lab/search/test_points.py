@@ -300,8 +300,9 @@ def test_keep_going_reports_each_failure_once_with_its_own_file(search):
     occasions = sorted(each.failure.best.schedule.faults[0].stage for each in result.findings)
     assert occasions == [Stage.RECOVERY, Stage.TASK]
     assert sorted(map(str, Path("out").glob("*.yaml"))) == sorted(e.file for e in result.findings)
-    assert "it truncates log.* while it recovers from a kill. This failed 5 of 5" in result.headline
-    assert "recovers from a kill\n  note: this failed 5 of 5" in summary(result)
+    cause = "it truncates log.* while it recovers from a kill"
+    assert any(f"{cause}. This failed 5 of 5" in finding.headline for finding in result.findings)
+    assert f"{cause}\n  note: this failed 5 of 5" in summary(result)
 
 
 def test_the_file_of_a_failure_runs_beside_its_scenario_in_another_clone(search, tmp_path):
