@@ -18,7 +18,9 @@ def test_no_lease_expires_early_and_resumed_watches_get_each_event_once(seeds, p
     if failures := [run.failure for run in played if run.failure]:
         pytest.fail("\n".join(failures), pytrace=False)
     reached = sum((run.reached for run in played), Counter())
-    assert {"checkpoints", "checkpoints reset", "watches from the future", "events"} <= set(reached)
+    assert {"checkpoints", "watches from the future", "events"} <= set(reached)
+    if 0 in seeds:  # Any four seeds may happen never to renew a lease that has a checkpoint.
+        assert reached["checkpoints reset"]
 
 
 def test_a_progress_request_is_answered_only_when_a_future_watch_has_started():
