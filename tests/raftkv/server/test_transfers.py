@@ -39,8 +39,10 @@ async def test_a_damaged_or_needless_snapshot_leaves_no_file(tmp_path):
         async def pieces(whole):
             yield whole
 
+        # The checksum differs in each run, so any constant byte would sometimes be the right one.
+        damaged = data[:-1] + bytes([data[-1] ^ 1])
         with pytest.raises(SnapshotDamaged):
-            await server.peers._snapshots.accept(outdated, pieces(data[:-1] + b"?"))
+            await server.peers._snapshots.accept(outdated, pieces(damaged))
         assert os.listdir(server.config.data_dir) == before
         await server.peers._snapshots.accept(outdated, pieces(data))
         await until(lambda: os.listdir(server.config.data_dir) == before)
