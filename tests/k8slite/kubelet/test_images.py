@@ -121,7 +121,8 @@ def test_layers_in_zstd(store: ImageStore, tmp_path: Path) -> None:
     (image,) = store.load(write_files(tmp_path / "layout", files))
     assert len(image.layers) == 2
     name, blob = max(files.items(), key=lambda item: len(item[1]))
-    for number, bad in enumerate((blob[:-1000], blob[:-1] + b"!", blob[:4])):
+    flipped = blob[:-1] + bytes([blob[-1] ^ 1])
+    for number, bad in enumerate((blob[:-1000], flipped, blob[:4])):
         broken = ImageStore(tmp_path / f"store-{number}")
         with pytest.raises(BadArchive, match="is damaged"):
             broken.load(write_files(tmp_path / f"layout-{number}", {**files, name: bad}))
