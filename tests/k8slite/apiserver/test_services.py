@@ -144,8 +144,9 @@ async def test_ports_of_nodes_go_with_the_type_that_needs_them(session: Session)
     ports = [{"name": name, "port": port} for name, port in (("a", 80), ("b", 81))]
     _, made = await post(session, "a", type="NodePort", ports=ports)
     path = "/api/v1/namespaces/default/services/a"
+    unused = min({30000, 30001, 30002} - {port["nodePort"] for port in made["spec"]["ports"]})
     made["spec"]["type"], kept = "ClusterIP", made["spec"]["ports"][:1]
-    made["spec"]["ports"] = [{**kept[0], "nodePort": 32123}]
+    made["spec"]["ports"] = [{**kept[0], "nodePort": unused}]
     status, _ = await session.call("PUT", path, made)
     assert status == 422  # this port was requested explicitly
     made["spec"]["ports"] = kept
