@@ -272,6 +272,8 @@ async def _clear_world(cluster: _Cluster, footprint: Footprint, world: ProcessWo
     if limit.cancelled_caught:
         return remover.problem
     cluster.footprint = None
+    for group, kind in sorted(cluster.unlisted or ()):
+        cluster.tell(f"note: kept any {kind}.{group} objects, whose conversion webhook failed")
     if not cluster.is_ours and (left := footprint.unexplained(now)):
         names = ", ".join(map(label_of, left[:NAMED_MAX])) + (", ..." if left[NAMED_MAX:] else "")
         cluster.tell(f"note: kept {names}, which appeared during the run and may affect the next")

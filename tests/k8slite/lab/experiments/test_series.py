@@ -10,7 +10,6 @@ import pytest
 from k8slite.cli.main import main
 from k8slite.cluster.layout import find
 from k8slite.lab.experiments import progress
-from k8slite.lab.experiments.experiment import run_scenario
 from k8slite.testing import open_processes
 from tests.ports import free_port
 
@@ -106,18 +105,22 @@ def test_the_users_cluster_keeps_what_it_had_and_no_variant_inherits_its_claim(c
         assert left()[:2] == ["data-db-0", "data-db-7"]
 
 
+def apply_in_a_run(objects, cluster, directory):
+    spec = {"setup": objects, "steps": [{"wait": "1s"}]}
+    file = directory / "s.json"
+    file.write_text(json.dumps({"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": spec}))
+    main(["chaos", "run", str(file), "--name", cluster.name, "--report", str(directory / "out")])
+    assert '"name":"steps"' in (directory / "out/journal.jsonl").read_text()
+
+
 @on_real_clusters
 def test_a_single_run_removes_only_the_objects_that_it_created(tmp_path):
     def config_map(name):
         return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
 
-    spec = {"setup": [config_map("mine"), config_map("new")], "steps": [{"wait": "1s"}]}
-    file = tmp_path / "s.json"
-    file.write_text(json.dumps({"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": spec}))
     with open_processes(control_planes=1, nodes=0) as cluster:
         cluster.apply(config_map("mine"))
-        main(["chaos", "run", str(file), "--name", cluster.name, "--report", str(tmp_path / "out")])
-        assert '"name":"steps"' in (tmp_path / "out/journal.jsonl").read_text()
+        apply_in_a_run([config_map("mine"), config_map("new")], cluster, tmp_path)
         names = {obj["metadata"]["name"] for obj in cluster.list("configmaps")}
     assert names - {"kube-root-ca.crt"} == {"mine"}
 
@@ -135,7 +138,7 @@ def test_a_run_that_is_silent_says_what_it_does(monkeypatch):
 
 
 @on_real_clusters
-def test_a_kind_that_cannot_be_listed_blocks_no_single_run():
+def test_a_kind_that_cannot_be_listed_blocks_no_single_run(tmp_path, capfd):
     schema = {"openAPIV3Schema": {"type": "object"}}
     webhook = {
         "conversionReviewVersions": ["v1"],
@@ -160,6 +163,6 @@ def test_a_kind_that_cannot_be_listed_blocks_no_single_run():
         cluster.apply(definition)
         cluster.apply({"apiVersion": "example.com/v1", "kind": "Toy", "metadata": {"name": "a"}})
         secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "new"}}
-        outcome = run_scenario({"setup": [secret], "steps": [{"wait": "1s"}]}, name=cluster.name)
-        assert outcome.verdict.check("baseline").result == "pass"
+        apply_in_a_run([secret], cluster, tmp_path)
         assert cluster.list("secrets") == []
+    assert "note: kept any Toy.example.com objects" in "".join(capfd.readouterr())
