@@ -18,7 +18,7 @@ from k8slite.lab.journal import AppState, Health, Journal, LoadEnded, LoadStarte
 from k8slite.lab.journal.application_records import LastError
 from k8slite.lab.journal.records import NOT_SENT
 from k8slite.lab.journal.service_records import TRACKS_PODS, ServiceEndpoints
-from k8slite.lab.journal.verdict import Cause, Check, Measurement, Subject, Violation
+from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject, Violation
 
 STREAK_MAX: Final = 10
 STREAK_SECONDS: Final = 3.0
@@ -60,11 +60,13 @@ class Serving(Checker):
                 if load.options.get(TRACKS_PODS) and not any(op.pod for op in ops):
                     is_relevant = journal.hit_pods or any(op.outcome != "ok" for op in ops)
                     check = evolve(check, caveat=PODS_UNKNOWN) if is_relevant else check
+                errors = errors_text(ops)
+                is_over = errors and check.result is Result.PASS
                 yield evolve(
                     check,
                     name=f"{self.kind}/{load.load}",
                     subject=load_subject(journal, load.load),
-                    remark=errors_text(ops),
+                    remark=f"recovered after {errors}" if is_over else errors,
                 )
 
     def _check_load(self, journal: Journal, load: LoadStarted, ops: Sequence[Op]) -> Check:

@@ -89,8 +89,15 @@ def test_no_pass_if_a_load_does_not_succeed_again(fails):
     verdict = judged(*load(fails, until=30))
     assert troubles(verdict) == {"serving/app": "fail"}
     assert " of 300 failed (" in verdict.check("serving/app").remark
+    assert "recovered" not in verdict.check("serving/app").remark
     assert fails(round(verdict.decisive.violation.t - 0.01, 1))
     assert not fails(round(verdict.decisive.violation.t - 0.11, 1))
+
+
+def test_a_load_that_passes_despite_errors_says_that_it_recovered():
+    check = judged(*load(lambda t: 10 < t < 11, until=30)).check("serving/app")
+    assert check.result == "pass"
+    assert check.remark.startswith("recovered after 9 of 300 failed")
 
 
 def test_no_blame_for_a_workload_that_was_settling_when_another_ran_out_of_time():
