@@ -30,10 +30,11 @@ class Sighting:
     output: str = ""
 
 
-def excerpt(output: bytes, wanted: str) -> str:
-    """Shorten an output, such as a page of metrics, to a part that includes `wanted` if it can."""
-    start = max(0, len(output) - OUTPUT_MAX)
-    found = output.find(wanted.encode())
-    if 0 <= found < start:
-        start = found
-    return output[start : start + OUTPUT_MAX].decode(errors="replace")
+def excerpt(output: bytes, wanted: str) -> bytes:
+    """Shorten an output, such as a page of metrics, to its end, but keep `wanted` if it occurs.
+
+    More output can be appended to the result, which can then be shortened again.
+    """
+    text = wanted.encode()
+    end = output[-OUTPUT_MAX:]
+    return text + b" ... " + end if text in output and text not in end else end

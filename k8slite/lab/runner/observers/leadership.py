@@ -13,7 +13,7 @@ from k8slite.api.selectors import parse_labels
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.lab.base.sighting import ANSWER_SECONDS, ENDED, LOOP, OUTPUT_MAX, Sighting
+from k8slite.lab.base.sighting import ANSWER_SECONDS, ENDED, LOOP, Sighting, excerpt
 from k8slite.lab.runner.observers.pods import containers_of
 from k8slite.lab.targets.apps import LeaderRule
 from k8slite.lab.targets.pods import PodInfo
@@ -116,7 +116,7 @@ class Questioner:
         try:
             await shell.write(b"\n")
             while part := await shell.read():
-                output = (output + part)[-OUTPUT_MAX:]
+                output = excerpt(output + part, rule.contains)
                 if ended := ENDED.search(output):
                     self._shell, code, output = shell, int(ended[1]), output[: ended.start()]
                     break

@@ -12,11 +12,17 @@ from k8slite.lab.injection.processes.inspection.pod_request import InspectPod
 
 
 @pytest.mark.parametrize(("before", "after"), [(0, 0), (0, 3), (3, 3), (3, 0)])
-def test_a_leaders_text_is_found_anywhere_in_a_long_output(before, after):
+@pytest.mark.parametrize("size", [1000, OUTPUT_MAX + 1, 9 * OUTPUT_MAX])
+@pytest.mark.parametrize("leads", [0, 1])
+def test_a_leaders_text_is_found_anywhere_in_a_long_output(before, after, size, leads):
     filler = b"x" * OUTPUT_MAX
-    shortened = excerpt(before * filler + b"is_leader 1" + after * filler, "is_leader 1")
-    assert "is_leader 1" in shortened
-    assert len(shortened) <= OUTPUT_MAX
+    output = before * filler + b"is_leader %d" % leads + after * filler + b"end"
+    kept = b""
+    for start in range(0, len(output), size):
+        kept = excerpt(kept + output[start : start + size], "is_leader 1")
+        assert len(kept) < OUTPUT_MAX + 100
+    assert (b"is_leader 1" in kept) == leads
+    assert kept.endswith(b"end")
 
 
 async def test_a_sidecar_is_found_when_it_restarts_beside_a_running_container(monkeypatch, nursery):

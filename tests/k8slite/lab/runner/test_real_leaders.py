@@ -34,6 +34,7 @@ for op in map(json.loads, sys.stdin):
 RULES = {
     "line": {"exec": "cat /www/leader | grep -q primary"},
     "words": {"exec": ["cat", "/www/leader"], "contains": "primary", "every": "1s"},
+    "long": {"exec": "cat /www/leader; seq 20000", "contains": "primary", "every": "1s"},
     "http": {"http": "8080/leader"},
     "lease": {"lease": "db"},
 }

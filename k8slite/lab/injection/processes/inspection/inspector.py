@@ -23,7 +23,7 @@ from k8slite.kubelet.runtime.local.oci.backend import OciBackend
 from k8slite.kubelet.runtime.local.ports import connect, connect_inside
 from k8slite.kubelet.runtime.local.process import ProcessBackend
 from k8slite.kubelet.runtime.local.records import alive, read_json, start_time
-from k8slite.lab.base.sighting import ANSWER_SECONDS, ENDED, LOOP, OUTPUT_MAX, Sighting, excerpt
+from k8slite.lab.base.sighting import ANSWER_SECONDS, ENDED, LOOP, Sighting, excerpt
 from k8slite.lab.injection.processes.inspection.pod_request import InspectPod
 from k8slite.lab.injection.processes.inspection.requests import inspector_socket
 from k8slite.lab.injection.processes.pods.channel import stopped_processes
@@ -84,7 +84,7 @@ class _Inspector:
             if result.succeeded is not None:
                 break
             await trio.sleep(WATCH_SECONDS)
-        output = excerpt(result.output, request.contains)
+        output = excerpt(result.output, request.contains).decode(errors="replace")
         return attrs.evolve(sighting, succeeded=result.succeeded, result=result.text, output=output)
 
     def _containers_of(self, pod: PodInfo, only: str) -> list[_Container]:
@@ -137,7 +137,7 @@ class _Inspector:
                     if request.http:
                         return await self._get(request.http, pod, containers[0])
                     if request.script:
-                        return await self._run_script(request.script, containers[0])
+                        return await self._run_script(request, containers[0])
                     ended = await execute.run_command(self._exec(request.command, containers[0]))
                     return _exited(ended.exit_code, ended.stdout + ended.stderr)
                 except (OSError, RuntimeFailure, ConnectionLost, trio.BrokenResourceError) as error:
@@ -167,7 +167,8 @@ class _Inspector:
             raise RuntimeFailure("the container was removed")
         return backend.exec(container.directory, command)
 
-    async def _run_script(self, script: str, container: _Container) -> _Result:
+    async def _run_script(self, request: InspectPod, container: _Container) -> _Result:
+        script = request.script
         idle = self._idle_shells[container, script]
         shell = idle.pop() if idle else await self._start_shell(script, container)
         assert shell.stdio is not None
@@ -176,7 +177,7 @@ class _Inspector:
             with contextlib.suppress(trio.BrokenResourceError):  # its output says why it has ended
                 await shell.stdio.send_all(b"\n")
             async for part in shell.stdio:
-                output = (output + part)[-OUTPUT_MAX:]
+                output = excerpt(output + part, request.contains)
                 if ended := ENDED.search(output):
                     idle.append(shell)
                     return _exited(int(ended[1]), output[: ended.start()])
