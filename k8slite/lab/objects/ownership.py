@@ -29,6 +29,7 @@ OF_THE_CLUSTER: Final = re.compile(
 )
 """KIND/NAMESPACE/NAME of what components and loads make and remove by themselves."""
 ALWAYS_CHANGING: Final = ("Lease", "Endpoints", "EndpointSlice", "Pod")
+NODE_TTL: Final = "node.alpha.kubernetes.io/ttl"
 
 
 class Ref(NamedTuple):
@@ -230,5 +231,9 @@ def first_change(before: Inventory, now: Inventory) -> str:
 
 
 def _contents(obj: Obj) -> Obj:
+    """Leave out what controllers derive, which a cluster that has just started may still lack."""
     fields = {key: each for key, each in obj.items() if key not in ("metadata", "status")}
-    return {**fields, "metadata": [meta.labels(obj), meta.annotations(obj)]}
+    if "aggregationRule" in obj:
+        fields.pop("rules", None)
+    annotations = {key: text for key, text in meta.annotations(obj).items() if key != NODE_TTL}
+    return {**fields, "metadata": [meta.labels(obj), annotations]}

@@ -4,6 +4,7 @@ from collections import defaultdict
 from types import SimpleNamespace
 
 from k8slite.api import meta
+from k8slite.controllers.nodes import secret_ttl
 from k8slite.lab.journal.work_records import PodWrite
 from k8slite.lab.objects.ownership import Footprint, first_change, ref_of
 from k8slite.lab.objects.removal import PROVISIONED_BY, Remover
@@ -73,6 +74,20 @@ def test_a_cluster_has_changed_if_contents_have_but_not_if_only_a_status_has():
     assert first_change(before, inventory({**node, "status": {"x": 1}}, obj("Pod", "p"))) == ""
     assert first_change(before, inventory(obj("Node", "a", "", taints=[1]))) == "node/a was changed"
     assert first_change(before, {}) == "node/a is gone"
+
+
+def test_what_controllers_fill_in_after_the_start_is_no_change():
+    def change(old, **fields):
+        return first_change(inventory(old), inventory(old | fields))
+
+    role = obj("ClusterRole", "a", "")
+    assert change(role, rules=[1])
+    assert not change(role | {"aggregationRule": {}}, rules=[1])
+    node = obj("Node", "a", "")
+    assert change(node, metadata=node["metadata"] | {"annotations": {"own": "0"}})
+    assert not change(
+        node, metadata=node["metadata"] | {"annotations": {secret_ttl.ANNOTATION: "0"}}
+    )
 
 
 def test_a_condition_about_generation_0_is_outdated():

@@ -3,6 +3,7 @@
 import io
 import json
 import re
+import sys
 import threading
 
 import pytest
@@ -58,7 +59,9 @@ def compare(tmp_path, monkeypatch, capsys):
     def compare(*flags):
         (tmp_path / "seen").write_text("")
         main(["chaos", "run", "s.yaml", "-o", "json", "--report", "out", *flags])
-        result = json.loads(capsys.readouterr().out)
+        printed = capsys.readouterr()
+        sys.stderr.write(printed.err)  # for a failed test: it says why a cluster was replaced
+        result = json.loads(printed.out)
         runs = [run for each in result["configurations"] for run in each["runs"]]
         return runs, [line.split() for line in (tmp_path / "seen").read_text().splitlines()]
 
