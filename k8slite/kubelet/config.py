@@ -133,6 +133,8 @@ class KubeletConfig:
     """Where Podman looks for logins, in order. `docker_config` is added if it is not listed."""
     node_dns: str = ""
     """The address of a DNS server on this node that forwards to the host's name servers."""
+    initial_labels: Mapping[str, str] = attrs.field(factory=dict)
+    """Labels for a new Node. Unlike `labels`, a restart does not undo a user's edits of them."""
 
     @property
     def node_ips(self) -> tuple[str, ...]:

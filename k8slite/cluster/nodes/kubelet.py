@@ -98,6 +98,8 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
         cluster_dns=(place.dns_address,) if spec.bridged and spec.proxy != "none" else (),
         node_dns=place.node_address(number),
         provider_id=f"k8slite://{spec.name}/{context.component.node}",
+        # The cloud controller may label the node only after it is ready and has got pods.
+        initial_labels=labels_of(spec, number),
         docker_config=docker_config_path(),
         podman_auth=login_sources(),
         static_pod_path=str(root / "manifests"),

@@ -42,7 +42,7 @@ def marks_of(spec: ClusterSpec, number: int) -> dict[str, Any]:
 
 
 def labels_of(spec: ClusterSpec, number: int) -> dict[str, str]:
-    """Labels that the cloud controllers would set. Fleets set them themselves."""
+    """The labels with which a node registers. The cloud controller restores missing ones."""
     return {
         "topology.kubernetes.io/zone": zone_of(spec, number),
         "topology.kubernetes.io/region": REGION,

@@ -90,8 +90,10 @@ class Heartbeat:
     async def _register_once(self) -> Obj:
         wanted = make_node(self._config, self._machine)
         wanted["status"] = await self._status({})
+        initial = {**self._config.initial_labels, **wanted["metadata"]["labels"]}
+        metadata = {**wanted["metadata"], "labels": initial}
         with ignoring(CONFLICT):
-            return await self._api.create(NODES, wanted)
+            return await self._api.create(NODES, {**wanted, "metadata": metadata})
         found = await self._api.get(NODES, self._config.node_name)
         labels = found["metadata"].get("labels") or {}
         missing = {k: v for k, v in wanted["metadata"]["labels"].items() if labels.get(k) != v}

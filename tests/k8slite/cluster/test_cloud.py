@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from k8slite.testing import open_processes
 from tests.k8slite.cluster.real import cluster
 from tests.waiting import eventually
 
@@ -35,6 +36,26 @@ def test_a_machine_goes_and_comes_back(tmp_path: Path) -> None:
         assert "deleted" in made.must("cloud", "list")
         made.must("cloud", "restore", "node-2")
         assert eventually(lambda: zones() == both)
+
+
+@pytest.mark.tool("kubectl")
+def test_a_node_has_its_zone_without_the_cloud_controller_and_keeps_an_edited_one():
+    def labels():
+        return next((node["metadata"]["labels"] for node in made.list("nodes")), {})
+
+    def register_again():
+        made.kill("kubelet-1")
+        made.resume("kubelet-1")
+        assert eventually(lambda: "kubernetes.io/os" in labels())
+
+    with open_processes(control_planes=1, nodes=1) as made:
+        made.pause("controller-manager-1")
+        made.kubectl("delete", "node", "node-1")
+        register_again()
+        assert labels().get(ZONE) == "local-a"
+        made.kubectl("label", "node", "node-1", "--overwrite", f"{ZONE}=own", "kubernetes.io/os-")
+        register_again()
+        assert labels()[ZONE] == "own"
 
 
 def test_a_fleet_runs_pods_on_many_nodes(tmp_path: Path) -> None:

@@ -21,10 +21,12 @@ from tests.k8slite.kubelet.world import KubeletApi, Node, container, open_fake_n
 
 
 async def test_the_node_is_registered_and_its_lease_renewed(autojump_clock: MockClock) -> None:
-    async with open_fake_node(pod_cidr="10.244.1.0/24", labels={"zone": "a"}) as (node, _):
+    options = {"labels": {"zone": "a"}, "initial_labels": {"rack": "b"}}
+    async with open_fake_node(pod_cidr="10.244.1.0/24", **options) as (node, _):
         found = node.api.read(NODES, "node-1")
         assert found["metadata"]["labels"]["kubernetes.io/hostname"] == "node-1"
         assert found["metadata"]["labels"]["zone"] == "a"
+        assert found["metadata"]["labels"]["rack"] == "b"
         assert found["spec"]["podCIDR"] == "10.244.1.0/24"
         assert found["status"]["addresses"][0]["address"] == "127.100.0.1"
         ready = found["status"]["conditions"][-1]
