@@ -23,6 +23,7 @@ from k8slite.lab.journal.realism_records import (
     VolumeMoved,
     VolumeShared,
 )
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Subject
 
 ETCD_REQUEST_SECONDS: Final = 5 + 2 * REALISTIC.raft_election
@@ -39,9 +40,6 @@ FAILOVERS: Final = {
     ),
 }
 """For each protection, the components whose failures it hides."""
-ONLY_SLOW: Final = ("delay", "bandwidth", "slow-disk", "skew")
-"""The faults that components usually work through, so that there is no failure to hide."""
-ENDS_CONTAINERS: Final = ("kill", "power-loss", "lose-disk", "corrupt", "io-error")
 REACTION_SECONDS: Final = 2.0
 
 
@@ -120,14 +118,14 @@ def _takes_down(journal: Journal, span: FaultSpan, prefix: str) -> bool:
     if not any(name.startswith(prefix) for name in span.fault.aims):
         return False
     elections = (each.start for each in journal.derived(failovers) if each.role == "raft")
-    return span.fault.kind not in ONLY_SLOW or any(span.start <= t <= span.end for t in elections)
+    return not span.has(Trait.ONLY_SLOWS) or any(span.start <= t <= span.end for t in elections)
 
 
 def _used_api(journal: Journal, start: float, stop: float) -> bool:
     """Whether the user's pods, commands or own loads may have called the API in this time."""
     loads = (e for e in journal.of(LoadStarted) if e.kind not in ("api", "store", "http"))
     commands = [(each.t, each.end) for each in journal.of(Step) if each.kind == "run"]
-    commands += [(e.start, e.end) for e in journal.faults if e.fault.kind == "maintenance"]
+    commands += [(e.start, e.end) for e in journal.faults if e.fault.is_maintenance]
     probes = (each["command"] for each in journal.run.expect if "command" in each)
     return (
         bool(journal.of(ApiClients))
@@ -143,7 +141,7 @@ def _skipped_back_off(journal: Journal) -> bool:
         return False
     kills: Counter[str] = Counter()
     for span in journal.faults:
-        if span.fault.kind in ENDS_CONTAINERS:
+        if span.has(Trait.CRASHES):
             pods = {name for name in span.fault.aims if "/" in name}
             kills.update(pods)
             earlier = (e for e in journal.of(PodEvent) if e.t < span.start and e.pod in pods)

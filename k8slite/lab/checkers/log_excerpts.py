@@ -12,6 +12,7 @@ from k8slite.lab.checkers.diagnosis.restarts import PROBE_KILL
 from k8slite.lab.checkers.fatal_errors import fatal_lines
 from k8slite.lab.journal import Journal, LogLine, PodEvent
 from k8slite.lab.journal.cluster_records import ContainerExit
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Subject
 
 __all__ = ["log_excerpt"]
@@ -21,7 +22,6 @@ LAST_LINES: Final = 8
 """How many of a crashed program's last lines are shown, whatever they say."""
 SECONDS_BEFORE: Final = 10.0
 SECONDS_AFTER: Final = 2.0
-ENDING_FAULTS: Final = ("kill", "restart", "power-loss", "lose-disk", "corrupt", "prepare-disks")
 ALARM: Final = re.compile(r"(?i)^(?!\s).*(panic:|\bfatal\b|error\b|exception\b|critical|assert)")
 """A line that may say why a program dies, above a stack trace or the messages of its shutdown."""
 
@@ -62,7 +62,7 @@ def _crashes(journal: Journal) -> list[ContainerExit]:
         is_stop = exit_.code in (0, *STOP_SIGNALS) and exit_.reason != "OOMKilled"
         if is_stop and not any(exit_.logged):
             return True
-        ending = (span for span in journal.faults if span.fault.kind in ENDING_FAULTS)
+        ending = (span for span in journal.faults if span.has(Trait.ENDS_CONTAINERS))
         # The API tells the time of an exit only to the second.
         return is_stop and any(span.start - 1 <= exit_.t <= span.end + 1 for span in ending)
 

@@ -13,8 +13,8 @@ from k8slite.grammar.fields import DURATION
 from k8slite.lab.checkers.limits.write_gap import WriteGap
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.checkers.windows import Interval, merged
-from k8slite.lab.journal import FaultSpan, FaultStarted, Journal, Member
-from k8slite.lab.journal.failovers import STOPS
+from k8slite.lab.journal import FaultSpan, Journal, Member
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
 
 
@@ -66,10 +66,10 @@ def _is_missed(
 
 def _outages(journal: Journal) -> list[Interval]:
     """The times at which no running member could reach a majority."""
-    spans = [(span.fault, _planned(span)) for span in journal.faults]
+    spans = [(span, _planned(span)) for span in journal.faults]
     found = []
     for start, stop in pairwise(sorted({t for _, part in spans for t in part})):
-        active = [fault for fault, part in spans if part.start <= start < part.stop]
+        active = [span for span, part in spans if part.start <= start < part.stop]
         is_voter = {seen.member: seen.voter for seen in journal.of(Member) if seen.t <= start}
         voters = [member for member in is_voter if is_voter[member]]
         if voters and not _has_quorum(voters, active):
@@ -85,9 +85,10 @@ def _planned(span: FaultSpan) -> Interval:
     return Interval(start, stop)
 
 
-def _has_quorum(voters: Collection[str], faults: Sequence[FaultStarted]) -> bool:
-    stopped = {name for fault in faults if fault.kind in STOPS for name in fault.targets}
-    cut = {frozenset(link) for fault in faults if fault.kind == "partition" for link in fault.links}
+def _has_quorum(voters: Collection[str], spans: Sequence[FaultSpan]) -> bool:
+    stopped = {name for span in spans if span.has(Trait.STOPS) for name in span.fault.targets}
+    partitions = (span.fault for span in spans if span.has(Trait.CUTS_LINKS))
+    cut = {frozenset(link) for fault in partitions for link in fault.links}
     running = set(voters) - stopped
     return any(
         2 * sum(frozenset((leader, peer)) not in cut for peer in running) > len(voters)

@@ -27,6 +27,9 @@ from k8slite.lab.faults.api_requests import WRITES, ApiRequest
 from k8slite.lab.faults.effects import ApiDisturbance
 from k8slite.lab.faults.options import bounded_duration, options_of
 from k8slite.lab.faults.values import Fault
+from k8slite.lab.journal.traits import (
+    Trait,
+)
 
 __all__ = ["FOREIGN", "PERTURBATIONS", "ApiFault", "user_name"]
 
@@ -90,6 +93,7 @@ class ApiFault(Fault):
     """
 
     kind = "api"
+    traits = Trait.DISTURBS_API
     effect = ApiDisturbance()
     positional = ("fault", "identity")
 

@@ -18,6 +18,10 @@ from k8slite.grammar.fields import option, record
 from k8slite.lab.faults.effects import Effect
 from k8slite.lab.faults.options import LIFETIME, Option, options_of
 from k8slite.lab.faults.search_profile import SearchProfile
+from k8slite.lab.journal.traits import (
+    UNDECLARED,
+    Trait,
+)
 from k8slite.lab.targets.notation import (
     TARGET,
     Host,
@@ -101,6 +105,11 @@ class Fault(abc.ABC):
     @abc.abstractmethod
     def effect(self) -> Effect:
         """What a cluster does to the targets while the fault lasts."""
+
+    @property
+    def traits(self) -> Trait:
+        """What the checks need to know about the fault, such as whether it stops its target."""
+        return UNDECLARED
 
     def why_not(self, platform: Platform) -> str:
         """Return why this kind of cluster does not support the fault, or "" if it does."""

@@ -10,6 +10,7 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple, TypeVar
 
 from k8slite.lab.journal.cluster_records import Readiness
+from k8slite.lab.journal.former_traits import former_traits
 from k8slite.lab.journal.records import (
     End,
     FaultEnded,
@@ -20,6 +21,10 @@ from k8slite.lab.journal.records import (
     Phase,
     Record,
     Run,
+)
+from k8slite.lab.journal.traits import (
+    FaultTraits,
+    Trait,
 )
 
 __all__ = ["Damage", "FaultSpan", "Journal", "without_collector"]
@@ -65,6 +70,15 @@ class FaultSpan(NamedTuple):
         return self.fault.t
 
     @property
+    def traits(self) -> Trait:
+        """What the fault does to its targets."""
+        return former_traits(self.fault)
+
+    def has(self, traits: Trait) -> bool:
+        """Whether the fault has any of these traits."""
+        return bool(self.traits & traits)
+
+    @property
     def once(self) -> bool:
         """Whether it acted in one moment, such as the deletion of a pod."""
         return self.healed and self.end - self.start < MOMENT_SECONDS
@@ -77,6 +91,16 @@ class FaultSpan(NamedTuple):
             return text
         more = f" and {len(targets) - 4} more" if len(targets) > 4 else ""
         return f"{text} ({', '.join(targets[:4])}{more})"
+
+
+class _SpanWithTraits(FaultSpan):
+    """A span with recorded traits. Programs unpack a `FaultSpan`, so it cannot gain a field."""
+
+    recorded: FaultTraits | None = None
+
+    @cached_property
+    def traits(self) -> Trait:
+        return self.recorded.traits if self.recorded else super().traits
 
 
 class Journal:
@@ -155,11 +179,14 @@ class Journal:
         evidence: dict[int, list[FaultEvidence]] = {}
         for each in self.of(FaultEvidence):
             evidence.setdefault(each.id, []).append(each)
+        traits = {record.id: record for record in self.of(FaultTraits)}
         spans = []
         for fault in self.of(FaultStarted):
             id_ = fault.id
             end = ends.get(fault.id) or FaultEnded(self.duration, fault.id)
-            spans.append(FaultSpan(fault, end.t, id_ in ends, evidence.get(id_, ()), end.in_force))
+            span = _SpanWithTraits(fault, end.t, id_ in ends, evidence.get(id_, ()), end.in_force)
+            span.recorded = traits.get(id_)
+            spans.append(span)
         return spans
 
     @cached_property

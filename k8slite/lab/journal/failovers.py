@@ -28,6 +28,7 @@ from k8slite.lab.journal.leaders import (
     takeovers,
     unobserved,
 )
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Failover
 
 __all__ = ["STOPS", "failovers"]
@@ -36,7 +37,7 @@ CANDIDATES: Final = ("pre-candidate", "candidate")
 LINGER_SECONDS: Final = 1.0
 """A fault that was healed this long before an election began can still be its cause."""
 STOPS: Final = ("kill", "pause", "power-loss", "lose-disk")
-"""The faults under which a leader certainly does not work."""
+"""Kept for compatibility. Use `Trait.STOPS` instead."""
 NOTICE_SECONDS: Final = 3.0
 """A leader's loss may go unnoticed for so long: until its next renewal, or the next question."""
 _END: Final = attrgetter("end")
@@ -62,7 +63,7 @@ class _Loss(NamedTuple):
     def is_hit_by(self, span: FaultSpan) -> bool:
         targets = {target.removeprefix("pod/") for target in span.fault.targets}
         # The pods of a node keep running while it restarts.
-        return self.leader in targets or (self.node in targets and span.fault.kind != "restart")
+        return self.leader in targets or (self.node in targets and not span.has(Trait.SHUTS_DOWN))
 
 
 def failovers(journal: Journal) -> list[Failover]:
@@ -153,7 +154,7 @@ def _cause(journal: Journal, loss: _Loss) -> FaultSpan | None:
 
 def _stops(fault: FaultSpan, loss: _Loss) -> bool:
     """Whether a leader cannot lead under this fault: it does not run, or is in a minority."""
-    return fault.fault.kind in (*STOPS, "restart") or isolates(fault, loss.members)
+    return fault.has(Trait.STOPS | Trait.SHUTS_DOWN) or isolates(fault, loss.members)
 
 
 def isolates(span: FaultSpan, members: int) -> bool:
@@ -268,7 +269,7 @@ def _start_of(
     if cause is None:
         return lost
     start = min(max(cause.start, loss.since), ended)
-    if loss.is_hit_by(cause) and (cause.fault.kind == "partition" or _stops(cause, loss)):
+    if loss.is_hit_by(cause) and (cause.has(Trait.CUTS_LINKS) or _stops(cause, loss)):
         return start  # a leader that is cut off only seems to lead
     # Under other faults, such as a delay or a rolling update, the leader works on for a while.
     return max(start, *served) if served else max(start, lost)

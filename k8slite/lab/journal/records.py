@@ -39,6 +39,7 @@ from k8slite.lab.journal.component_records import (
     RoleChanged,
 )
 from k8slite.lab.journal.fault_records import (
+    MAINTENANCE,
     CallsTraced,
     EmptyDirLost,
     FaultArmed,
@@ -70,6 +71,9 @@ from k8slite.lab.journal.service_records import (
     PodTerminating,
     ServiceEndpoints,
     Unschedulable,
+)
+from k8slite.lab.journal.traits import (
+    FaultTraits,
 )
 from k8slite.lab.journal.work_records import InFlight, PodProcess, PodWrite, WorkLogged, WorkWatched
 
@@ -165,6 +169,17 @@ class FaultStarted(NamedTuple):
     """The command that injects the same fault."""
     links: Sequence[tuple[str, str]] = ()
     """The source and destination of each link that it affects."""
+
+    @property
+    def is_maintenance(self) -> bool:
+        """Whether it stands for a maintenance task, such as a drain."""
+        return self.kind == MAINTENANCE
+
+    @property
+    def task(self) -> str:
+        """The name of its maintenance task, or "" for any other fault."""
+        options = self.step.get(MAINTENANCE, "")
+        return str(options.get("task", "") if isinstance(options, Mapping) else options)
 
     @property
     def aims(self) -> set[str]:
@@ -422,6 +437,7 @@ Record = (
     | Step
     | End
     | FaultStarted
+    | FaultTraits
     | FaultEvidence
     | FaultEnded
     | FaultArmed

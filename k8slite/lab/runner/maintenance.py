@@ -18,6 +18,10 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, LogLine
 from k8slite.lab.journal.fault_records import MAINTENANCE, EmptyDirLost, TaskFailed
+from k8slite.lab.journal.traits import (
+    FaultTraits,
+    Trait,
+)
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.apps import pods_of
 from k8slite.lab.objects.draining import drain, drain_in_turn, is_drained
@@ -85,6 +89,8 @@ class Maintainer:
             written = {MAINTENANCE: MAINTENANCE_STEP.write(step)}
             nodes = sorted({pod.node for pod in pods if is_drain})
             text = f"{MAINTENANCE} {step.task} {', '.join(nodes)}".rstrip()
+            traits = Trait.MAY_END_CONTAINERS if task else Trait.NONE
+            journal.write(FaultTraits.of(journal.now(), id_, traits))
             journal.write(
                 FaultStarted(journal.now(), id_, MAINTENANCE, text, keys, step.name, written)
             )
@@ -107,7 +113,10 @@ class Maintainer:
                 journal.write(FaultEnded(journal.now(), id_))
             must_succeed = task is not None or app is None or is_drain or step.must_finish
             if has_run and not must_succeed and id_ not in self._replacing:
-                has_run, error = False, f"no pod was replaced: {error or 'none was running'}"
+                if error:
+                    journal.write(TaskFailed(journal.now(), id_, error))
+                has_run = False
+                error = f"no pod was replaced: {error or 'none was running'}"
             journal.write(FaultEvidence(journal.now(), id_, error or "it succeeded", has_run, keys))
         if not (has_run and error):
             return "", ""

@@ -26,6 +26,9 @@ from k8slite.lab.faults.vocabulary import command_of, write_step
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, Note
 from k8slite.lab.journal.fault_records import CallsTraced, FaultArmed
+from k8slite.lab.journal.traits import (
+    FaultTraits,
+)
 from k8slite.lab.runner.aiming import Aimed, aimed, questions
 from k8slite.lab.runner.scripts import Script
 from k8slite.lab.targets.apps import AppPods
@@ -206,6 +209,7 @@ class Nemesis:
         except CannotInject as error:
             self._hit.pop(name, None)
             id_ = next(self._spare_ids)
+            journal.write(FaultTraits.of(asked, id_, fault.traits))
             journal.write(started_record(asked, id_, Injection(id=0, fault=fault), name))
             journal.write(FaultEvidence(journal.now(), id_, str(error), effective=False))
             journal.write(FaultEnded(journal.now(), id_))
@@ -345,6 +349,7 @@ class Nemesis:
             running.start = self._time_of(calls.reached) if calls.reached else self._journal.now()
         injection = attrs.evolve(latest, fault=fault)
         started = started_record(running.start, running.id, injection, running.name)
+        self._journal.write(FaultTraits.of(started.t, started.id, fault.traits))
         self._journal.write(started._replace(command=command_of(running.sent)))
         running.started.set()
 

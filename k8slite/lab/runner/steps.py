@@ -17,6 +17,7 @@ from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.table import CONDITIONS
 from k8slite.lab.journal import JournalWriter, LogLine, Note, Step
 from k8slite.lab.journal.fault_records import StepStarted
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.objects.requests import label_of
@@ -38,7 +39,7 @@ OUTPUT_LINES_MAX: Final = 50
 ERROR_LINES_MAX: Final = 20
 ERROR: Final = re.compile(r"[Ee]rror: |Error from server|resource mapping not found")
 NAMED_MAX: Final = 3
-SILENCING: Final = ("kill", "pause", "restart", "power-loss", "partition", "lose-disk", "corrupt")
+SILENCING: Final = Trait.STOPS | Trait.SHUTS_DOWN | Trait.CUTS_LINKS
 CROSSED: Final = re.compile(r"(?m)^ *✗ (?:'[^'\n]+' \S+=|[\w{][^\n]*?\.{2,}: ).*")
 """A threshold that k6 reports as crossed. After a signal, its exit code does not show that."""
 WAITS: Final[Mapping[type, str]] = {s.Wait: "sleep", s.WaitUntil: "wait"}
@@ -258,7 +259,7 @@ class _Steps:
         Of two pods one can take over, as it does under Patroni.
         """
         lasting = (f for f in self.nemesis.active.values() if math.isinf(f.injection.seconds))
-        silencing = (f for f in lasting if f.injection.fault.kind in SILENCING and not f.is_armed)
+        silencing = (f for f in lasting if f.injection.fault.traits & SILENCING and not f.is_armed)
         down = {pod for fault in silencing for pod in fault.singled_out}
         pods = self.apps[app].pods
         return len(down & pods) > 1 and 2 * len(down & pods) >= len(pods)

@@ -8,7 +8,8 @@ from typing import Final
 
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.programs import foreign_programs
-from k8slite.lab.journal import FaultStarted, Journal, LeaseHeld, LeaseWrite
+from k8slite.lab.journal import Journal, LeaseHeld, LeaseWrite
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
 from k8slite.lab.journal.work_records import WorkWatched
 
@@ -61,14 +62,9 @@ def _late_writes(journal: Journal, holders: dict[str, list[LeaseHeld]]) -> Itera
             yield Violation(write.t, text, lines)
 
 
-def _skews(fault: FaultStarted) -> bool:
-    manifest = fault.step.get("chaos-mesh", {})
-    return fault.kind == "skew" or manifest.get("manifest", manifest).get("kind") == "TimeChaos"
-
-
 def early_takeovers(journal: Journal, leases: Collection[str]) -> Iterator[Violation]:
     """Find Leases that were taken over before they expired, ignoring any after a clock skew."""
-    skewed = [span.start for span in journal.faults if _skews(span.fault)]
+    skewed = [span.start for span in journal.faults if span.has(Trait.SKEWS_CLOCK)]
     for held in (held for held in journal.of(LeaseHeld) if held.lease in leases):
         if held.early > EARLY_SECONDS and not any(start <= held.t for start in skewed):
             text = f"{held.holder} took {held.lease} {seconds(held.early)} before it expired"

@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 from k8slite.lab.journal import FaultSpan, Journal, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.failovers import STOPS
 from k8slite.lab.journal.service_records import PodSettings, ServiceEndpoints, Unschedulable
+from k8slite.lab.journal.traits import Trait
 
 LAG_SECONDS: Final = 1.5
 """How long a change usually takes to reach the API from a kubelet, or a proxy from the API."""
@@ -62,7 +62,7 @@ def usual_count(journal: Journal, service: ServiceHistory) -> int:
 def lost_nodes(journal: Journal, span: FaultSpan) -> set[str]:
     """The nodes that a fault has stopped, or has cut off until they were not ready."""
     states = (state_at(journal, name, span.end) for name in span.fault.targets)
-    is_stop = span.fault.kind in STOPS
+    is_stop = span.has(Trait.STOPS)
     return {e.name for e in states if e.kind == "node" and (is_stop or e.state != "ready")}
 
 

@@ -21,16 +21,14 @@ from k8slite.lab.checkers.diagnosis.episodes import (
 )
 from k8slite.lab.checkers.diagnosis.restarts import (
     SLOW_PROBE,
-    SPARES_CONTAINERS,
     causes_of,
     unrequested_restarts,
 )
 from k8slite.lab.checkers.windows import Interval, merged
 from k8slite.lab.journal import FaultSpan, Journal, Op, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.failovers import STOPS
-from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.service_records import PodSettings, PodTerminating, Unschedulable
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import seconds
 
 SPREAD: Final = "spread the replicas over {}s with topologySpreadConstraints or pod anti-affinity"
@@ -114,7 +112,7 @@ def dependency_outages(journal: Journal, service: ServiceHistory) -> Iterator[Ou
     aimed = [
         Interval(span.start, span.end + LAG_SECONDS)
         for span in journal.faults
-        if span.fault.kind in (*STOPS, "partition")
+        if span.has(Trait.STOPS | Trait.CUTS_LINKS)
         and set() < set(service.at(span.start).pods) <= span.fault.aims
     ]
     text = f"requests needed {service.name}, which was down"
@@ -186,9 +184,9 @@ def _reasons(journal: Journal, gap: _Gap) -> list[Diagnosis]:
     faults = [
         span
         for span in journal.faults
-        if span.start <= gap.start <= span.end + 2 * LAG_SECONDS and span.fault.kind != MAINTENANCE
+        if span.start <= gap.start <= span.end + 2 * LAG_SECONDS and not span.fault.is_maintenance
     ]
-    fatal = [e for e in faults if e.fault.kind in STOPS or e.fault.kind not in SPARES_CONTAINERS]
+    fatal = [span for span in faults if span.has(Trait.STOPS | Trait.MAY_END_CONTAINERS)]
     # Earlier pods may have left for another reason, such as a rollout before a drain.
     for pods in gap.leavers:
         ends = _terminations(journal, gap, pods)
@@ -211,7 +209,7 @@ def _reasons(journal: Journal, gap: _Gap) -> list[Diagnosis]:
 def _left_out(journal: Journal, gap: _Gap) -> Diagnosis | None:
     """Find a pod that stayed Ready without being an endpoint, while no fault could delay that."""
     later = gap.seen + 2 * LAG_SECONDS
-    faults = (span for span in journal.faults if span.fault.kind != MAINTENANCE)
+    faults = (span for span in journal.faults if not span.fault.is_maintenance)
     if later > gap.stop or any(e.start <= later and e.end >= gap.start for e in faults):
         return None
     states = siblings_at(journal, gap.leavers[0], later)

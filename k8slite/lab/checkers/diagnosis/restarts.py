@@ -17,12 +17,8 @@ from k8slite.lab.checkers.diagnosis.episodes import (
 from k8slite.lab.journal import Journal, PodEvent
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import ContainerRestarted
-from k8slite.lab.targets.tasks import BUILT_IN_TASKS
+from k8slite.lab.journal.traits import Trait
 
-SPARES_CONTAINERS: Final = (
-    "pause", "partition", "delay", "drop", "bandwidth", "reset", "fail-dns", "slow-disk",
-    "hang-disk", "fill", "skew", "stress", "api",
-)  # fmt: skip
 PROBE_KILL: Final = re.compile(r"Container (\S+) failed (liveness|startup) probe")
 """The kubelet's Event, which is the only trace of why it killed a container."""
 SLOW_PROBE: Final = re.compile(r"(?i)time(d )?out|deadline")
@@ -103,7 +99,7 @@ def _by_probe(journal: Journal, kill: PodEvent, name: str) -> Diagnosis:
     failures = [each.text for each in events if each.text.lower().startswith(probe)]
     text = f"{name} was restarted because its {probe} probe failed"
     for span in faults_on(journal, kill.pod):
-        if span.fault.kind == "pause" and span.start - 1 <= kill.t <= span.end + LAG_SECONDS:
+        if span.has(Trait.FREEZES) and span.start - 1 <= kill.t <= span.end + LAG_SECONDS:
             return Diagnosis(f"{probe}Probe", f"{text} while it was frozen")  # as a probe should
     is_slow = probe == "startup" or all(map(SLOW_PROBE.search, failures))
     return Diagnosis(f"{probe}Probe", text, FIXES[probe], is_slow)
@@ -112,9 +108,7 @@ def _by_probe(journal: Journal, kill: PodEvent, name: str) -> Diagnosis:
 def _was_requested(journal: Journal, restart: ContainerRestarted, previous: float) -> bool:
     """Whether a fault may have ended the container on purpose, after its `previous` restart."""
     for span in faults_on(journal, restart.pod):
-        task = span.fault.step.get("maintenance")
-        task = task.get("task") if isinstance(task, dict) else task
-        if span.fault.kind in SPARES_CONTAINERS or task in BUILT_IN_TASKS:
+        if not span.has(Trait.MAY_END_CONTAINERS):
             continue
         # A pod that has worked since the fault ended was restarted for another reason.
         latest, settled = restart.t - 2 * LAG_SECONDS, span.end + RETURN_SECONDS

@@ -31,16 +31,13 @@ from k8slite.lab.checkers.diagnosis.restarts import unrequested_restarts
 from k8slite.lab.checkers.windows import Interval
 from k8slite.lab.journal import Journal, Op
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.failovers import STOPS
-from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.records import NOT_SENT
 from k8slite.lab.journal.service_records import LOST, REFUSED, STATUS, ContainerRestarted
+from k8slite.lab.journal.traits import Trait
 
 Causes = Sequence[Diagnosis] | None
 
 PROBE: Final = "add a readiness probe on the serving port"
-NEVER_REFUSE: Final = ("delay", "bandwidth", "drop", "slow-disk", "skew")
-"""The faults that cannot make a pod refuse a connection."""
 RECONNECT_SECONDS: Final = 10.0
 """How long a pod may take to use a dependency again."""
 
@@ -110,7 +107,7 @@ class Pod:
         self._name = name
         self._requests = [op for op in traffic.ops if op.pod == name]
         faults = faults_on(traffic.journal, name) if name else []
-        self._faults = [span for span in faults if span.fault.kind != MAINTENANCE]
+        self._faults = [span for span in faults if not span.fault.is_maintenance]
 
     def causes(self, op: Op, outage: Outage | None) -> Causes:
         """Explain a request to this pod. `outage` is that of the Service at the time."""
@@ -144,12 +141,12 @@ class Pod:
         """A fault had stopped the pod or its node, and the proxy did not know yet."""
         for span in self._faults if not op.error.startswith(STATUS) else ():
             node = state_at(self._journal, self._name, span.start).place
-            is_stopped = span.fault.kind in STOPS or node in lost_nodes(self._journal, span)
+            is_stopped = span.has(Trait.STOPS) or node in lost_nodes(self._journal, span)
             is_removed = self._name not in self._service.at(span.end).pods
             end = span.end if is_removed else span.end + LAG_SECONDS
             if not is_stopped or op.end < span.start or op.sent > end:
                 continue
-            is_frozen = span.fault.kind == "pause" and node not in span.fault.targets
+            is_frozen = span.has(Trait.FREEZES) and node not in span.fault.targets
             if is_frozen and self._name in self._service.at(span.end).unprobed:
                 text = f"{short(self._name)} stayed in the Service while it was frozen"
                 return [Diagnosis("notNoticed", text, PROBE, True)]
@@ -160,7 +157,7 @@ class Pod:
     def _under_fault(self, op: Op) -> Causes:
         """Another fault, such as packet loss, was disturbing the pod. The verdict names it."""
         for span in self._faults:
-            can_cause = op.error != REFUSED or span.fault.kind not in NEVER_REFUSE
+            can_cause = op.error != REFUSED or not span.has(Trait.ONLY_SLOWS | Trait.LOSES_PACKETS)
             if can_cause and span.start <= op.end and op.sent <= span.end:
                 return []
         return None

@@ -13,7 +13,7 @@ from k8slite.lab.checkers.leader_causes import why_no_leader
 from k8slite.lab.checkers.windows import Expectation, Interval, intervals, window_text, without
 from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, RoleChanged
 from k8slite.lab.journal.component_records import LeaseExpiry
-from k8slite.lab.journal.failovers import STOPS, failovers, isolates
+from k8slite.lab.journal.failovers import failovers, isolates
 from k8slite.lab.journal.leaders import (
     leaders_of,
     leases_of,
@@ -22,6 +22,7 @@ from k8slite.lab.journal.leaders import (
     unobserved,
     vacancies,
 )
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import (
     Cause,
     Check,
@@ -156,7 +157,7 @@ class FailoverTime(Expectation):
             targets = {target.removeprefix("pod/") for target in span.fault.targets}
             is_hit = bool({leader, node_of(journal, leader, span.start)} & targets)
             is_cut_off = not is_ours and isolates(span, members=3)
-            stopped = is_hit and (span.fault.kind in STOPS or is_cut_off)
+            stopped = is_hit and (span.has(Trait.STOPS) or is_cut_off)
             if stopped:  # a kill that follows a pause continues its time
                 first, last = stopped_since.get(leader, (start, stop))
                 start, stop = (first, max(last, stop)) if start <= last else (start, stop)

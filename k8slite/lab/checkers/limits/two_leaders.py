@@ -17,8 +17,8 @@ from k8slite.lab.checkers.windows import (
     without,
 )
 from k8slite.lab.journal import AppState, Journal
-from k8slite.lab.journal.failovers import STOPS
 from k8slite.lab.journal.leaders import is_elected_by_lease, node_of, states_of, unobserved
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
 from k8slite.lab.journal.work import work_of
 
@@ -80,7 +80,7 @@ def blind_times(journal: Journal, states: Sequence[AppState]) -> Iterator[Interv
     """Yield the times in which a pod did not answer, although no fault had stopped it."""
     for pod, start, end in unobserved(states, journal.duration):
         names = {pod, node_of(journal, pod, start)}
-        stops = (s for s in journal.faults if s.fault.kind in STOPS and names & s.fault.aims)
+        stops = (s for s in journal.faults if s.has(Trait.STOPS) and names & s.fault.aims)
         yield from without([Interval(start, end)], (Interval(s.start, s.end) for s in stops))
 
 

@@ -13,6 +13,7 @@ from k8slite.lab.faults.effects import Killed
 from k8slite.lab.faults.options import Option
 from k8slite.lab.faults.points import AT_HELP, TRIGGER, FailingCalls, Traced, Trigger
 from k8slite.lab.faults.values import Platform, TargetedFault
+from k8slite.lab.journal.traits import Trait
 
 NO_CALLS: Final = "simulated pods run no programs and make no syscalls: run without --simulate"
 SHORT_WRITE: Final = "short-write"
@@ -47,6 +48,7 @@ class IoError(TriggeredFault):
     """
 
     kind = "io-error"
+    traits = Trait.MAY_END_CONTAINERS | Trait.CRASHES
     yields: ClassVar = True  # a plugin's fault of the same name takes precedence
     on_pods, in_menu = True, False
     unavailable: ClassVar[Mapping[str, str]] = {"simulation": NO_CALLS}
@@ -92,6 +94,7 @@ class Trace(TargetedFault):
     """
 
     kind = "trace"
+    traits = Trait.MAY_END_CONTAINERS | Trait.DISTORTS_TIMERS
     yields: ClassVar = True
     on_pods, in_menu = True, False
     unavailable: ClassVar[Mapping[str, str]] = {"simulation": NO_CALLS}

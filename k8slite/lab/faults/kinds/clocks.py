@@ -12,6 +12,9 @@ from k8slite.lab.faults.effects import ClockOffset
 from k8slite.lab.faults.options import OFFSET
 from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.values import EvidenceWords, Platform, TargetedFault
+from k8slite.lab.journal.traits import (
+    SKEWS,
+)
 from k8slite.lab.targets.pods import Pods
 
 __all__ = ["Skew"]
@@ -36,6 +39,7 @@ class Skew(TargetedFault):
     """
 
     kind = "skew"
+    traits = SKEWS
     aliases = ("clock-skew",)
     on_pods = True
     example: ClassVar[Mapping[str, Any]] = {"by": "30s"}

@@ -15,6 +15,9 @@ from k8slite.lab.faults.file_changes import FileChange, PodFiles
 from k8slite.lab.faults.kinds.disks import NO_VOLUMES
 from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.values import Platform, TargetedFault
+from k8slite.lab.journal.traits import (
+    KILLS,
+)
 
 __all__ = ["Corrupt"]
 
@@ -81,6 +84,7 @@ class Corrupt(TargetedFault):
     """
 
     kind = "corrupt"
+    traits = KILLS
     on_pods, in_menu = True, False
     roles = ("pods",)
     unavailable: ClassVar[Mapping[str, str]] = {"simulation": NO_VOLUMES}

@@ -12,6 +12,11 @@ from k8slite.lab.faults.effects import DiskLoss, DiskPreparation, DiskState
 from k8slite.lab.faults.options import DELAY
 from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 from k8slite.lab.faults.values import EvidenceWords, Platform, Resolved, TargetedFault
+from k8slite.lab.journal.traits import (
+    KILLS,
+    RESTARTS,
+    Trait,
+)
 from k8slite.lab.targets.notation import Host, Named, Role
 from k8slite.lab.targets.resolution import Hit, NoTarget, Resolver
 
@@ -49,6 +54,7 @@ class SlowDisk(DiskFault):
     """Add latency to every fsync on a store member's disk or on pod volumes."""
 
     kind = "slow-disk"
+    traits = Trait.ONLY_SLOWS | Trait.DISTORTS_TIMERS
     evidence = EvidenceWords("syncs delayed", "delayed", "nothing was synced")
     search_profile = SearchProfile(
         order=7,
@@ -75,6 +81,7 @@ class HangDisk(DiskFault):
     """Block every fsync on a store member's disk or on pod volumes."""
 
     kind = "hang-disk"
+    traits = Trait.DISTORTS_TIMERS
     effect = DiskState(hangs=True)
     evidence = EvidenceWords("syncs held", "blocked", "nothing was synced")
 
@@ -87,6 +94,7 @@ class Fill(DiskFault):
     """Fill up a store member's disk, a node's disk, or pod volumes."""
 
     kind = "fill"
+    traits = Trait.NONE
     aliases = ("full-disk", "fill-disk")
     effect = DiskState(full=True)
     roles = (*DiskFault.roles, "node")
@@ -111,6 +119,7 @@ class LoseDisk(DiskFault):
     """
 
     kind = "lose-disk"
+    traits = KILLS
     effect = DiskLoss()
     in_menu = False  # healing does not bring the data back
     ends_leaders = True
@@ -142,6 +151,7 @@ class PrepareDisks(TargetedFault):
     """
 
     kind = "prepare-disks"
+    traits = RESTARTS
     effect = DiskPreparation()
     on_pods, in_menu = True, False
     unavailable: ClassVar[Mapping[str, str]] = {"simulation": NO_VOLUMES}

@@ -10,6 +10,9 @@ import attrs
 from k8slite.grammar.fields import TEXT, Invalid, choice, list_of, option
 from k8slite.lab.faults.effects import DnsFailure
 from k8slite.lab.faults.values import Resolved, TargetedFault
+from k8slite.lab.journal.traits import (
+    Trait,
+)
 from k8slite.lab.targets.notation import LeaseHolder, Pods
 from k8slite.lab.targets.resolution import NoTarget, Resolver
 
@@ -21,6 +24,7 @@ class FailDns(TargetedFault):
     """Make DNS lookups in pods fail."""
 
     kind = "fail-dns"
+    traits = Trait.NONE
     aliases = ("dns",)
     on_pods = True
     unavailable: ClassVar[Mapping[str, str]] = {

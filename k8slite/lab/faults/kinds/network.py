@@ -15,6 +15,9 @@ from k8slite.lab.faults.effects import LinkState, Resets
 from k8slite.lab.faults.options import DELAY, RATE, Option, bounded_duration
 from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 from k8slite.lab.faults.values import EvidenceWords, Resolved, TargetedFault, resolve
+from k8slite.lab.journal.traits import (
+    Trait,
+)
 from k8slite.lab.targets.notation import TARGET, Pods, Role, Target, parts_of
 from k8slite.lab.targets.pods import PERCENTAGE, PodInfo
 from k8slite.lab.targets.resolution import OTHERS, Flow, Hit, NoTarget, Resolver, Snapshot, between
@@ -91,6 +94,7 @@ class Partition(NetworkFault):
     """
 
     kind = "partition"
+    traits = Trait.CUTS_LINKS
     effect = LinkState(loss=1.0)
     flags: ClassVar[Mapping[str, str]] = {"groups": "group"}
     evidence = EvidenceWords("packets dropped", "dropped", "no packet was sent on these links")
@@ -173,6 +177,7 @@ class Drop(NetworkFault):
     """Drop a percentage of the packets to and from the target."""
 
     kind = "drop"
+    traits = Trait.LOSES_PACKETS
     aliases = ("loss",)
     evidence = EvidenceWords("packets dropped", "dropped", "no packet was dropped")
     limits_throughput = True
@@ -195,6 +200,7 @@ class Delay(NetworkFault):
     """
 
     kind = "delay"
+    traits = Trait.ONLY_SLOWS
     evidence = EvidenceWords("bytes delayed", "delayed", "nothing was sent on these links")
     search_profile = SearchProfile(
         order=5,
@@ -241,6 +247,7 @@ class Bandwidth(NetworkFault):
     """Limit the bandwidth of each of the target's network links."""
 
     kind = "bandwidth"
+    traits = Trait.ONLY_SLOWS
     example: ClassVar[Mapping[str, Any]] = {"rate": "100kbit"}
     evidence = EvidenceWords("bytes throttled", "throttled", "nothing was sent on these links")
     limits_throughput = True
@@ -265,6 +272,7 @@ class Reset(NetworkFault):
     """
 
     kind = "reset"
+    traits = Trait.NONE
     for_help = "keep resetting connections for this long (default: reset once)"
     evidence = EvidenceWords("connections reset", "reset", "there was no connection to reset")
 

@@ -13,6 +13,12 @@ from k8slite.lab.faults.kinds.disks import NO_VOLUMES
 from k8slite.lab.faults.points import StoppedAtPoint
 from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.values import EvidenceWords, Platform, TargetedFault
+from k8slite.lab.journal.traits import (
+    KILLS,
+    PAUSES,
+    RESTARTS,
+    Trait,
+)
 from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import LeaseHolder, Named, Pods, Role, Zone
 
@@ -34,6 +40,7 @@ class Kill(TriggeredFault):
     """
 
     kind = "kill"
+    traits = KILLS
     on_pods = ends_leaders = True
     for_help = "restart after this time: 20s, 2m, 0, or inf (default: 20s, or 8s with `up --fast`)"
     evidence = EvidenceWords("processes killed", "killed", "it was not running")
@@ -57,6 +64,7 @@ class Pause(TriggeredFault):
     """Freeze the target with SIGSTOP, and resume it when the fault is healed."""
 
     kind = "pause"
+    traits = PAUSES
     on_pods = True
     evidence = EvidenceWords("processes stopped", "paused", "it was not running")
     search_profile = SearchProfile(order=3, family="silence", phrase="{be} paused")
@@ -78,6 +86,7 @@ class Restart(TargetedFault):
     """
 
     kind = "restart"
+    traits = RESTARTS | Trait.SHUTS_DOWN
     effect = ShutDown()
     on_pods = ends_leaders = True
     for_help = "start the target again after this time (default: immediately)"
@@ -106,6 +115,7 @@ class PowerLoss(TriggeredFault):
     """
 
     kind = "power-loss"
+    traits = KILLS
     on_pods = True
     for_help = "restore power after this time (default: the same as for kill)"
     evidence = EvidenceWords("machines powered off", "powered off", "it was not running")

@@ -11,6 +11,9 @@ import attrs
 from k8slite.grammar.fields import PERCENT, TEXT, Invalid, Type, integer, option, shown
 from k8slite.lab.faults.pod_faults import Pressure
 from k8slite.lab.faults.values import Platform, TargetedFault
+from k8slite.lab.journal.traits import (
+    Trait,
+)
 
 __all__ = ["NO_PROGRAMS", "SIZE", "WORKERS", "Stress", "memory_of"]
 
@@ -49,6 +52,7 @@ class Stress(TargetedFault):
     """
 
     kind = "stress"
+    traits = Trait.DISTORTS_TIMERS
     on_pods = True
     roles = ("pods",)
     unavailable: ClassVar[Mapping[str, str]] = {"simulation": NO_PROGRAMS}

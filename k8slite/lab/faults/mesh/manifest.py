@@ -18,12 +18,19 @@ from k8slite.grammar.fields import (
     shown,
     unknown,
 )
-from k8slite.lab.faults.effect_values import ClockOffset, DnsFailure
+from k8slite.lab.faults.effect_values import ClockOffset, Deleted, DnsFailure, Killed, KilledOnce
 from k8slite.lab.faults.mesh.kinds import KINDS, Spec
 from k8slite.lab.faults.options import Option
 from k8slite.lab.faults.pod_faults import CORRELATION_MAX, PodFault, Pressure, Shaping
-from k8slite.lab.faults.points import Traced
+from k8slite.lab.faults.points import FailingCalls, Traced
 from k8slite.lab.faults.values import Fault, Platform
+from k8slite.lab.journal.traits import (
+    KILLS,
+    RESTARTS,
+    SKEWS,
+    UNDECLARED,
+    Trait,
+)
 
 __all__ = ["API_VERSION", "MESH", "ChaosMesh", "Manifest"]
 
@@ -185,6 +192,31 @@ class ChaosMesh(Fault):
     @property
     def effect(self) -> PodFault:
         return self.manifest.fault
+
+    @property
+    def traits(self) -> Trait:
+        match self.effect.effect:
+            case Killed():
+                return KILLS
+            case KilledOnce():  # the pod's other containers keep working
+                return RESTARTS | Trait.CRASHES
+            case Deleted():
+                return RESTARTS
+            case Shaping(loss=loss) if loss.share >= 1:
+                return Trait.CUTS_LINKS
+            case Shaping(loss=loss, corruption=corruption):
+                return Trait.LOSES_PACKETS if loss.share or corruption.share else Trait.ONLY_SLOWS
+            case DnsFailure():
+                return Trait.NONE
+            case Pressure():
+                return Trait.DISTORTS_TIMERS
+            case ClockOffset():
+                return SKEWS
+            case FailingCalls(errno=0):
+                return Trait.ONLY_SLOWS | Trait.DISTORTS_TIMERS
+            case FailingCalls():
+                return Trait.MAY_END_CONTAINERS | Trait.CRASHES
+        return UNDECLARED
 
     def why_not(self, platform: Platform) -> str:
         effect = self.effect.effect
