@@ -114,7 +114,7 @@ class Lessor:
         self.demote()
         self._leading = True
         for lease in self._table:
-            self._begin(lease.id, now, (lease.remaining or lease.ttl) + extension)
+            self._begin(lease.id, now, (lease.remaining or lease.ttl) + extension, lease.ttl)
 
     def demote(self) -> None:
         """Stop being leader: forget all deadlines."""
@@ -126,12 +126,13 @@ class Lessor:
         self._revoking = {}
         self._expired_until = -math.inf
 
-    def _begin(self, lease_id: int, now: float, seconds: float) -> None:
+    def _begin(self, lease_id: int, now: float, seconds: float, ttl: int) -> None:
         self._renewed[lease_id] = now
         self._deadlines[lease_id] = now + seconds
         heapq.heappush(self._expiries, (now + seconds, lease_id))
         interval = thresholds.current.checkpoint_seconds
-        if seconds > interval:
+        # An inherited lease may have little time left, but a renewal restores its whole TTL.
+        if max(seconds, ttl) > interval:
             heapq.heappush(self._checkpoints, (now + interval, lease_id))
 
     # --- commands from the log ------------------------------------------------------------------
@@ -142,7 +143,7 @@ class Lessor:
             return
         if command[0] == "lease_grant":
             _, lease_id, ttl = command
-            self._begin(lease_id, now, ttl)
+            self._begin(lease_id, now, ttl, ttl)
         elif command[0] == "lease_revoke":
             _, lease_id = command
             self._deadlines.pop(lease_id, None)

@@ -105,6 +105,17 @@ def test_checkpoints_of_long_leases() -> None:
     assert leader.lessor.checkpoints(910.0) == [(1, 400)]
 
 
+def test_an_inherited_lease_with_little_time_left_is_checkpointed_after_a_renewal() -> None:
+    old = Leader()
+    old.do(["lease_grant", 1, 800], 0.0)
+    old.do(["lease_checkpoint", 1, 200], 600.0)
+    leader = Leader(old.machine, 610.0)
+    leader.lessor.renew(1, 620.0)
+    leader.do(["lease_checkpoint", 1, 0], 620.0)
+    assert leader.lessor.checkpoints(919.0) == []
+    assert leader.lessor.checkpoints(920.0) == [(1, 500)]
+
+
 def test_many_renewals_take_no_room() -> None:
     leader = Leader()
     leader.do(["lease_grant", 1, 1000], 0.0)
