@@ -277,11 +277,12 @@ def _pick_port(call: Call, also_taken: set[int]) -> int:
     config = call.context.config
     rng = call.context.host.rng
     taken = _port_cache(call)
-    for _ in range(_TRIES):
-        port = rng.randint(config.node_port_first, config.node_port_last)
-        if str(port) not in taken and port not in also_taken:
-            return port
-    for port in range(config.node_port_first, config.node_port_last + 1):
+    ports = range(config.node_port_first, config.node_port_last + 1)
+    # As in Kubernetes, the lowest ports are used last, so that manifests can safely name them.
+    static = min(max(16, len(ports) // 32), 128) if len(ports) > 16 else 0
+    dynamic = ports[static:]
+    drawn = (rng.choice(dynamic) for _ in range(_TRIES))
+    for port in itertools.chain(drawn, dynamic, ports[:static]):
         if str(port) not in taken and port not in also_taken:
             return port
     raise internal("failed to allocate a nodePort: range is full")

@@ -222,3 +222,18 @@ async def test_a_port_is_free_as_soon_as_its_deletion_is_answered(
             0
         ] == 201
         assert (await session.call("DELETE", f"{path}/{name}"))[0] == 200
+
+
+@pytest.mark.parametrize(("size", "static"), [(16, 0), (17, 16), (64, 16), (640, 20)])
+async def test_automatic_node_ports_use_the_static_band_last(size: int, static: int) -> None:
+    async with (
+        open_test_apiserver(node_port_first=30000, node_port_last=29999 + size) as server,
+        open_session(server) as session,
+    ):
+        allocated = []
+        for start in range(0, size, 40):
+            ports = [{"name": f"p{n}", "port": n + 1} for n in range(size)[start : start + 40]]
+            _, service = await post(session, f"s{start}", type="NodePort", ports=ports)
+            allocated += [port["nodePort"] - 30000 for port in service["spec"]["ports"]]
+        assert sorted(allocated[: size - static]) == list(range(static, size))
+        assert sorted(allocated[size - static :]) == list(range(static))
