@@ -20,7 +20,7 @@ import trio
 from raftkv.base.direct_polling import delegated, poll_until
 from raftkv.base.pipe import PipeEnd
 from raftkv.base.streams import Flusher, plain_socket
-from raftkv.base.tls import TlsStream
+from raftkv.base.tls import TlsStream, has_hung_up
 
 __all__ = ["Poller", "Take"]
 
@@ -61,17 +61,17 @@ class Poller:
     def _read_ready(self) -> None:
         if self._flusher is not None:
             self._flusher.hold()
-        for fd, _ in self._epoll.poll(0, TURN_READS):
+        for fd, events in self._epoll.poll(0, TURN_READS):
             reading = self._readings.get(fd)
             if reading is not None:  # None: cancelled in this round
-                self._read(fd, reading)
+                self._read(fd, reading, events)
         if self._flusher is not None:
             self._flusher.release()
 
-    def _read(self, fd: int, reading: Reading) -> None:
+    def _read(self, fd: int, reading: Reading, events: int) -> None:
         result: outcome.Outcome[bool]
         try:
-            data = os.read(fd, CHUNK_BYTES)
+            data = b"" if events & select.EPOLLRDHUP else os.read(fd, CHUNK_BYTES)
             if data and reading.take(data):
                 return
             result = outcome.Value(bool(data))
@@ -86,17 +86,20 @@ class Poller:
         del self._readings[fd]
         self._epoll.unregister(fd)
 
-    async def feed(self, stream: trio.abc.ReceiveStream, take: Take) -> bool:
+    async def feed(
+        self, stream: trio.abc.ReceiveStream, take: Take, *, drops_abandoned: bool = False
+    ) -> bool:
         """Pass received data to `take`. Returns True when it pauses, False at the stream's end.
 
-        Raises exceptions of the stream and of `take`.
+        With `drops_abandoned`, a TLS socket ends as soon as its peer has closed it, and unread data
+        is dropped. Raises exceptions of the stream and of `take`.
         """
         if isinstance(stream, PipeEnd):
             return await stream.feed(take)
         if isinstance(stream, TlsStream):
             await stream.do_handshake()
             if stream.fileno() >= 0:
-                return await self._feed_decrypted(stream, take)
+                return await self._feed_decrypted(stream, take, drops_abandoned)
         fd = plain_socket(stream)
         if fd < 0:
             while data := await stream.receive_some(CHUNK_BYTES):
@@ -105,7 +108,10 @@ class Poller:
             return False
         return await self._feed_socket(fd, take)
 
-    async def _feed_decrypted(self, stream: TlsStream, take: Take) -> bool:
+    async def _feed_decrypted(self, stream: TlsStream, take: Take, drops_abandoned: bool) -> bool:
+        if drops_abandoned and has_hung_up(stream.fileno()):
+            return False
+        events = select.EPOLLIN | (select.EPOLLRDHUP if drops_abandoned else 0)
         paused = False
 
         def take_encrypted(received: bytes | bytearray) -> bool:
@@ -115,16 +121,16 @@ class Poller:
             return not (paused or stream.ended)
 
         if take_encrypted(b""):  # data may have arrived together with the handshake
-            await self._feed_socket(stream.fileno(), take_encrypted)
+            await self._feed_socket(stream.fileno(), take_encrypted, events)
         return paused
 
-    async def _feed_socket(self, fd: int, take: Take) -> bool:
+    async def _feed_socket(self, fd: int, take: Take, events: int = select.EPOLLIN) -> bool:
         def abort(_: object) -> trio.lowlevel.Abort:
             self._forget(fd)
             return trio.lowlevel.Abort.SUCCEEDED
 
         await trio.lowlevel.checkpoint_if_cancelled()
         self._readings[fd] = Reading(trio.lowlevel.current_task(), take)
-        self._epoll.register(fd, select.EPOLLIN)
+        self._epoll.register(fd, events)
         paused: bool = await trio.lowlevel.wait_task_rescheduled(abort)
         return paused

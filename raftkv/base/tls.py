@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import select
 import ssl
 from typing import Any
 
@@ -65,6 +66,13 @@ def explain(error: ssl.SSLError) -> str:
 def certified_name(stream: object) -> str:
     """The common name in the other side's verified certificate; empty if there is none."""
     return stream.common_name() if isinstance(stream, TlsStream) else ""
+
+
+def has_hung_up(fd: int) -> bool:
+    """Whether a socket's peer has closed or reset it, even if there is still data to read."""
+    poll = select.poll()
+    poll.register(fd, select.POLLRDHUP)
+    return bool(poll.poll(0))
 
 
 class TlsStream(trio.abc.Stream):
@@ -134,12 +142,16 @@ class TlsStream(trio.abc.Stream):
     async def do_handshake(self) -> None:
         """Do the handshake once; other callers wait for it. Raises trio.BrokenResourceError."""
         async with self._shaking:
+            awaits_hello = self._tls.server_side and self._file >= 0
             while not self._shaken:
                 try:
                     self._tls.do_handshake()
                 except ssl.SSLWantReadError:
+                    awaits_hello = awaits_hello and not self._outgoing.pending
                     await self._flush()
-                    if not await self._fill():
+                    # A starved server finds a backlog of hellos whose clients have given up.
+                    # Signing responses to them would make the next clients give up too.
+                    if not await self._fill() or (awaits_hello and has_hung_up(self._file)):
                         raise trio.BrokenResourceError(
                             "the connection ended during the TLS handshake"
                         ) from None

@@ -177,6 +177,8 @@ def _wire_form(request: Request, answer: Response, close: bool) -> bytes:
 
 
 class _Connection:
+    _drops_abandoned = False
+
     def __init__(
         self,
         stream: trio.abc.Stream,
@@ -236,7 +238,8 @@ class _Connection:
 
     async def _read(self) -> None:
         with suppress(*BROKEN):
-            while await self._connections.poller.feed(self._stream, self._take):
+            feed = self._connections.poller.feed
+            while await feed(self._stream, self._take, drops_abandoned=self._drops_abandoned):
                 await self._resume_reading.wait()
         self._lingers = False
         self._end()
@@ -462,6 +465,7 @@ class _Connection:
 class _CancellingConnection(_Connection):
     """Cancels the handler when the client disconnects, as Go's HTTP server does."""
 
+    _drops_abandoned = True
     _is_abandoned = False
     _handling: tuple[Request, trio.CancelScope] | None = None
 

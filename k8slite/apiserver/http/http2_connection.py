@@ -150,7 +150,8 @@ class Http2Connection:
     async def _read(self, first: bytes) -> None:
         try:
             self._take(first)
-            while await self._connections.poller.feed(self._transport, self._take):
+            poller = self._connections.poller
+            while await poller.feed(self._transport, self._take, drops_abandoned=True):
                 while self._output.unsent > UNSENT_BYTES_MAX:
                     await self._output.room.park()
         except http2.Violation as error:
