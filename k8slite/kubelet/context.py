@@ -21,6 +21,7 @@ from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import containers, ephemeral_containers, find_container, init_containers
 from k8slite.kubelet.runtime.interface import ConfigFailure, PodNetwork, Runtime
 from k8slite.kubelet.status_manager import StatusManager
+from k8slite.kubelet.volumes.attached import AttachedVolumes
 from k8slite.kubelet.volumes.csi_source import Source
 from raftkv.base.backoff import Backoff
 from raftkv.base.host import Host
@@ -158,6 +159,11 @@ class Context:
     """The node's pods."""
     metrics: KubeletMetrics = attrs.field(factory=KubeletMetrics)
     allocations: Callable[[], Sequence[Allocation]] = tuple
+    attached: AttachedVolumes = attrs.field(kw_only=True)
+
+    @attached.default
+    def _load_attached(self) -> AttachedVolumes:
+        return AttachedVolumes(self.paths.pods if self.on_disk else None)
 
     def devices_of(self, pod: Obj) -> dict[str, list[Obj]]:
         """Return the health of the devices, by container name."""

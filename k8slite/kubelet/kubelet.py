@@ -27,9 +27,7 @@ from k8slite.client.events import EventRecorder, open_event_recorder
 from k8slite.client.informer import Handler, Informer, open_informer
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.containers.termination import stop_containers
-from k8slite.kubelet.context import (
-    Context,
-)
+from k8slite.kubelet.context import Context
 from k8slite.kubelet.eviction.manager import EvictionManager
 from k8slite.kubelet.image_garbage import collect_images
 from k8slite.kubelet.metrics import KubeletMetrics
@@ -258,6 +256,7 @@ class Kubelet:
             for path in self._stray_directories():
                 try:
                     await self._context.storage.unmount(path.name)
+                    await self._context.attached.release(path.name)
                     await trio.to_thread.run_sync(remove_pod_directory, path)
                 except (ConfigFailure, OSError) as error:
                     log.warning("volumes of a pod that is gone pod=%s: %s", path.name, error)
@@ -428,8 +427,9 @@ class _Assembly:
             address.port,
             pressures=self._evictions.conditions if self._evictions else frozenset,
             devices=plugins.devices.counts,
-            volumes=plugins.volumes_in_use,
+            volumes=lambda: [*plugins.volumes_in_use(), *context.attached.in_use()],
         )
+        context.attached.subscribe(heartbeat.node, heartbeat.trigger_now)
         self.kubelet = kubelet = Kubelet(context, nursery, workers, heartbeat, address)
         plugins.subscribe(
             partial(kubelet.devices_changed, heartbeat.trigger_now), kubelet.devices_changed

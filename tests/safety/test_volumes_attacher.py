@@ -6,16 +6,18 @@ import trio
 
 from k8slite.api import meta
 from k8slite.api.helpers.volume_match import ATTACHED_TO
-from k8slite.api.kinds import LEASES, NODES, PODS
+from k8slite.api.kinds import NODES, PODS
 from k8slite.controllers.storage.local_attacher import run_local_attacher
 from k8slite.controllers.storage.volume_attachments import FORCE_SECONDS, OUT_OF_SERVICE
 from tests.safety.test_volumes import BOUND, VOLUMES, user, volume
 from tests.safety.test_volumes_data import OURS
 
+UNIQUE = "kubernetes.io/local-volume/pv"
+
 
 async def contend(api, ready="True", taints=(), mode="ReadWriteOnce", is_realistic=True):
     api.context = attrs.evolve(api.context, zonal_volumes=is_realistic)
-    status = {"conditions": [{"type": "Ready", "status": ready}]}
+    status = {"conditions": [{"type": "Ready", "status": ready}], "volumesInUse": [UNIQUE]}
     api.add(NODES, {"metadata": {"name": "a"}, "spec": {"taints": [*taints]}, "status": status})
     api.add(VOLUMES, volume(notes=OURS, claimRef=BOUND, accessModes=[mode]))
     api.add(PODS, user("old", node="a"))
@@ -29,9 +31,13 @@ async def holder(api):
     return meta.annotations(api.read(VOLUMES, "pv")).get(ATTACHED_TO)
 
 
-@pytest.mark.parametrize("node", [{}, {"ready": "Unknown", "taints": [{"key": OUT_OF_SERVICE}]}])
-async def test_the_second_node_waits_until_the_first_pod_is_gone(api, node, autojump_clock):
-    await contend(api, **node)
+@pytest.mark.parametrize("ready", ["True", "Unknown"])
+@pytest.mark.parametrize(("in_use", "taints"), [([], []), ([UNIQUE], [{"key": OUT_OF_SERVICE}])])
+async def test_the_second_node_waits_until_the_first_pod_is_gone(
+    api, ready, in_use, taints, autojump_clock
+):
+    await contend(api, ready, taints)
+    api.set_status(NODES, "a", volumesInUse=in_use)
     assert (await holder(api), api.reasons()) == ("a", {"FailedAttachVolume"})
     api.remove(PODS, "n/old")
     assert await holder(api) == "b"
@@ -45,15 +51,31 @@ async def test_a_lost_node_keeps_the_volume_for_six_minutes_without_a_pod(api, a
     assert [await holder(api), await holder(api)] == ["a", "b"]
 
 
-@pytest.mark.parametrize(("year", "node"), [(1970, "a"), (2100, "b")])
-async def test_a_forced_deletion_frees_the_volume_only_after_a_heartbeat(
-    api, year, node, autojump_clock
-):
-    await contend(api)
-    spec = {"renewTime": f"{year}-01-01T00:00:00.000000Z"}
-    api.add(LEASES, {"metadata": {"name": "a", "namespace": "kube-node-lease"}, "spec": spec})
+async def test_a_forced_deletion_frees_the_volume_only_after_the_unmount(api, autojump_clock):
+    await contend(api, taints=[{"key": "other"}])
     api.remove(PODS, "n/old")
-    assert await holder(api) == node
+    await trio.sleep(2 * FORCE_SECONDS)
+    assert await holder(api) == "a"
+    api.set_status(NODES, "a", volumesInUse=[f"{UNIQUE}-2"])
+    assert await holder(api) == "b"
+
+
+async def test_a_deleted_node_frees_the_volume(api, autojump_clock):
+    await contend(api)
+    api.remove(PODS, "n/old")
+    assert await holder(api) == "a"
+    api.remove(NODES, "a")
+    assert await holder(api) == "b"
+
+
+async def test_the_six_minutes_restart_when_the_node_gets_another_pod(api, autojump_clock):
+    await contend(api, ready="Unknown")
+    api.remove(PODS, "n/old")
+    await api.settle()
+    api.add(PODS, user("again", node="a"))
+    await trio.sleep(FORCE_SECONDS)
+    api.remove(PODS, "n/again")
+    assert await holder(api) == "a"
 
 
 @pytest.mark.parametrize("options", [{"mode": "ReadWriteMany"}, {"is_realistic": False}])

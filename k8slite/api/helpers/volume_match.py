@@ -28,6 +28,11 @@ ATTACHED_TO = "k8slite.io/attached-to"
 IS_DEFAULT = "storageclass.kubernetes.io/is-default-class"
 
 
+def local_unique_name(volume_name: str) -> str:
+    """Return the name under which a node lists a built-in volume in `volumesInUse`."""
+    return f"kubernetes.io/local-volume/{volume_name}"
+
+
 def class_of(obj: Obj) -> str:
     """Return the storage class of a claim or volume, or "" for none."""
     old: str | None = meta.annotations(obj).get(OLD_CLASS)

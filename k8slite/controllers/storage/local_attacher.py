@@ -1,7 +1,8 @@
 """Lets one node at a time use a built-in ReadWriteOnce volume, like a cloud disk.
 
 These volumes are directories, which the attach/detach controller ignores. So this controller names
-the attached node in an annotation, and kubelets wait for it. Default clusters have no such rule.
+the attached node in an annotation, and kubelets wait for it. A volume stays on a node for as long
+as that node lists it in `volumesInUse`. Default clusters have no such rule.
 """
 
 from __future__ import annotations
@@ -10,8 +11,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from k8slite.api import meta
-from k8slite.api.helpers.volume_match import ATTACHED_TO
-from k8slite.api.kinds import LEASES, NODES, PERSISTENT_VOLUMES, PODS
+from k8slite.api.helpers.volume_match import ATTACHED_TO, local_unique_name
+from k8slite.api.kinds import NODES, PERSISTENT_VOLUMES, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import patch_metadata
@@ -41,7 +42,7 @@ class _Attacher:
         self._pods = context.informer(PODS, claims=claim_index)
         self._volumes = context.informer(PERSISTENT_VOLUMES, claimed_by=_claim_of)
         self._abandoned: dict[str, float] = {}
-        """Since when each volume has had no pod on its node, which may not have unmounted it."""
+        """Since when each volume has had no pod on its node, which has not unmounted it."""
         self._warned: dict[str, set[str]] = {}
         """The UIDs of the pods that wait for each volume."""
 
@@ -51,17 +52,21 @@ class _Attacher:
         self._volumes.add_handler(enqueue_to(self._queue))
         if self._context.zonal_volumes:
             self._pods.add_handler(self._on_pod)
+            self._nodes.add_handler(self._on_node)
         await self._context.run_workers("local-attacher", self._queue, self._reconcile)
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         pod = new or old
         assert pod is not None
-        was_forced = new is None and not is_terminal(pod) and _node_of(pod)
         for claim in claim_index(pod):
             for volume in self._volumes.by_index("claimed_by", claim):
-                if was_forced and _holder_of(volume) == _node_of(pod):
-                    self._abandoned[meta.name(volume)] = self._context.host.now()
                 self._queue.add(meta.name(volume))
+
+    def _on_node(self, old: Obj | None, new: Obj | None) -> None:
+        unmounted = _volumes_in_use(old) - _volumes_in_use(new)
+        for name in self._abandoned:
+            if local_unique_name(name) in unmounted:
+                self._queue.add(name)
 
     async def _reconcile(self, name: str) -> float | None:
         volume = self._volumes.get(name)
@@ -87,19 +92,16 @@ class _Attacher:
         return None
 
     async def _may_be_mounted(self, volume: str, node_name: str) -> bool:
-        """Whether to keep a volume on a node that has no pod for it, but may be dead."""
-        node = self._nodes.get(node_name)
-        if node is None or any(t["key"] == OUT_OF_SERVICE for t in node["spec"].get("taints", ())):
+        """Whether a volume must stay on a node that no longer has a pod for it."""
+        # The cache may lack the report that the kubelet made just before it started a pod.
+        node = await find(self._context.api, NODES, None, node_name)
+        if node is None or local_unique_name(volume) not in _volumes_in_use(node):
+            return False
+        if any(taint["key"] == OUT_OF_SERVICE for taint in node["spec"].get("taints", ())):
             return False
         now = self._context.host.now()
-        if not meta.condition_is(node, "Ready"):
-            return now < self._abandoned.setdefault(volume, now) + FORCE_SECONDS
-        if volume not in self._abandoned:
-            return False
-        # A dead node stays Ready for a while, so wait for its next heartbeat.
-        lease = await find(self._context.api, LEASES, "kube-node-lease", node_name)
-        renewed = lease["spec"].get("renewTime") if lease else None
-        return renewed is not None and meta.parse_time(renewed) <= self._abandoned[volume]
+        forced_at = self._abandoned.setdefault(volume, now) + FORCE_SECONDS
+        return meta.condition_is(node, "Ready") or now < forced_at
 
     async def _attach(self, volume: Obj, node: str | None) -> None:
         if node != _holder_of(volume):
@@ -123,6 +125,10 @@ def _claim_of(volume: Obj) -> list[str]:
 
 def _holder_of(volume: Obj) -> str | None:
     return meta.annotations(volume).get(ATTACHED_TO)
+
+
+def _volumes_in_use(node: Obj | None) -> set[str]:
+    return set(((node or {}).get("status") or {}).get("volumesInUse") or ())
 
 
 def _node_of(pod: Obj) -> str:

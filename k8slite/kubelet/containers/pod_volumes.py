@@ -110,9 +110,15 @@ class PodVolumes:
 
         Raises VolumeFailure, ApiError or ClientError.
         """
+        # A volume may move until it is reported, so its node must be read after the report.
+        reported = self._context.attached.reported()
         contents = await self._contents(pod, pod_ip)
-        holders = {c.attached_to for c in contents.values() if isinstance(c, HostPath)}
-        self.are_attached = holders <= {None, self._context.config.node_name}
+        exclusive = [c for c in contents.values() if isinstance(c, HostPath) and c.unique_name]
+        await self._hold(pod, {volume.unique_name for volume in exclusive})
+        self.are_attached = all(
+            volume.attached_to == self._context.config.node_name and volume.unique_name in reported
+            for volume in exclusive
+        )
         self._read_only = frozenset(
             n
             for n, c in contents.items()
@@ -124,6 +130,12 @@ class PodVolumes:
             await self._set_up_volumes(pod, contents)
         self._made = frozenset(contents)
         self.made_at = self._context.host.now()
+
+    async def _hold(self, pod: Obj, volumes: set[str]) -> None:
+        try:
+            await self._context.attached.hold(pod["metadata"]["uid"], volumes)
+        except OSError as error:
+            raise VolumeFailure(f"cannot record the volumes in use: {error}") from None
 
     async def _set_up_volumes(self, pod: Obj, contents: Mapping[str, Content]) -> None:
         directory = self._context.paths.volumes(pod["metadata"]["uid"])

@@ -104,9 +104,10 @@ async def _pre_stop(
 
 
 async def give_back(context: Context, pod_uid: str) -> None:
-    """Release a stopped pod's ResourceClaims and CSI volumes. Raises ConfigFailure or OSError."""
+    """Release a stopped pod's ResourceClaims and volumes. Raises ConfigFailure or OSError."""
     await context.claims.unprepare(pod_uid)
     await context.storage.unmount(pod_uid)
+    await context.attached.release(pod_uid)
 
 
 async def remove_pod(context: Context, pod: Obj) -> None:

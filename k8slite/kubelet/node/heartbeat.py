@@ -143,9 +143,9 @@ class Heartbeat:
     async def report_status(self) -> None:
         """Read the Node periodically and update its status. Runs until cancelled."""
         while True:
-            self._hurry = trio.Event()
             with trio.move_on_after(self._pause(self._config.timings.node_status)):
                 await self._hurry.wait()
+            self._hurry = trio.Event()  # a change during this report needs another report
             try:
                 self._node = await self._api.get(NODES, self._config.node_name)
                 await self._report()

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 import attrs
 
 from k8slite.api import meta
-from k8slite.api.helpers.volume_match import ATTACHED_TO
+from k8slite.api.helpers.volume_match import ATTACHED_TO, local_unique_name
 from k8slite.api.kinds import (
     CONFIG_MAPS,
     PERSISTENT_VOLUME_CLAIMS,
@@ -72,7 +72,8 @@ async def fetch_claims(api: Api, pod: Obj) -> dict[str, Claimed]:
             own = claim if spec.get("local") and not read_only else ""
             is_block = spec.get("volumeMode") == "Block"
             node = meta.annotations(persistent).get(ATTACHED_TO)
-            directory = HostPath(path, claim=own, attached_to=node)
+            unique_name = "" if node is None else local_unique_name(bound)
+            directory = HostPath(path, claim=own, attached_to=node, unique_name=unique_name)
             paths[claim] = BlockDevice(path, read_only) if is_block else directory
         elif spec.get("csi"):
             paths[claim] = source_of(persistent, found, read_only=read_only)

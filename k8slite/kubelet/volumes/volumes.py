@@ -57,6 +57,8 @@ class HostPath:
     claim: str = ""
     attached_to: str | None = None
     """The only node that may use it now ("" for none), or None if all nodes may."""
+    unique_name: str = ""
+    """Its name in the node's `volumesInUse`, if only one node may use it."""
 
 
 @attrs.frozen
