@@ -15,7 +15,8 @@ from typing import Any, Final, Literal, NamedTuple, get_args, get_origin, get_ty
 
 import orjson
 
-from k8slite.lab.journal.records import Record
+from k8slite.lab.journal.records import Op, Record
+from k8slite.lab.journal.replies import ErrorText, read_error, reply_fields
 
 __all__ = ["TYPES", "decode", "encode", "to_json"]
 
@@ -94,6 +95,7 @@ TYPES: Final[dict[str, Any]] = {
 """The class of each `type`, such as `faultStarted`."""
 _NAMES: Final = {kind: name for name, kind in TYPES.items()}
 _FIELDS: Final = {kind: _fields(kind) for kind in TYPES.values()}
+_ERROR: Final = Op._fields.index("error")
 
 
 def to_json(record: Record) -> dict[str, Any]:
@@ -106,6 +108,8 @@ def to_json(record: Record) -> dict[str, Any]:
             found[name] = round(value, 6)
         elif value != default or name == "version":
             found[name] = value
+    if type(record) is Op and type(record.error) is ErrorText:
+        found.update(reply_fields(record.reply))
     return found
 
 
@@ -161,5 +165,7 @@ def decode(line: bytes) -> Record | None:
             raise ValueError(f"it lacks the field {name}")
         else:
             values.append(default)
+    if kind is Op:
+        values[_ERROR] = read_error(values[_ERROR], found)
     record: Record = tuple.__new__(kind, values)
     return record

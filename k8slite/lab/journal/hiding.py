@@ -20,6 +20,7 @@ from urllib.parse import quote, quote_plus, unquote
 from k8slite.lab.journal import records as r
 from k8slite.lab.journal.application_records import HistoryDoubted
 from k8slite.lab.journal.passwords import names_in, replace_in_data, replace_in_text
+from k8slite.lab.journal.replies import Failure, error_text
 
 __all__ = ["HIDDEN", "Passwords"]
 
@@ -162,7 +163,7 @@ class Passwords:
         """The record without these passwords. The documents of a `Run` are left to its maker."""
         if not self._known or type(record) is r.WatchEvent:
             return record
-        if type(record) is r.Op and record.error in ("", r.NOT_SENT):
+        if type(record) is r.Op and record.failure in (None, Failure.NOT_SENT):
             return record
         changed: dict[str, Any] = {}
         for field, value in zip(record._fields, record, strict=True):
@@ -170,6 +171,8 @@ class Passwords:
                 changed[field] = _map_texts(value, self.hide)
             elif field in DATA.get(type(record), ()):
                 changed[field] = self.hide_data(value)
+        if type(record) is r.Op:
+            changed["error"] = error_text(changed["error"], record.reply)
         return record._replace(**changed)
 
 

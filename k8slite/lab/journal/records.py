@@ -59,6 +59,7 @@ from k8slite.lab.journal.realism_records import (
     VolumeMoved,
     VolumeShared,
 )
+from k8slite.lab.journal.replies import Failure, Reply, reply_of
 from k8slite.lab.journal.service_records import (
     NEW_CONNECTION,
     REUSED_CONNECTION,
@@ -291,6 +292,16 @@ class Op(NamedTuple):
     def reused(self) -> bool:
         """Whether an `http` request was sent on the connection of an earlier request."""
         return self.value == REUSED_CONNECTION
+
+    @property
+    def reply(self) -> Reply:
+        """The response's status and the kind of error. Checks read this instead of `error`."""
+        return reply_of(self.error)
+
+    @property
+    def failure(self) -> Failure | None:
+        """Why the request failed, or None if it has no error."""
+        return reply_of(self.error).failure
 
     def delivered_to(self, pod: str | None, *, reused: bool = False) -> Op:
         """Return the request with this `pod` and `reused`."""

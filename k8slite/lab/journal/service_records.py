@@ -7,9 +7,9 @@ from typing import Final, Literal, NamedTuple
 
 REFUSED: Final = "Connection refused"
 LOST: Final = "connection lost"
-REROUTED: Final = "its first pod did not answer"
+REROUTED: Final = "sent to a pod that was gone"
 STATUS: Final = "status "
-"""The errors of the `http` load. `STATUS` is followed by the status code."""
+"""The error messages of the `http` load. Checks read `Op.reply` instead."""
 NEW_CONNECTION: Final = "new connection"
 REUSED_CONNECTION: Final = "reused connection"
 UNROUTED: Final = "no endpoint"

@@ -11,7 +11,7 @@ import yaml
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.journal import AppState, FaultSpan, Journal, LoadStarted, LogLine, Op, Unsent
 from k8slite.lab.journal.hiding import Passwords
-from k8slite.lab.journal.records import NOT_SENT
+from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.verdict import (
     Check,
     Measurement,
@@ -86,7 +86,7 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
         "Ran on": worlds.get(verdict.world, "real processes"),
         "Duration": seconds(journal.duration),
         "Faults": f"{len(journal.faults):,}" if journal.faults or journal.run.always else None,
-        "Requests": f"{sum(op.error != NOT_SENT for op in ops):,}" if ops else None,
+        "Requests": f"{sum(op.failure is not Failure.NOT_SENT for op in ops):,}" if ops else None,
         "Failed or unknown": f"{unanswered:,}" if ops else None,
         "Not sent by the runner": f"{unsent:,}" if unsent else None,
         "Slowest failover": slowest and (seconds(slowest.total) if slowest.ended else "not ended"),

@@ -18,7 +18,7 @@ from k8slite.cluster.timings import Timings
 from k8slite.grammar.fields import Invalid, duration_text, unknown
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal import JournalWriter
-from k8slite.lab.journal.service_records import STATUS
+from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.replacement import delete_pods
 from k8slite.lab.objects.requests import label_of
@@ -98,12 +98,12 @@ class Survey:
             limit = duration_text(self.load.timeout)
             raise NotReady(f"{request} gets no response within {limit} (--timeout)") from None
         problem = f"{request} fails with {error}"
-        self._rejections += error.startswith(STATUS) and error < f"{STATUS}500"
+        self._rejections += error is not None and error.reply.blames_request
         if self._rejections >= ATTEMPTS:
             raise Invalid(f"{problem} before any fault: set --path, --header or --status")
         if error:
             doubt = port_doubt(services[self._service], self.load.address[2], self._workloads)
-            is_relevant = doubt and not error.startswith(STATUS)
+            is_relevant = doubt and error.reply.failure is not Failure.STATUS
             raise NotReady(f"{problem} ({doubt})" if is_relevant else problem)
 
     async def _check_policies(self, service: Obj, client: Client) -> None:
@@ -134,13 +134,15 @@ class Survey:
                 with trio.move_on_after(RECOVERY_SECONDS):
                     await delete_pods(pods, client)
 
-    async def _try_requests(self, world: World) -> str:
+    async def _try_requests(self, world: World) -> Failed | None:
         async with open_clients([self.load], world, JournalWriter(None, trio.current_time)) as made:
             try:
                 await made[0].prepare()
-            except (Failed, NotSent) as error:
-                return str(error) or "an error"
-        return ""
+            except Failed as error:
+                return error
+            except NotSent as error:
+                return Failed(str(error))
+        return None
 
     async def _backends(self, client: Client) -> list[Backends]:
         services = {meta.key(each): each for each in (await client.list(SERVICES)).items}

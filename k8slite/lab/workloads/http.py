@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import itertools
 import os
@@ -27,6 +28,7 @@ from k8slite.grammar.fields import (
 from k8slite.lab.base.delivery import NO_ENDPOINT, Delivery, begin_delivery, current_delivery
 from k8slite.lab.journal import FaultEnded, FaultStarted, LoadStarted, Op, Record
 from k8slite.lab.journal.fault_records import propagation_delay
+from k8slite.lab.journal.replies import Failure, Reply, error_text
 from k8slite.lab.journal.service_records import LOST, REROUTED, STATUS, TRACKS_PODS
 from k8slite.lab.workloads import workload as w
 from k8slite.lab.workloads.connection_pool import POOL_SIZE, ConnectionPool
@@ -137,6 +139,10 @@ class HttpLoad(w.Workload):
         return encode_request(self.method, self.path, host, headers, body)
 
 
+class _ClosedAsIdle(Exception):
+    """The request needs another connection. See `_was_closed_as_idle`."""
+
+
 @attrs.define
 class _Client(w.LoadClient):
     load: HttpLoad
@@ -182,21 +188,21 @@ class _Client(w.LoadClient):
             raise errors[0]
 
     async def invoke(self, op: Op) -> Op:
-        await self._send(current_delivery())
-        return op
+        reply = await self._send(current_delivery())
+        return op._replace(error=error_text("", reply))
 
-    async def _send(self, delivery: Delivery) -> None:
+    async def _send(self, delivery: Delivery) -> Reply:
         if self.pool and next(self.reuses) and (idle := await self.pool.take()):
             delivery.pod = idle.pod
             delivery.reused = True
-            if await self._exchange(idle.connection, delivery):
-                return
+            with contextlib.suppress(_ClosedAsIdle):
+                return await self._exchange(idle.connection, delivery)
             delivery.pod = None
             delivery.reused = False
-        await self._exchange(await self._dial(delivery), delivery)
+        return await self._exchange(await self._dial(delivery), delivery)
 
-    async def _exchange(self, connection: Connection, delivery: Delivery) -> bool:
-        """Send the request. Returns False if it needs another connection. Raises Failed."""
+    async def _exchange(self, connection: Connection, delivery: Delivery) -> Reply:
+        """Send the request. Raises Failed and _ClosedAsIdle."""
         load = self.load
         sent = trio.current_time()
         try:
@@ -205,16 +211,18 @@ class _Client(w.LoadClient):
                 continue
         except ConnectionLost:
             if delivery.reused and await _was_closed_as_idle(connection, sent):
-                return False
-            raise w.Failed(LOST, certain=load.method in ("GET", "HEAD")) from None
+                raise _ClosedAsIdle from None
+            is_safe = load.method in ("GET", "HEAD")
+            raise w.Failed(LOST, certain=is_safe, reply=Reply(Failure.LOST)) from None
         finally:
             if self.pool:
                 await self.pool.put(connection, delivery.pod)
             else:
                 await connection.stream.aclose()
         if head.status not in (load.status or range(400)):
-            raise w.Failed(f"{STATUS}{head.status}", certain=True)
-        return True
+            reply = Reply(Failure.STATUS, head.status)
+            raise w.Failed(f"{STATUS}{head.status}", certain=True, reply=reply)
+        return Reply(status=head.status)
 
     async def _dial(self, delivery: Delivery) -> Connection:
         is_race_forced = bool(self.delaying)
@@ -224,13 +232,14 @@ class _Client(w.LoadClient):
                 # Only luck saved it: a stopped pod refuses connections until its network is gone.
                 delivery.destination = delivery.rerouted_from
                 await stream.aclose()
-                raise w.Failed(REROUTED, certain=True)
+                raise w.Failed(REROUTED, certain=True, reply=Reply(Failure.REROUTED))
             return Connection(stream, Address("", 0))
         except OSError as error:
             reason = os.strerror(error.errno) if error.errno else str(error) or "no connection"
             if error.errno in EXHAUSTED:
                 raise w.NotSent(reason) from None
-            raise w.Failed(reason, certain=True) from None
+            failure = Failure.REFUSED if error.errno == errno.ECONNREFUSED else Failure.OTHER
+            raise w.Failed(reason, certain=True, reply=Reply(failure)) from None
         finally:
             if delivery.destination == NO_ENDPOINT:
                 delivery.pod = ""

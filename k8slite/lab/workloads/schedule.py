@@ -21,6 +21,7 @@ import trio
 from k8slite.lab.base.delivery import begin_delivery, current_delivery
 from k8slite.lab.journal import JournalWriter, Op, Unsent
 from k8slite.lab.journal.records import NOT_SENT, UNANSWERED
+from k8slite.lab.journal.replies import Failure, Reply, error_text
 from k8slite.lab.workloads.workload import Failed, LoadClient, NotSent, Workload
 
 __all__ = ["TIMEOUT", "Sender", "due_times"]
@@ -30,6 +31,8 @@ WAKEUPS_MAX: Final = 100
 HELD_SECONDS_MIN: Final = 0.01
 """The least delay that is recorded as held back. Less is the ordinary cost of starting a task."""
 TIMEOUT: Final = UNANSWERED
+_TIMED_OUT: Final = error_text(TIMEOUT, Reply(Failure.TIMEOUT))
+_NOT_SENT: Final = error_text(NOT_SENT, Reply(Failure.NOT_SENT))
 
 
 def due_times(rate: float, together: int = 1) -> Iterator[float]:
@@ -114,7 +117,7 @@ class Sender:
         elif math.isinf(success.t):
             now = journal.now()
             op = self._generate(blank, number)
-            journal.write(op._replace(sent=now, end=now, outcome="fail", error=NOT_SENT))
+            journal.write(op._replace(sent=now, end=now, outcome="fail", error=_NOT_SENT))
         else:
             count = load.concurrency or len(self._queues)
             reason = f"{count} requests were in flight; raise its `concurrency`"
@@ -127,13 +130,13 @@ class Sender:
     async def _invoke(self, op: Op, began: float, success: _Moment) -> None:
         sent = self._journal.now()
         begin_delivery()
-        result = op._replace(outcome="fail" if op.kind == "get" else "unknown", error=TIMEOUT)
+        result = op._replace(outcome="fail" if op.kind == "get" else "unknown", error=_TIMED_OUT)
         try:
             with trio.move_on_after(self._timeout):
                 result = _checked(await self._client.invoke(op), "invoke")
         except Failed as failure:
             outcome = "fail" if failure.certain else result.outcome
-            result = op._replace(outcome=outcome, error=str(failure))
+            result = op._replace(outcome=outcome, error=error_text(str(failure), failure.reply))
         except trio.Cancelled:  # without a record, the write of an interrupted run looks invented
             self._record(result, sent, began, success)
             raise

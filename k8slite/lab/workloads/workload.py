@@ -16,6 +16,7 @@ import attrs
 from k8slite.grammar.fields import NAME, POSITIVE_DURATION, integer, number, option
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import JournalWriter, LoadStarted, Op
+from k8slite.lab.journal.replies import Failure, Reply
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.targets.apps import App
 from k8slite.lab.world import World
@@ -47,8 +48,11 @@ def concurrency_option(count: int) -> Any:
 class Failed(Exception):
     """Raised when a request fails. `certain` means that it had no effect and never will."""
 
-    def __init__(self, reason: str, *, certain: bool = False) -> None:
+    reply = Reply(Failure.OTHER)
+
+    def __init__(self, reason: str, *, certain: bool = False, reply: Reply = reply) -> None:
         super().__init__(reason)
+        self.reply = reply
         self.certain = certain
 
 

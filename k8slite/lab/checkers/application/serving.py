@@ -16,7 +16,7 @@ from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.loads import Scope, errors_text, load_subject, loads_named, op_text
 from k8slite.lab.journal import AppState, Health, Journal, LoadEnded, LoadStarted, Op
 from k8slite.lab.journal.application_records import LastError
-from k8slite.lab.journal.records import NOT_SENT
+from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.service_records import TRACKS_PODS, ServiceEndpoints
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject, Violation
 
@@ -180,6 +180,6 @@ def _error_of_pod(journal: Journal, load: LoadStarted) -> str:
 
 def _prevailing_error(failed: Sequence[Op]) -> str:
     """The most frequent of the last errors. A full queue of the runner only follows from them."""
-    sent = [op for op in failed if op.error != NOT_SENT] or failed
+    sent = [op for op in failed if op.failure is not Failure.NOT_SENT] or failed
     errors = Counter(op.error or op.outcome for op in reversed(sent[-STREAK_MAX:]))
     return errors.most_common(1)[0][0]

@@ -31,8 +31,8 @@ from k8slite.lab.checkers.diagnosis.restarts import unrequested_restarts
 from k8slite.lab.checkers.windows import Interval
 from k8slite.lab.journal import Journal, Op
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.records import NOT_SENT
-from k8slite.lab.journal.service_records import LOST, REFUSED, STATUS, ContainerRestarted
+from k8slite.lab.journal.replies import Failure
+from k8slite.lab.journal.service_records import ContainerRestarted
 from k8slite.lab.journal.traits import Trait
 
 Causes = Sequence[Diagnosis] | None
@@ -68,7 +68,7 @@ class Traffic:
         if op.pod == "":  # a proxy without endpoints has not yet seen the end of the latest outage
             begun = [outage for outage in self.outages if outage.start <= op.end]
             outage = outage or max(begun, key=lambda outage: outage.start, default=None)
-        if outage or op.pod == "" or op.error == NOT_SENT:
+        if outage or op.pod == "" or op.failure is Failure.NOT_SENT:
             return outage.diagnoses if outage else ()
         answers = {pod: self._pod(pod).causes(op, None) for pod in self._candidates(op)}
         fitting = {pod: causes for pod, causes in answers.items() if causes is not None}
@@ -80,7 +80,7 @@ class Traffic:
     def _candidates(self, op: Op) -> set[str]:
         """The pods that may have got a request whose pod is unknown."""
         pods = self.service.pods_between(op.sent - ROUTED_SECONDS, op.sent + turnover.SKEW_SECONDS)
-        if op.error == LOST:  # a connection can outlast its endpoint
+        if op.failure is Failure.LOST:  # a connection can outlast its endpoint
             for shutdown in self.journal.derived(turnover.shutdowns):
                 is_running = any(op.end <= stop.exit for stop in shutdown.stops)
                 if is_running and shutdown.pod in self.service.pods:
@@ -127,7 +127,7 @@ class Pod:
 
     def _restarting(self, op: Op) -> Causes:
         """A container restarted, and the pod served nothing between this request and then."""
-        if op.pod is None and op.error.startswith(STATUS):
+        if op.pod is None and op.failure is Failure.STATUS:
             return None
         served, resumed = self._successes_around(op)
         for restart in self._journal.derived(unrequested_restarts):
@@ -139,7 +139,7 @@ class Pod:
 
     def _down(self, op: Op) -> Causes:
         """A fault had stopped the pod or its node, and the proxy did not know yet."""
-        for span in self._faults if not op.error.startswith(STATUS) else ():
+        for span in self._faults if op.failure is not Failure.STATUS else ():
             node = state_at(self._journal, self._name, span.start).place
             is_stopped = span.has(Trait.STOPS) or node in lost_nodes(self._journal, span)
             is_removed = self._name not in self._service.at(span.end).pods
@@ -157,7 +157,8 @@ class Pod:
     def _under_fault(self, op: Op) -> Causes:
         """Another fault, such as packet loss, was disturbing the pod. The verdict names it."""
         for span in self._faults:
-            can_cause = op.error != REFUSED or not span.has(Trait.ONLY_SLOWS | Trait.LOSES_PACKETS)
+            never_refuses = span.has(Trait.ONLY_SLOWS | Trait.LOSES_PACKETS)
+            can_cause = op.failure is not Failure.REFUSED or not never_refuses
             if can_cause and span.start <= op.end and op.sent <= span.end:
                 return []
         return None
@@ -177,7 +178,7 @@ class Pod:
         suspects = [
             o for o in self._traffic.dependencies if o.start <= began <= o.stop + ROUTED_SECONDS
         ]
-        if not suspects or op.error == REFUSED:
+        if not suspects or op.failure is Failure.REFUSED:
             return None
         if any(other.pods.isdisjoint(suspects[0].pods) for other in suspects):
             return []  # nothing tells which of them the request needed
@@ -197,15 +198,17 @@ class Pod:
         if not any(served < t <= op.sent + turnover.SKEW_SECONDS for t in self._starts):
             return None
         is_probed = not any(self._name in state.unprobed for state in self._service.states)
-        if op.outcome == "ok" or (op.pod is None and (is_probed or op.error != REFUSED)):
+        if op.outcome == "ok" or (
+            op.pod is None and (is_probed or op.failure is not Failure.REFUSED)
+        ):
             return None
         reached = f"requests reached {short(self._name)}, which was Ready but"
         if math.isinf(resumed) and op.pod:
             return [Diagnosis("notServing", f"{reached} never served any")]
-        if op.error == REFUSED:
+        if op.failure is Failure.REFUSED:
             return [Diagnosis("notListening", f"{reached} not yet listening", PROBE)]
         fix = "use an httpGet readiness probe that succeeds only once the pod can serve requests"
-        is_slow = not op.error.startswith(STATUS)
+        is_slow = op.failure is not Failure.STATUS
         return [Diagnosis("notServing", f"{reached} could not serve them yet", fix, is_slow)]
 
     # What the rules know about the pod

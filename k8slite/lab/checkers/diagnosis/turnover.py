@@ -12,9 +12,8 @@ from k8slite.lab.checkers.diagnosis.episodes import LAG_SECONDS, ROUTED_SECONDS,
 from k8slite.lab.journal import Journal, Op, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import propagation_delay
+from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.service_records import (
-    LOST,
-    STATUS,
     ContainerStopping,
     PodStopped,
     PodTerminating,
@@ -60,7 +59,7 @@ class Stop:
 
     def was_signalled(self, op: Op) -> bool:
         """Whether SIGTERM came before the request ended. An estimate may put it too late."""
-        may_be_late = not self.container and op.error == LOST and self.hook <= op.end
+        may_be_late = not self.container and op.failure is Failure.LOST and self.hook <= op.end
         return self.signal <= op.end or may_be_late
 
 
@@ -155,7 +154,7 @@ def explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | N
     if signalled:
         stop = min(signalled, key=lambda stop: stop.signal)
         later = [other for other in requests if stop.signal < other.sent < shutdown.until]
-        is_cut = op.sent < stop.deadline or op.reused or op.error == LOST
+        is_cut = op.sent < stop.deadline or op.reused or op.failure is Failure.LOST
         if stop.code == KILLED and op.end >= stop.deadline and is_cut and not stop.hook_timed_out:
             return _killed(shutdown, stop, later)
         return _failed_hook(shutdown, stop) or _stopped_early(shutdown, stop, op, later)
@@ -176,11 +175,11 @@ def _stopped_first(shutdown: Shutdown, op: Op) -> Stop | None:
     others = [s for s in shutdown.stops if s is not first and s.container in shutdown.servers]
     if not others or first.signal > op.end:
         return None
-    is_answered = op.error.startswith(STATUS)
+    is_answered = op.failure is Failure.STATUS
     if all(stop.signal > op.end for stop in others):
         return first if is_answered or first.container not in shutdown.servers else None
     # A server that has got SIGTERM itself has its own reason to answer 503.
-    return first if is_answered and op.error != f"{STATUS}503" else None
+    return first if is_answered and not op.reply.is_unavailable else None
 
 
 def _failed_hook(shutdown: Shutdown, stop: Stop) -> Diagnosis | None:
@@ -218,7 +217,7 @@ def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, later: Sequence[Op]) 
     # Closing a port also resets the newest connections, which are still in its backlog.
     was_chosen = any(other.outcome != "ok" and not other.reused for other in later)
     was_queued = was_chosen and op.sent > stop.signal - REACTION_SECONDS
-    was_open = op.error == LOST or (op.pod is not None and op.sent < stop.signal)
+    was_open = op.failure is Failure.LOST or (op.pod is not None and op.sent < stop.signal)
     # The userspace proxy hides the pod, and passes its refusal on as a reset.
     was_refused = op.pod is None and bool(stop.container) and op.sent > stop.signal
     if op.reused or (was_open and not was_queued and not was_refused):

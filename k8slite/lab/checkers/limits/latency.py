@@ -11,7 +11,7 @@ from k8slite.grammar.fields import POSITIVE_DURATION, Invalid, option
 from k8slite.lab.checkers.limits.limit import Limit
 from k8slite.lab.checkers.loads import Scope, errors_text, op_text, too_few
 from k8slite.lab.checkers.windows import due_in, window_text
-from k8slite.lab.journal.records import NOT_SENT, UNANSWERED
+from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
 
 
@@ -58,8 +58,8 @@ class Latency(Limit):
         samples = [sorted(op.end - op.t for op in ops)]
         samples.append(sorted(op.end - op.t for op in ops if op.outcome == "ok") or samples[0])
         # A request that was given up shows only a lower bound of its latency.
-        given_up = (UNANSWERED, NOT_SENT)
-        worst = sorted(math.inf if op.error in given_up else op.end - op.t for op in ops)
+        given_up = (Failure.TIMEOUT, Failure.NOT_SENT)
+        worst = sorted(math.inf if op.failure in given_up else op.end - op.t for op in ops)
         measured = []
         found = []
         doubt = too_few(ops, where)

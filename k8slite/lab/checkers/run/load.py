@@ -15,7 +15,7 @@ from k8slite.lab.checkers.loads import HELD_BACK_REMEDY, load_subject, succeeded
 from k8slite.lab.journal import AppState, Journal, LoadEnded, LoadStarted, Op, Unsent
 from k8slite.lab.journal.causes import cause_of
 from k8slite.lab.journal.fault_records import FaultArmed
-from k8slite.lab.journal.records import NOT_SENT
+from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Subject
 
 WRITES_MIN: Final = 10
@@ -37,7 +37,7 @@ class EnoughLoad(Checker):
             op.acknowledged for load in register_loads(journal) for op in journal.ops.get(load, ())
         )
         least = BACKGROUND_WRITES_MIN if _has_tested_application(journal) else WRITES_MIN
-        stalled = sum(op.error == NOT_SENT for op in journal.of(Op))
+        stalled = sum(op.failure is Failure.NOT_SENT for op in journal.of(Op))
         measured = [
             Measurement("requests", len(journal.of(Op)) - stalled),
             Measurement("acknowledged writes", writes, limit=least, at_least=True),
@@ -71,7 +71,7 @@ def _shortfalls(journal: Journal) -> Iterator[tuple[float, str]]:
     ends = {each.load: each.t for each in journal.of(LoadEnded)}
     for load in journal.of(LoadStarted):
         due = int(load.rate * (ends.get(load.load, load.t) - load.t))
-        sent = sum(op.error != NOT_SENT for op in journal.ops.get(load.load, ()))
+        sent = sum(op.failure is not Failure.NOT_SENT for op in journal.ops.get(load.load, ()))
         if load.app and 0 < sent < int(SENT_SHARE_MIN * due):
             count = f"{sent:,} of the {due:,} requests that were due"
             yield sent / due, f"{load.load} sent only {count} ({sent / due:.0%})"
