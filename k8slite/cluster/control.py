@@ -48,6 +48,10 @@ class Refused(Exception):
     """The supervisor refused a request; the text is its message."""
 
 
+class Malfunction(Refused):
+    """A valid request failed halfway, because of an error in k8slite or on the machine."""
+
+
 class OpenAnswer(dict[str, Any]):
     """A response after which the connection stays open. `on_close` is called when it ends."""
 
@@ -119,7 +123,9 @@ async def serve(listener: trio.SocketListener, handle: Handler) -> None:
                     try:
                         reply = await handle(_request(line))
                     except* (Refused, CodeChanged) as refused:
-                        reply = {"error": str(first_leaf(refused))}
+                        error = first_leaf(refused)
+                        mark = {"malfunction": True} if isinstance(error, Malfunction) else {}
+                        reply = {"error": str(error), **mark}
                     await _send_reply(stream, reply)
 
     await trio.serve_listeners(answer, [listener])
@@ -179,7 +185,7 @@ async def request(path: Path, message: Request[T] | Json) -> T:
 def _answer(request: Request[T] | Json, data: bytes) -> T:
     answer: Json = json.loads(data)
     if "error" in answer:
-        raise Refused(answer["error"])
+        raise (Malfunction if answer.get("malfunction") else Refused)(answer["error"])
     return request.read_answer(answer) if isinstance(request, Request) else cast(T, answer)
 
 

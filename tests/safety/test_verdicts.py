@@ -10,9 +10,10 @@ from k8slite.lab import journal as j
 from k8slite.lab.checkers import judge, verdicts
 from k8slite.lab.checkers.control_plane import linearizable
 from k8slite.lab.checkers.control_plane.programs import PROGRAMS
-from k8slite.lab.checkers.run.faults import INJECTOR_TROUBLE, unless_injector_failed
+from k8slite.lab.checkers.run.faults import unless_injector_failed
 from k8slite.lab.checkers.starvation import unless_starved
 from k8slite.lab.checkers.table import CHECKERS
+from k8slite.lab.journal.records import INJECTOR_TROUBLE
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Verdict, Violation
 from tests.k8slite.lab.journals import judged, troubles
 

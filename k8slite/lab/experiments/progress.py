@@ -184,7 +184,7 @@ class RunProgress:
                     f"{'stopped' if record.cause == Cause.STOPPED else 'ended'}: {record.text}",
                     "",
                 )
-            case j.Step() if not record.text.startswith("wait") or "until" in record.text:
+            case j.Step() if record.kind != "sleep":
                 return record.text, ""
             case j.Note():
                 return record.text, "dim"

@@ -38,6 +38,8 @@ class Evidence:
     """For each part of a fault between pods, the pods at one end and the pods at the other."""
     calls: CallsSeen | None = None
     """The syscalls that were observed, if the fault traces them."""
+    injector_failed: bool = False
+    """Whether `text` is an error of k8slite's own injector."""
 
     def with_pods(self, own: Sequence[AffectedPods], peers: Sequence[AffectedPods]) -> Evidence:
         """A copy that lists the pods at both ends. Its text names those that were added later."""
@@ -117,6 +119,7 @@ class Injection:
                 "tookEffect": evidence.took_effect,
                 "text": evidence.text,
                 "counters": dict(evidence.counters),
+                **({"injectorFailed": True} if evidence.injector_failed else {}),
                 **({"calls": to_json(evidence.calls)} if evidence.calls else {}),
                 **(
                     {"sides": [[*map(list, pair)] for pair in evidence.sides]}
@@ -155,6 +158,7 @@ class Injection:
                 peers,
                 sides,
                 calls,
+                evidence.get("injectorFailed", False),
             ),
             notes=tuple(stored["notes"]),
             is_armed=stored.get("armed", False),

@@ -5,8 +5,12 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from k8slite.lab.journal.cluster_records import Health, WorkloadState
-from k8slite.lab.journal.records import FaultStarted, Record, Step, Unsent
+from k8slite.lab.journal.cluster_records import EventCount, Health, PodEvent, WorkloadState
+from k8slite.lab.journal.contents import Journal
+from k8slite.lab.journal.fault_records import InjectorFailed
+from k8slite.lab.journal.records import FaultEvidence, FaultStarted, Probe, Record, Step, Unsent
+from k8slite.lab.journal.replies import ErrorText, Failure, Reply, reply_of
+from k8slite.lab.journal.traits import FaultTraits
 from k8slite.lab.journal.verdict import Cause
 
 __all__ = ["cause_of", "up_to_date"]
@@ -29,6 +33,34 @@ def cause_of(record: Step | Health | WorkloadState | Unsent) -> Cause | None:
     else:
         text = record.problem if isinstance(record, WorkloadState) else record.error
     return next((cause for cause, words in _FORMER_WORDS.items() if re.search(words, text)), None)
+
+
+def injector_failures(journal: Journal) -> list[InjectorFailed]:
+    """List the failures of k8slite's own injector."""
+    if journal.of(FaultTraits):  # the same release added both records
+        return list(journal.of(InjectorFailed))
+    return [
+        InjectorFailed(evidence.t, evidence.id, evidence.text)
+        for evidence in journal.of(FaultEvidence)
+        if "the injector for pods " in evidence.text
+    ]
+
+
+def was_repeated(journal: Journal, event: PodEvent) -> bool:
+    """Whether an Event stands for several occurrences, of which only the last has a time."""
+    if not journal.of(EventCount):
+        return event.text.endswith(" times)")
+    identity = event.t, event.pod, event.reason
+    return any(c.times > 1 and (c.t, c.pod, c.reason) == identity for c in journal.of(EventCount))
+
+
+def reply_to(probe: Probe) -> Reply:
+    """Return how a failed probe ended."""
+    if type(probe.seen) is ErrorText:
+        return probe.seen.reply
+    if probe.seen.startswith("no answer"):
+        return Reply(Failure.TIMEOUT)
+    return reply_of(probe.seen.partition("\n")[0])
 
 
 def up_to_date(record: Record) -> Record:

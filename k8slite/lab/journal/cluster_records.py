@@ -49,6 +49,15 @@ class PodEvent(NamedTuple):
     warning: bool = False
 
 
+class EventCount(NamedTuple):
+    """How often the `PodEvent` with the same time, pod and reason occurred."""
+
+    t: float
+    pod: str
+    reason: str
+    times: int = 1
+
+
 class ContainerExit(NamedTuple):
     """A container of a pod whose logs are recorded has ended."""
 

@@ -15,7 +15,7 @@ from typing import Any, Final, Literal, NamedTuple, get_args, get_origin, get_ty
 
 import orjson
 
-from k8slite.lab.journal.records import Op, Record
+from k8slite.lab.journal.records import Op, Probe, Record
 from k8slite.lab.journal.replies import ErrorText, read_error, reply_fields
 
 __all__ = ["TYPES", "decode", "encode", "to_json"]
@@ -96,6 +96,7 @@ TYPES: Final[dict[str, Any]] = {
 _NAMES: Final = {kind: name for name, kind in TYPES.items()}
 _FIELDS: Final = {kind: _fields(kind) for kind in TYPES.values()}
 _ERROR: Final = Op._fields.index("error")
+_SEEN: Final = Probe._fields.index("seen")
 
 
 def to_json(record: Record) -> dict[str, Any]:
@@ -110,6 +111,8 @@ def to_json(record: Record) -> dict[str, Any]:
             found[name] = value
     if type(record) is Op and type(record.error) is ErrorText:
         found.update(reply_fields(record.reply))
+    elif type(record) is Probe and type(record.seen) is ErrorText:
+        found.update(reply_fields(record.seen.reply))
     return found
 
 
@@ -167,5 +170,7 @@ def decode(line: bytes) -> Record | None:
             values.append(default)
     if kind is Op:
         values[_ERROR] = read_error(values[_ERROR], found)
+    elif kind is Probe:
+        values[_SEEN] = read_error(values[_SEEN], found)
     record: Record = tuple.__new__(kind, values)
     return record

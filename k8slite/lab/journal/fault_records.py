@@ -68,8 +68,36 @@ class TaskFailed(NamedTuple):
     error: str
 
 
+class InjectorFailed(NamedTuple):
+    """k8slite's own injector failed during the fault with this id, and may have left pods down."""
+
+    t: float
+    id: int
+    text: str
+
+
+class CommandTimedOut(NamedTuple):
+    """The command of the `run` step that began at `t` was stopped at its time limit."""
+
+    t: float
+    drains: bool = False
+    """Whether the command line mentions a drain, as `kubectl drain` does."""
+
+
 class StepStarted(NamedTuple):
     """A `run` step has started its command. A `Step` follows when the command has ended."""
 
     t: float
     text: str
+
+
+FaultRecord = (
+    FaultArmed
+    | CallsTraced
+    | EmptyDirLost
+    | NeverServed
+    | TaskFailed
+    | InjectorFailed
+    | CommandTimedOut
+    | StepStarted
+)

@@ -20,7 +20,7 @@ from urllib.parse import quote, quote_plus, unquote
 from k8slite.lab.journal import records as r
 from k8slite.lab.journal.application_records import HistoryDoubted
 from k8slite.lab.journal.passwords import names_in, replace_in_data, replace_in_text
-from k8slite.lab.journal.replies import Failure, error_text
+from k8slite.lab.journal.replies import ErrorText, Failure, error_text
 
 __all__ = ["HIDDEN", "Passwords"]
 
@@ -173,6 +173,8 @@ class Passwords:
                 changed[field] = self.hide_data(value)
         if type(record) is r.Op:
             changed["error"] = error_text(changed["error"], record.reply)
+        elif type(record) is r.Probe and type(record.seen) is ErrorText:
+            changed["seen"] = error_text(changed["seen"], record.seen.reply)
         return record._replace(**changed)
 
 

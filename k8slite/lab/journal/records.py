@@ -20,6 +20,7 @@ from k8slite.lab.journal.application_records import (
 )
 from k8slite.lab.journal.cluster_records import (
     ContainerExit,
+    EventCount,
     Health,
     JobRunning,
     LogLine,
@@ -40,12 +41,7 @@ from k8slite.lab.journal.component_records import (
 )
 from k8slite.lab.journal.fault_records import (
     MAINTENANCE,
-    CallsTraced,
-    EmptyDirLost,
-    FaultArmed,
-    NeverServed,
-    StepStarted,
-    TaskFailed,
+    FaultRecord,
 )
 from k8slite.lab.journal.operator_records import (
     Checkpoint,
@@ -64,14 +60,7 @@ from k8slite.lab.journal.service_records import (
     NEW_CONNECTION,
     REUSED_CONNECTION,
     UNROUTED,
-    ContainerRestarted,
-    ContainerStopping,
-    DrainBlocked,
-    PodSettings,
-    PodStopped,
-    PodTerminating,
-    ServiceEndpoints,
-    Unschedulable,
+    ServiceRecord,
 )
 from k8slite.lab.journal.traits import (
     FaultTraits,
@@ -85,7 +74,9 @@ NOT_SENT: Final = "not sent in time, as earlier requests were still waiting"
 UNANSWERED: Final = "no answer in time"
 """The error of an `Op` that the load gave up at its timeout."""
 INJECTOR_TROUBLE: Final = "the injector for pods "
-"""The words that mark the text of a `FaultEvidence` if the injector itself has failed."""
+"""How the injector's own errors begin. Checks read `InjectorFailed` instead."""
+STDERR_HEADING: Final = "\nIts standard error:"
+"""Separates the `error` of a `Step` from the output of the client that caused it."""
 
 
 # The run
@@ -451,10 +442,8 @@ Record = (
     | FaultTraits
     | FaultEvidence
     | FaultEnded
-    | FaultArmed
-    | CallsTraced
-    | EmptyDirLost
-    | NeverServed
+    | FaultRecord
+    | ServiceRecord
     | LoadStarted
     | LoadEnded
     | Op
@@ -494,20 +483,11 @@ Record = (
     | ApiClients
     | VolumeMoved
     | VolumeShared
-    | StepStarted
-    | TaskFailed
+    | EventCount
     | LeaseExpiry
-    | ServiceEndpoints
-    | PodTerminating
-    | PodStopped
-    | ContainerRestarted
-    | Unschedulable
-    | DrainBlocked
     | PodWrite
     | WorkLogged
     | PodProcess
     | InFlight
     | WorkWatched
-    | PodSettings
-    | ContainerStopping
 )

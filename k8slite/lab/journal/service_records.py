@@ -113,3 +113,15 @@ class DrainBlocked(NamedTuple):
     budget: str
     healthy: int = 0
     required: int = 0
+
+
+ServiceRecord = (
+    ServiceEndpoints
+    | PodTerminating
+    | PodSettings
+    | ContainerStopping
+    | PodStopped
+    | ContainerRestarted
+    | Unschedulable
+    | DrainBlocked
+)

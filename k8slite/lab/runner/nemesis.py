@@ -23,9 +23,9 @@ from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.scripted import ScriptedFault, StandIn
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import command_of, write_step
-from k8slite.lab.faults.world import FaultWorld
+from k8slite.lab.faults.world import FaultWorld, InjectorError
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, Note
-from k8slite.lab.journal.fault_records import CallsTraced, FaultArmed
+from k8slite.lab.journal.fault_records import CallsTraced, FaultArmed, InjectorFailed
 from k8slite.lab.journal.traits import (
     FaultTraits,
 )
@@ -212,6 +212,8 @@ class Nemesis:
             journal.write(FaultTraits.of(asked, id_, fault.traits))
             journal.write(started_record(asked, id_, Injection(id=0, fault=fault), name))
             journal.write(FaultEvidence(journal.now(), id_, str(error), effective=False))
+            if isinstance(error, InjectorError):
+                journal.write(InjectorFailed(journal.now(), id_, str(error)))
             journal.write(FaultEnded(journal.now(), id_))
             raise
 
@@ -425,6 +427,8 @@ class Nemesis:
             running.in_force, running.end = (running.start, running.start), journal.now()
         t = journal.now() if script else min(journal.now(), running.end)
         journal.write(evidence_record(t, running.id, running.injection))
+        if running.injection.evidence.injector_failed:
+            journal.write(InjectorFailed(t, running.id, running.injection.evidence.text))
         if ends:
             running.end = t
             journal.write(FaultEnded(t, running.id, running.in_force))

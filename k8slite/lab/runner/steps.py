@@ -16,7 +16,7 @@ from k8slite.lab.base.command_field import command_text
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.table import CONDITIONS
 from k8slite.lab.journal import JournalWriter, LogLine, Note, Step
-from k8slite.lab.journal.fault_records import StepStarted
+from k8slite.lab.journal.fault_records import CommandTimedOut, StepStarted
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
@@ -27,6 +27,7 @@ from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.observers.apps import AppObserver
 from k8slite.lab.runner.observers.components import is_broken
 from k8slite.lab.scenario import steps as s
+from k8slite.lab.targets.tasks import DRAIN
 from k8slite.lab.world import CannotInject, CommandResult, World
 from raftkv.base.nursery import open_background
 
@@ -80,8 +81,10 @@ def describe_step(step: s.Step) -> str:
 
 async def run_command(step: s.Run, world: World, journal: JournalWriter, directory: str) -> str:
     """Run a command, and record its output. Returns why it failed, or "" if it did not."""
+    began = journal.now()
     with trio.move_on_after(float("inf") if step.background else step.timeout):
         return _recorded(await world.run_command(step.command, directory), journal)
+    journal.write(CommandTimedOut(began, drains=DRAIN in command_text(step.command)))
     return f"it did not end within {duration_text(step.timeout)}"
 
 

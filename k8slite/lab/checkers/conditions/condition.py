@@ -22,6 +22,8 @@ from k8slite.lab.checkers.windows import (
     window_text,
 )
 from k8slite.lab.journal import Journal, Op, Probe
+from k8slite.lab.journal.causes import reply_to
+from k8slite.lab.journal.replies import Failure, Reply, error_text
 from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
 
 STALL_SECONDS: Final = 1.0
@@ -123,7 +125,9 @@ class Condition(Expectation):
             wrong[0].t, f"{what}: {first}", details, requests=self._requests(wrong)
         )
         check = self.conclude("", [violation], measured)
-        return evolve(check, timed=all(each.seen.startswith(NO_ANSWER) for each in wrong))
+        return evolve(
+            check, timed=all(reply_to(probe).failure is Failure.TIMEOUT for probe in wrong)
+        )
 
     def _requests(self, probes: Sequence[Probe]) -> Sequence[Op]:
         """The failed probes as requests to a Service, if that is what they are."""
@@ -159,6 +163,7 @@ class Condition(Expectation):
                     found.append(probe)
                 elif probe.t >= stop and self._is_stall(waited, probe, probes):
                     seen = f"{NO_ANSWER} for {seconds(waited)}, until the window ended"
+                    seen = error_text(seen, Reply(Failure.TIMEOUT))
                     found.append(probe._replace(t=stop, ok=False, seen=seen))
         return found
 

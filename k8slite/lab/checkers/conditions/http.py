@@ -13,6 +13,8 @@ from attrs import frozen
 from k8slite.grammar.fields import TEXT, Invalid, Type, integer, matching, option, shown
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.journal import Op, Probe
+from k8slite.lab.journal.causes import reply_to
+from k8slite.lab.journal.replies import error_text
 
 
 def _read_url(value: Any) -> str:
@@ -61,10 +63,11 @@ class HttpProbe(Condition):
     def _requests(self, probes: Sequence[Probe]) -> Sequence[Op]:
         name = self.service.partition(":")[0]
         service = name if "/" in name else f"default/{name}"
-        return [
-            Op(each.began or each.t, each.t, each.t, service, "request", "fail", error=each.seen)
-            for each in (probes if name else ())
-        ]
+        requests = []
+        for probe in probes if name else ():
+            request = Op(probe.began or probe.t, probe.t, probe.t, service, "request", "fail")
+            requests.append(request._replace(error=error_text(probe.seen, reply_to(probe))))
+        return requests
 
     @property
     def sees_data(self) -> bool:

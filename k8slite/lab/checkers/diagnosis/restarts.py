@@ -15,6 +15,7 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     was_ready_between,
 )
 from k8slite.lab.journal import Journal, PodEvent
+from k8slite.lab.journal.causes import was_repeated
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import ContainerRestarted
 from k8slite.lab.journal.traits import Trait
@@ -76,7 +77,7 @@ def _of_container(
     for each in restarts:
         own = [kill for result, kill in results if result is each]
         # Repeated kills share one Event, which has the time of the last. They end alike.
-        repeated = (pair for pair in results if pair[1].text.endswith(" times)"))
+        repeated = (pair for pair in results if was_repeated(journal, pair[1]))
         alike = [kill for result, kill in repeated if result is None or result.code == each.code]
         if each.reason == "OOMKilled":
             text = f"{name} was restarted because it ran out of memory (OOMKilled)"

@@ -13,6 +13,7 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import Health, Journal, Step
 from k8slite.lab.journal.causes import cause_of
 from k8slite.lab.journal.cluster_records import JobRunning
+from k8slite.lab.journal.records import STDERR_HEADING
 from k8slite.lab.journal.verdict import Cause, Check, Subject
 
 BASELINE_OPS_MIN: Final = 3
@@ -42,7 +43,7 @@ def _troubles_before(journal: Journal) -> Iterator[str]:
     for step in journal.of(Step):
         if step.error and (begin is None or step.t < begin):
             # The run has shown all of a client's output, so its last line is enough here.
-            error, _, output = step.error.partition("\nIts standard error:")
+            error, _, output = step.error.partition(STDERR_HEADING)
             if (last := output.rpartition("\n")[2]) not in error:
                 error += f"; its standard error ends with: {last}"
             yield f"the setup failed: {step.text}: {error}"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from attrs import evolve
 
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import FaultEvidence, Journal
-from k8slite.lab.journal.records import INJECTOR_TROUBLE
+from k8slite.lab.journal import Journal
+from k8slite.lab.journal.causes import injector_failures
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject
 
 
@@ -43,7 +43,6 @@ def unless_injector_failed(check: Check, checker: Checker, journal: Journal) -> 
 
 
 def _injector_trouble(journal: Journal) -> str:
-    for each in journal.of(FaultEvidence):
-        if INJECTOR_TROUBLE in each.text:
-            return f"k8slite itself failed at {each.t:.2f}s: {each.text}"
+    for failure in injector_failures(journal):
+        return f"k8slite itself failed at {failure.t:.2f}s: {failure.text}"
     return ""

@@ -12,7 +12,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
 from k8slite.lab.journal import FaultStarted, JournalWriter, LogLine, Record, Step
 from k8slite.lab.journal import service_records as r
-from k8slite.lab.journal.fault_records import MAINTENANCE
+from k8slite.lab.journal.fault_records import MAINTENANCE, CommandTimedOut
 from k8slite.lab.objects.draining import is_drained
 from k8slite.lab.objects.servers import has_data_volume, is_probed, is_wrapped_in_shell, servers_of
 from k8slite.lab.objects.states import why_unschedulable
@@ -47,7 +47,7 @@ class AvailabilityObserver:
         self._draining: Collection[str] = ()
         """The pods that the latest maintenance task evicts, if it is a drain."""
         self._refused = -math.inf
-        """When a command last printed that a budget forbids an eviction."""
+        """When a command last hung in a drain, or printed that a budget forbids an eviction."""
         self._zones: dict[str, str] = {}
         self._siblings: dict[str, deque[str]] = {}
         self._owners: dict[str | Address, str] = {}
@@ -181,8 +181,10 @@ class AvailabilityObserver:
 
     def saw_record(self, record: Record) -> None:
         """After a failed drain, ours or kubectl's, record the budgets that stood in its way."""
-        if type(record) is FaultStarted and record.kind == MAINTENANCE:
-            self._draining = record.targets if record.text.split()[1] == DRAIN else ()
+        if type(record) is FaultStarted and record.is_maintenance:
+            self._draining = record.targets if record.task == DRAIN else ()
+        elif type(record) is CommandTimedOut and record.drains:  # it has left no output
+            self._refused = max(self._refused, record.t)
         elif type(record) is LogLine and record.source == "command":
             self._refused = record.t if "disruption budget" in record.text else self._refused
         elif type(record) is Step and record.error:
@@ -201,9 +203,8 @@ class AvailabilityObserver:
         left = [pod for pod in pods if pod.node in nodes and is_drained(pod)]
         if step.kind == MAINTENANCE:
             return [pod.obj for pod in left if pod.key in self._draining]
-        # kubectl also gives up for other reasons. A command that timed out has left no output.
-        has_hung = DRAIN in step.text and "did not end" in step.error
-        return [pod.obj for pod in left] if has_hung or self._refused >= step.t else []
+        # kubectl also gives up for other reasons.
+        return [pod.obj for pod in left] if self._refused >= step.t else []
 
     def nodes_to_hit(self, pods: Collection[str], *, whole_zone: bool) -> list[str]:
         """Choose the node or zone with most of these pods, and return its nodes."""

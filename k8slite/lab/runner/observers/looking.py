@@ -19,6 +19,7 @@ from k8slite.lab.checkers.conditions.command import CommandProbe
 from k8slite.lab.checkers.conditions.condition import NO_ANSWER, Condition
 from k8slite.lab.checkers.conditions.http import HttpProbe
 from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
+from k8slite.lab.journal.replies import Failure, Reply, error_text
 from k8slite.lab.objects.client import kind_named
 from k8slite.lab.objects.requests import is_transient
 from k8slite.lab.world import World, WorldError
@@ -63,7 +64,11 @@ async def look_with(
             return Look(False, str(error))
     if isinstance(condition, ObjectState):
         return None
-    return Look(False, f"{NO_ANSWER} within {duration_text(condition.timeout)}")
+    return _failed(f"{NO_ANSWER} within {duration_text(condition.timeout)}", Failure.TIMEOUT)
+
+
+def _failed(seen: str, failure: Failure, status: int | None = None) -> Look:
+    return Look(False, error_text(seen, Reply(failure, status)))
 
 
 async def _objects(client: Client, wanted: ObjectState) -> Look:
@@ -103,13 +108,16 @@ async def _http(world: World, probe: HttpProbe) -> Look:
         connect, host, path = await _way_to(world, probe)
         status, body = await _get(await connect(), encode_request("GET", path, host, HEADERS, None))
     except OSError as error:
-        return Look(False, error.strerror or str(error) or "no connection")
+        failure = Failure.REFUSED if isinstance(error, ConnectionRefusedError) else Failure.OTHER
+        return _failed(error.strerror or str(error) or "no connection", failure)
     except ConnectionLost as error:
         cause = error.__cause__ and error.__cause__.__cause__
-        return Look(False, str(cause) if isinstance(cause, ssl.SSLError) else "connection lost")
+        if isinstance(cause, ssl.SSLError):
+            return _failed(str(cause), Failure.TLS)
+        return _failed("connection lost", Failure.LOST)
     text = body.decode(errors="replace")
     if not (200 <= status < 400 if probe.status is None else status == probe.status):
-        return Look(False, f"status {status}\n{text[:200]}")
+        return _failed(f"status {status}\n{text[:200]}", Failure.STATUS, status)
     if probe.contains not in text:
         return Look(False, f"the body lacks {probe.contains!r}\n{text[:200]}")
     return Look(True, f"status {status}")

@@ -23,7 +23,7 @@ from k8slite.lab.journal import (
     PodEvent,
     Record,
 )
-from k8slite.lab.journal.cluster_records import TERMINATED, ContainerExit
+from k8slite.lab.journal.cluster_records import TERMINATED, ContainerExit, EventCount
 from k8slite.lab.journal.service_records import NOT_ATTACHED
 from k8slite.lab.world import World
 
@@ -142,7 +142,10 @@ class PodObserver:
                 text += f" ({count} times)"
             warning = event.get("type") == "Warning"
             t = min(t, self._journal.now())
-            self._journal.write(PodEvent(t, key, event.get("reason", ""), text, warning))
+            reason = event.get("reason", "")
+            self._journal.write(PodEvent(t, key, reason, text, warning))
+            if count > 1:
+                self._journal.write(EventCount(t, key, reason, count))
 
     async def _read_logs(self, key: str, *, previous: bool) -> None:
         if key not in self.pods or self._world.kind == "simulation":  # its pods run no programs

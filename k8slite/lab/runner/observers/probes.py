@@ -17,6 +17,7 @@ from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.conditions.object_state import ObjectState
 from k8slite.lab.checkers.windows import Window
 from k8slite.lab.journal import FaultStarted, JournalWriter, Phase, Probe, Record
+from k8slite.lab.journal.replies import ErrorText, Failure, Reply, error_text
 from k8slite.lab.runner.observers.looking import look_with, why_impossible
 from k8slite.lab.world import World
 
@@ -116,7 +117,10 @@ class Prober:
         if found is None or (blind and found.ok):
             self._journal.write(probe._replace(seen=blind or "the API does not answer", blind=True))
             return found is not None
-        self._journal.write(probe._replace(ok=found.ok, seen=found.seen))
+        seen = found.seen
+        if not (found.ok or isinstance(seen, ErrorText)):
+            seen = error_text(seen, Reply(Failure.OTHER))
+        self._journal.write(probe._replace(ok=found.ok, seen=seen))
         if found.ok:
             self._held[index] = probe.t
         return found.ok

@@ -13,6 +13,7 @@ import attrs
 import trio
 
 from k8slite.lab.journal import Call, ClientStarted, HistoryDoubted, JournalWriter, Note
+from k8slite.lab.journal.records import STDERR_HEADING
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.application.program import Misbehaviour, Program, Silence, Stray, Surplus
@@ -61,7 +62,7 @@ class Client:
         """The error message for a client that misbehaved, followed by its standard error."""
         errors = self.program.errors if self.program else self.errors
         first = f"the client of {load} beside {self.pod.partition('/')[2]} {what} (hint: {hint})"
-        return "\n".join([first, "Its standard error:", *errors]) if errors else first
+        return "\n".join([first + STDERR_HEADING, *errors]) if errors else first
 
 
 class Reply(NamedTuple):

@@ -24,6 +24,7 @@ from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import run_command
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.world import InjectorError
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.injection.requests import ListFaults
 from k8slite.lab.runner.observers.sources import file_reports
@@ -137,6 +138,8 @@ class ProcessWorld:
     async def inject(self, fault: Fault, seed: int) -> Injection:
         try:
             injection = await self._ask(functools.partial(self._faults.begin_fault, fault, seed))
+        except control.Malfunction as error:
+            raise InjectorError(str(error)) from error
         except control.Refused as error:
             raise CannotInject(str(error)) from error
         self._active[injection.id] = injection

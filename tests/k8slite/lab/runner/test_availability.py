@@ -6,6 +6,7 @@ import pytest
 
 from k8slite.lab.journal import FaultStarted, JournalWriter, LogLine, Step
 from k8slite.lab.journal import service_records as r
+from k8slite.lab.journal.fault_records import CommandTimedOut
 from k8slite.lab.runner.observers.availability import HEADLESS, SERVICE_NAME, AvailabilityObserver
 
 APP = {"name": "app", "ports": [{"name": "http", "containerPort": 80}]}
@@ -79,6 +80,10 @@ def test_a_sidecar_lends_a_terminating_server_neither_its_hook_nor_its_life():
     ]
 
 
+def task(name):
+    return FaultStarted(1, 0, "maintenance", "", ["a/web"], step={"maintenance": {"task": name}})
+
+
 KUBECTL = Step(1, 9, "run kubectl drain node-1", "exit code 1", kind="run")
 REFUSAL = LogLine(9, "command", "Cannot evict pod as it would violate the pod's disruption budget.")
 OURS = Step(1, 9, "maintenance drain", "it cannot finish", kind="maintenance")
@@ -88,10 +93,11 @@ OURS = Step(1, 9, "maintenance drain", "it cannot finish", kind="maintenance")
     ("records", "budgets"),
     [
         ([REFUSAL, KUBECTL._replace(text="run ./patch-node")], ["db", "web"]),
-        ([KUBECTL._replace(error="it did not end within 2m")], ["db", "web"]),
+        ([CommandTimedOut(1, drains=True), KUBECTL], ["db", "web"]),
+        ([CommandTimedOut(1), KUBECTL], []),
         ([LogLine(9, "command", "cannot delete Pods with local storage"), KUBECTL], []),
-        ([FaultStarted(1, 0, "maintenance", "maintenance drain node-1", ["a/web"]), OURS], ["web"]),
-        ([FaultStarted(1, 0, "maintenance", "maintenance upgrade", ["a/web"]), OURS], []),
+        ([task("drain"), OURS], ["web"]),
+        ([task("upgrade"), OURS], []),
     ],
 )
 def test_a_budget_blocked_a_drain_only_if_the_drain_tried_to_evict_its_pod(records, budgets):

@@ -83,7 +83,7 @@ class PodFaults:
             return Begun(answer.pods, (*answer.notes, *self._limits(fault), *remarks))
         self._nursery.start_soon(self._request, End(fault_id))
         path = self._cluster.layout.log("supervisor")
-        raise control.Refused(f"{NO_ANSWER} (see {path})")
+        raise control.Malfunction(f"{NO_ANSWER} (see {path})")
 
     async def end(self, fault_id: int, /) -> Evidence:
         """End a fault. If the injector is slow to answer, that goes on in the background."""
@@ -91,12 +91,12 @@ class PodFaults:
         with trio.move_on_after(END_SECONDS):
             return await self._request(request)
         self._nursery.start_soon(self._request, request)
-        return Evidence(False, NO_ANSWER)
+        return Evidence(False, NO_ANSWER, injector_failed=True)
 
     async def evidence(self, fault_id: int, /) -> Evidence:
         with trio.move_on_after(END_SECONDS):
             return await self._request(ReadEvidence(fault_id))
-        return Evidence(False, NO_ANSWER)
+        return Evidence(False, NO_ANSWER, injector_failed=True)
 
     async def strike(self, fault_id: int, seed: int, /) -> Evidence:
         """Wait until a fault has hit its pods at its point, or has ended."""

@@ -153,7 +153,7 @@ class _PodInjector:
         evidence = aiming.evidence_of(aimed, counters, observed)
         evidence = attrs.evolve(evidence, calls=self._ledger.calls.get(request.id))
         if trouble := self._troubles.get(request.id):
-            evidence = attrs.evolve(evidence, took_effect=False, text=trouble)
+            evidence = attrs.evolve(evidence, took_effect=False, text=trouble, injector_failed=True)
         if ends:
             self._troubles.pop(request.id, None)
             self._ledger.forget(request.id)
@@ -199,7 +199,7 @@ class _PodInjector:
             await self._end(request.id)
             self._ledger.forget(request.id)
             if had_begun and isinstance(error, OSError):
-                raise control.Refused(f"{INJECTOR_TROUBLE}has failed: {error}") from error
+                raise control.Malfunction(f"{INJECTOR_TROUBLE}has failed: {error}") from error
             is_api = not isinstance(error, NoTarget | OSError)
             words = f"this pod fault needs the API server: {str(error) or 'it does not answer'}"
             raise control.Refused(words if is_api else str(error)) from error
