@@ -1,0 +1,85 @@
+"""The programs under test, and their variants that follow k8slite's advice."""
+
+from typing import NamedTuple
+
+from tests.accuracy.programs import packages
+
+USUAL_TESTS = ("crash", "freeze", "partition", "renewal", "rollout")
+ALL_TESTS = ("crash", "node", "freeze", "partition", "renewal", "rollout", "control-plane")
+
+
+class Program(NamedTuple):
+    name: str
+    package: packages.Package
+    command: str
+    switches: tuple[str, ...] = ()
+    """The environment variables that switch on parts of a driver."""
+    tests: tuple[str, ...] = USUAL_TESTS
+    lease: str = "controller"
+    lease_seconds: int = 9
+    work: str = ""
+    work_log: str = "working"
+    fixed_by: str = ""
+    """The program that this one becomes with the printed fixes. It must pass every test."""
+    advice: tuple[tuple[str, str], ...] = ()
+    """For each cause, the words of the printed fix that `fixed_by` follows."""
+
+    @property
+    def deadline_seconds(self):
+        return self.lease_seconds * 10 / 15  # the proportions of client-go's defaults
+
+    @property
+    def retry_seconds(self):
+        return self.lease_seconds * 2 / 15
+
+
+FIXES = {
+    "WATCHDOG": ("stopsLate", "timer"),
+    "CAMPAIGN": ("standbyIdle", "retry the election every few seconds"),
+    "STOP_FIRST": ("releasesEarly", "wait for the workers to stop"),
+}
+
+
+def with_fixed_variant(program, *switches):
+    fixed = program._replace(name=f"{program.name}-fixed", switches=switches)
+    advice = tuple(FIXES[switch] for switch in switches)
+    return program._replace(fixed_by=fixed.name, advice=advice), fixed
+
+
+CLIENT_GO = Program("client-go", packages.CLIENT_GO, "/package/controller", tests=ALL_TESTS)
+RELEASING = CLIENT_GO._replace(
+    name="client-go-release",
+    switches=("RELEASE",),
+    tests=USUAL_TESTS,
+    fixed_by="client-go",
+    advice=(("stopsLate", "turn off ReleaseOnCancel"),),
+)
+ARGOCD = Program(
+    "argocd",
+    packages.ARGOCD,
+    "sh /drivers/argocd.sh",
+    tests=ALL_TESTS,
+    lease="58ac56fa.applicationsets.argoproj.io",
+    lease_seconds=15,
+    work=f"sh '{packages.DRIVERS}/argocd-work.sh'",
+    work_log="generated 1 applications",
+)
+JAVA = "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp /package:/package/flink.jar"
+PYTHON = f"env PYTHONPATH=/package {packages.PYTHON.runtime}"
+FABRIC8 = Program("fabric8", packages.FABRIC8, f"{JAVA} Fabric8")
+THREADS = Program("python", packages.PYTHON, f"{PYTHON} /drivers/python_threads.py")
+ASYNCIO = Program("asyncio", packages.PYTHON, f"{PYTHON} /drivers/python_asyncio.py")
+NPM = Program("npm", packages.NODE, "env NODE_PATH=/package/node_modules node /drivers/node.cjs")
+
+PROGRAMS = {
+    program.name: program
+    for program in (
+        CLIENT_GO,
+        RELEASING,
+        ARGOCD,
+        *with_fixed_variant(FABRIC8, "WATCHDOG"),
+        *with_fixed_variant(THREADS, "WATCHDOG"),
+        *with_fixed_variant(ASYNCIO, "WATCHDOG"),
+        *with_fixed_variant(NPM, "WATCHDOG", "CAMPAIGN", "STOP_FIRST"),
+    )
+}

@@ -1,0 +1,69 @@
+"""Runs `k8slite chaos leader` on a program, as a user would."""
+
+import itertools
+import json
+import shlex
+import string
+import subprocess
+
+from tests.accuracy.programs.packages import DRIVERS, PYTHON
+
+
+def known_tests(k8slite, tests):
+    """Leave out the tests that an older k8slite lacks."""
+    usage = subprocess.check_output([k8slite, "chaos", "leader", "--help"], text=True)
+    return [test for test in tests if f" {test}" in usage]
+
+
+def batches(tests):
+    """Divide tests among clusters, because their flags and control planes differ."""
+    groups = ("renewal", "rollout", "crash"), ("partition", "freeze"), ("node", "control-plane")
+    return [batch for group in groups if (batch := [test for test in group if test in tests])]
+
+
+def _manifest(program, package, logs):
+    variables = [
+        f"LEASE={program.lease_seconds}",
+        f"DEADLINE={program.deadline_seconds}",
+        f"RETRY={program.retry_seconds}",
+        *(f"{switch}=1" for switch in program.switches),
+    ]
+    values = {
+        "image": "runtime:1" if program.package.runtime else "busybox",
+        "command": ["env", *variables, *program.command.split()],
+        "package": str(package),
+        "drivers": str(DRIVERS),
+        "logs": str(logs),
+    }
+    template = string.Template((DRIVERS / "controller.yaml").read_text())
+    return template.substitute({name: json.dumps(value) for name, value in values.items()})
+
+
+def _image_command(k8slite, package):
+    words = ["build-rootfs", "runtime:1", "--program", package.runtime]
+    if package is PYTHON:
+        script = str(DRIVERS / "recording.py")
+        words = ["build-python", "runtime:1", script, "--python", package.runtime]
+    return f"{shlex.join([k8slite, 'image', *words])} --name $K8SLITE_CLUSTER"
+
+
+def run_batch(program, tests, package, output, k8slite, flags):
+    """Run tests in one cluster, and keep the report and the logs in a new numbered directory."""
+    places = (output / program.name / f"{number:02}" for number in itertools.count(1))
+    directory = next(place for place in places if not place.exists())
+    (directory / "logs").mkdir(parents=True)
+    (directory / "manifest.yaml").write_text(_manifest(program, package, directory / "logs"))
+    words = [k8slite, "chaos", "leader", f"default/{program.lease}", "-f", "manifest.yaml", *flags]
+    if (objects := DRIVERS / f"{program.package.name}.yaml").exists():
+        words += ["-f", objects]
+    if program.package.runtime:
+        words += ["--setup", _image_command(k8slite, program.package), "--setup-timeout", "5m"]
+    if program.work:
+        words += ["--work", program.work]
+    if {"partition", "freeze"} & set(tests):
+        words += ["--work-log", program.work_log]
+    words += ["--nodes", "2" if "node" in tests else "1", "--only", *tests]
+    words += ["--report", ".", "--output", "json"]
+    print(f"{program.name}: running {', '.join(tests)} in {directory}", flush=True)
+    with (directory / "output.json").open("w") as out, (directory / "progress").open("w") as log:
+        subprocess.run(words, cwd=directory, stdout=out, stderr=log, check=False)

@@ -1,0 +1,54 @@
+"""Reads the runs that are saved in an output directory, and records them for `make test`."""
+
+import json
+import lzma
+import re
+from datetime import datetime
+from pathlib import Path
+from typing import NamedTuple
+
+from tests.accuracy.programs.catalog import Program
+from tests.accuracy.programs.logs import read_events
+from tests.accuracy.programs.scoring import Answer, answer_in
+from tests.accuracy.programs.truth import Truth, truth_of
+
+RECORDED = Path(__file__).with_name("recorded")
+MACHINE_PATH = re.compile(r"""(?<=["' =])/(?:tmp|home|root|srv|work|var|opt|run)/[^"'\\ ]*""")
+BULKY_RECORDS = ("member", "checksum")
+
+
+class Run(NamedTuple):
+    program: Program
+    test: str
+    journal: Path
+    truth: Truth
+    answer: Answer
+
+
+def _truth(program, test, journal, events):
+    """Of the journal, use only the times at which the test started and ended."""
+    first, *_, last = journal.read_text().splitlines()
+    start = datetime.fromisoformat(json.loads(first)["started"]).timestamp()
+    events = [event._replace(t=event.t - start) for event in events]
+    return truth_of(events, test, program.lease_seconds, json.loads(last)["t"])
+
+
+def saved_runs(program, output):
+    for path in sorted(output.glob(f"{program.name}/*/output.json")):
+        events = read_events(path.with_name("logs"))
+        for row in json.loads(path.read_text() or "{}").get("tests", []):
+            journal = path.parent / row["name"] / "journal.jsonl"
+            if journal.exists():
+                truth = _truth(program, row["name"], journal, events)
+                yield Run(program, row["name"], journal, truth, answer_in(row))
+
+
+def record(run, label):
+    name = f"{run.program.name}-{run.test}-{label}"
+    lines = run.journal.read_text().splitlines(keepends=True)
+    text = "".join(line for line in lines if json.loads(line)["type"] not in BULKY_RECORDS)
+    RECORDED.mkdir(exist_ok=True)
+    journal = lzma.compress(MACHINE_PATH.sub("PATH", text).encode())
+    (RECORDED / f"{name}.jsonl.xz").write_bytes(journal)
+    known = {"program": run.program.name, "truth": run.truth._asdict()}
+    (RECORDED / f"{name}.json").write_text(json.dumps(known) + "\n")

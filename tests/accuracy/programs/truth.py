@@ -1,0 +1,78 @@
+"""Derives the right verdict from a program's own log. It shares no code with k8slite.
+
+A pod may work until it releases its Lease, or until one Lease duration after its last successful
+renewal. A frozen pod has one more duration after it wakes up. Work is logged before it is sent,
+so a request in flight is never late.
+"""
+
+from itertools import pairwise
+from typing import NamedTuple
+
+CLOSE_SECONDS = 0.5
+"""The log and the API server see a request at different times, so less lateness proves nothing."""
+CLOSE_VACANCY_SECONDS = 2.0
+"""The log shows the last renewal before a fault, but not the fault."""
+
+
+class Truth(NamedTuple):
+    result: str
+    """Either "pass" or "fail", or "unknown" if the log does not decide it."""
+    causes: dict[str, float]
+    """The seconds by which the program broke each rule."""
+
+
+def _late_work(events, lease_seconds, may_freeze):
+    """Yield the time, cause and lateness of one pod's work."""
+    cause, allowed = "workWithoutLease", events[0].t
+    for previous, event in pairwise([events[0], *events]):
+        has_woken = may_freeze and event.t - previous.t > lease_seconds * 0.75
+        if event.kind == "renewed":
+            was_leading = cause == "stopsLate"
+            cause = "keepsWorking" if has_woken and was_leading else "stopsLate"
+            allowed = event.t + lease_seconds
+        elif event.kind == "released":
+            cause, allowed = "releasesEarly", event.t
+        elif event.kind == "started":
+            cause, allowed = "workWithoutLease", max(allowed, event.t)
+        elif has_woken and cause == "stopsLate":
+            cause, allowed = "keepsWorking", event.t + lease_seconds
+        if event.kind == "working" and event.t > allowed:
+            yield event.t, cause, event.t - allowed
+
+
+def _foreign_releases(events, lease_seconds):
+    writes = [event for event in events if event.kind in ("renewed", "released")]
+    for held, write in pairwise(writes):
+        if (held.kind, write.kind) == ("renewed", "released") and held.pod != write.pod:
+            yield write.t, "releasesOthersLease", held.t + lease_seconds - write.t
+
+
+def _vacancies(events, lease_seconds, test, end):
+    """Yield the takeovers that exceeded the documented limit.
+
+    All programs exit when they lose the Lease, so the cause is never `leftElection`.
+    """
+    limit = lease_seconds + max(lease_seconds, 10)
+    times = [0.0, *(event.t for event in events if event.kind == "renewed" and event.t > 0), end]
+    # Nobody can lead while the control plane is down, so only the end of that test counts.
+    for renewed, following in pairwise(times[-2:] if test == "control-plane" else times):
+        yield following, "standbyIdle", following - renewed - limit
+
+
+def truth_of(events, test, lease_seconds, end):
+    """Judge the test that lasted from time 0 until `end`."""
+    events = [event for event in events if event.t <= end]
+    findings = [*_foreign_releases(events, lease_seconds)]
+    findings += _vacancies(events, lease_seconds, test, end)
+    for pod in {event.pod for event in events}:
+        own = [event for event in events if event.pod == pod]
+        findings += _late_work(own, lease_seconds, may_freeze=test == "freeze")
+    causes = {}
+    for t, cause, seconds in sorted(findings):
+        if t >= 0 and seconds > causes.get(cause, 0):
+            causes[cause] = round(seconds, 2)
+    for cause, seconds in causes.items():
+        if seconds > (CLOSE_VACANCY_SECONDS if cause == "standbyIdle" else CLOSE_SECONDS):
+            return Truth("fail", causes)
+    has_worked = any(event.kind == "working" and event.t >= 0 for event in events)
+    return Truth("pass" if has_worked and not causes else "unknown", causes)
