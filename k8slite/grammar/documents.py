@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
+import json
+import re
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import IO, Any, Final
 
@@ -12,17 +14,24 @@ import yaml
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.grammar.fields import Invalid, Key
+from k8slite.grammar.json_stream import parse_objects
 from k8slite.text_files import decode_text
 
 __all__ = ["BadFile", "Document", "Unquoted", "parse_documents", "read_documents"]
 
 FILE_BYTES_MAX: Final = 32 * 1024 * 1024
 QUOTED_MAX: Final = 160
+JSON_SEAM: Final = re.compile(r"\}\r?\n\s*\{")
 MERGE: Final = "tag:yaml.org,2002:merge"
 
 
 class BadFile(Exception):
     """A file cannot be used. The message starts with its name and the line."""
+
+    @property
+    def headline(self) -> str:
+        """The message without the quoted line, which may be part of a Secret."""
+        return str(self).partition("\n")[0]
 
 
 class Unquoted(str):
@@ -109,13 +118,13 @@ def read_text(file: IO[bytes], name: str) -> str:
 
 
 def parse_documents(text: str, file: str, repeated: list[str] | None = None) -> list[Document]:
-    """Parse a string's non-empty YAML documents. Raises BadFile.
+    """Parse a string's non-empty YAML documents or JSON objects. Raises BadFile.
 
     A repeated key is an error, unless there is a list to collect it. Its last value then counts.
     """
     documents = []
     try:
-        for root, construct in yaml_codec.compose_all(text):
+        for root, construct in _compose(text, file):
             for key in _repeated_keys(root, set()):
                 line = key.start_mark.line + 1
                 if repeated is None:
@@ -131,6 +140,19 @@ def parse_documents(text: str, file: str, repeated: list[str] | None = None) -> 
     except ValueError as error:
         raise BadFile(f"{file}: {error}") from None
     return [document for document in documents if document.data is not None]
+
+
+def _compose(text: str, file: str) -> Iterator[tuple[yaml.Node, Callable[[], Any]]]:
+    """Yield each document's syntax tree, with a function that returns its data."""
+    try:
+        objects = parse_objects(text)
+    except ValueError as error:
+        # YAML would blame the second object of a stream, wherever the mistake is.
+        if type(error) is json.JSONDecodeError and JSON_SEAM.search(text, 0, error.pos):
+            raise _bad(file, text, error.lineno, f"not valid JSON: {error.msg}") from None
+        yield from yaml_codec.compose_all(text)
+    else:
+        yield from ((root, data.copy) for root, data in objects)
 
 
 def _syntax_error(file: str, text: str, error: yaml.MarkedYAMLError) -> BadFile:

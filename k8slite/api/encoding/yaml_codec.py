@@ -53,6 +53,30 @@ def _loader() -> Any:
     Loader.add_constructor(
         "tag:yaml.org,2002:map", lambda loader, node: loader.construct_mapping(node, deep=True)
     )
+    for tag in ("value", "merge"):  # as values, a bare `=` and `<<` are text
+        Loader.add_constructor(f"tag:yaml.org,2002:{tag}", Loader.construct_yaml_str)
+    return Loader
+
+
+@lru_cache(maxsize=1)
+def _redefining_loader() -> Any:
+    """Return a slower loader that lets a document redefine an anchor, which PyYAML forbids."""
+    from yaml.composer import Composer
+    from yaml.events import AliasEvent
+
+    class Redefining(Composer):
+        def compose_node(self: Any, parent: Any, index: Any) -> Any:
+            if not self.check_event(AliasEvent):
+                self.anchors.pop(self.peek_event().anchor, None)
+            return super().compose_node(parent, index)
+
+    base: Any = _loader()
+
+    class Loader(Redefining, base):  # type: ignore[misc]  # the base is chosen at run time
+        def __init__(self, text: bytes | str) -> None:
+            base.__init__(self, text)
+            Composer.__init__(self)
+
     return Loader
 
 
@@ -87,11 +111,15 @@ def _text_key(key: Any) -> str:
     return "null" if key is None else str(key)
 
 
-def _check_depth(text: bytes | str, events_max: float = EVENTS_MAX) -> None:
-    """Limit the depth, since libyaml's recursion could overflow the stack. Raises YamlError."""
+def _loader_for(text: bytes | str, events_max: float = EVENTS_MAX) -> Any:
+    """Return the loader class for a text.
+
+    Raises YamlError if it is too deep, since libyaml's recursion could overflow the stack.
+    """
     import yaml
 
     depth = 0
+    anchors = []
     for number, event in enumerate(yaml.parse(text, Loader=_loader())):
         if number > events_max:
             raise YamlError("the document has too many parts; send it as JSON")
@@ -101,6 +129,9 @@ def _check_depth(text: bytes | str, events_max: float = EVENTS_MAX) -> None:
                 raise YamlError(TOO_DEEP)
         elif isinstance(event, yaml.CollectionEndEvent):
             depth -= 1
+        if getattr(event, "anchor", None) and not isinstance(event, yaml.AliasEvent):
+            anchors.append(event.anchor)
+    return _loader() if len(set(anchors)) == len(anchors) else _redefining_loader()
 
 
 def _check_size(root: Any) -> None:
@@ -132,8 +163,7 @@ def load(text: bytes | str, problems: list[str] | None = None) -> Any:
     import yaml
 
     try:
-        _check_depth(text)
-        loader = _loader()(text)
+        loader = _loader_for(text)(text)
     except yaml.YAMLError as error:
         raise YamlError(_go_words(error)) from None
     loader.problems = problems
@@ -168,8 +198,7 @@ def load_all(text: bytes | str) -> list[Any]:
     import yaml
 
     try:
-        _check_depth(text)
-        loaded = yaml.load_all(text, Loader=_loader())  # a safe loader
+        loaded = yaml.load_all(text, Loader=_loader_for(text))  # a safe loader
         return [document for document in loaded if document is not None]
     except yaml.YAMLError as error:
         raise YamlError(str(error)) from None
@@ -181,8 +210,7 @@ def compose_all(text: str) -> Iterator[tuple[Any, Callable[[], Any]]]:
 
     For a user's own files, which may be large. Raises YamlError, and the errors of PyYAML.
     """
-    _check_depth(text, math.inf)
-    loader = _loader()(text)
+    loader = _loader_for(text, math.inf)(text)
     try:
         while loader.check_node():
             node = loader.get_node()

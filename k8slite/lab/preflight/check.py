@@ -209,9 +209,7 @@ class Check:
         if self._loaded and self._loaded["spec"].get("clusterIP") == "None":
             yield "the Service is headless: clients that cache DNS answers may see more errors"
         for source in self._sources:
-            yield from (
-                f"{key} is given twice, and the last one counts" for key in source.repeated_keys
-            )
+            yield from source.warnings
         for manifest in self._manifests:
             last = self._last[_identity(manifest.obj)]
             if last.obj != manifest.obj:

@@ -1,14 +1,14 @@
-"""Reads the manifests of `-f` as kubectl does, and collects the mistakes of all files."""
+"""Validates the manifests of `-f`, and collects the mistakes of all files."""
 
 from __future__ import annotations
 
 import contextlib
 import os
 import re
-import shlex
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,13 +23,26 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.api.strategies import prepare_for_create
 from k8slite.api.validation import validate_create
-from k8slite.grammar.documents import BadFile, Document, parse_documents, read_text
+from k8slite.grammar.documents import BadFile, Document
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.clusters.base.manifests import (
+    RECURSIVE,
+    ManifestFile,
+    UnrenderedChart,
+    flatten,
+    read_files,
+    read_stream,
+)
 from k8slite.lab.preflight.findings import Manifest, Obstacle
 from k8slite.lab.preflight.generators import copy_with_empty_inputs, mirrored
 from k8slite.lab.preflight.salvage import fragments_of
-from k8slite.lab.scenario.files import include_from, is_chart, is_kustomization, paths_in
-from k8slite.lab.scenario.manifests import in_namespace, objects_of, unknown_fields
+from k8slite.lab.scenario.files import chart_argument, resolve_shipped, why_unusable
+from k8slite.lab.scenario.manifests import (
+    checked_object,
+    in_namespace,
+    unknown_fields,
+    written_title,
+)
 
 STDIN: Final = "-"
 PLACEHOLDER: Final = re.compile(r"\$\{?[A-Za-z_]|\{\{")
@@ -51,51 +64,61 @@ class Source:
     """The documents with mistakes, whose objects must not be reported as missing too."""
     fragments: list[Manifest] = attrs.Factory(list)
     """The valid parts of rejected workloads. The `spec` of each is a pod spec."""
-    repeated_keys: list[str] = attrs.Factory(list)
+    warnings: list[str] = attrs.Factory(list)
     needs_copy: bool = False
-    """Whether a scenario could not read it again: it is a pipe, or repeats a YAML key."""
+    """Whether it is a pipe, which a scenario could not read again."""
 
     def read(self) -> Source:
-        path = Path(os.path.expanduser(self.name))
         if self.name == STDIN and (sys.stdin is None or sys.stdin.isatty()):
             self._refuse("-f - reads standard input", "pipe the manifests into the command")
         elif self.name == STDIN:
-            self._read_file(None)
+            self.needs_copy = True
+            self._add_file(read_stream(sys.stdin.buffer, "<stdin>"))
         elif re.match("https?://", self.name):
             self._refuse("-f does not download files", "pipe `curl -L URL` to -f -")
-        elif not os.path.exists(path):
-            self._include(self.name)
         else:
-            for found in paths_in(path, recursive=self.is_recursive):
-                self._read_path(found)
+            self._read_path()
         if not (self.manifests or self.obstacles):
-            if self.name == STDIN:
-                self._refuse("standard input has no manifest", "check the command before the pipe")
-            else:
-                is_nested = paths_in(path, recursive=True) != paths_in(path)
-                remedy = "add -R to read its subdirectories" if is_nested else ""
-                self._refuse(f"there is no manifest in {path}", remedy)
+            self._report_empty()
         return self
+
+    def _report_empty(self) -> None:
+        if self.name == STDIN:
+            self._refuse("standard input has no manifest", "check the command before the pipe")
+        elif os.path.isfile(self.name) and not self.needs_copy:  # as for a disabled template
+            self.warnings.append(f"there is no manifest in {self.name}")
+        else:
+            nested = () if self.needs_copy else read_files(Path(), self.name, recursive=True)
+            is_nested = any(file.documents or file.error for file in nested)
+            remedy = "add -R to read its subdirectories" if is_nested else ""
+            self._refuse(f"there is no manifest in {self.name}", remedy)
 
     def _refuse(self, problem: str, remedy: str = "") -> None:
         self.obstacles.append(Obstacle("", problem, remedy))
         self.rejected.append(None)
 
-    def _read_path(self, path: Path) -> None:
-        if is_kustomization(path):
-            self._include(str(path))
-        elif is_chart(path):
-            chart = shlex.quote(os.path.join(".", str(path).removesuffix("Chart.yaml")))
-            self._refuse(f"{path} is a Helm chart", f"pipe `helm template app {chart}` to -f -")
-        else:
-            self._read_file(path)
-
-    def _include(self, name: str) -> None:
+    def _read_path(self) -> None:
         try:
-            include_from(Path(), name, lambda data: self._add(data, name))
+            name = resolve_shipped(self.name)
         except Invalid as error:
-            if not (is_kustomization(Path(name)) and self._include_with_empty_inputs(name)):
-                self._refuse(error.message)
+            self._refuse(error.message)
+            return
+        for file in read_files(Path(), name, recursive=self.is_recursive):
+            is_pipe = not (os.path.isfile(file.name) or os.path.isdir(file.name))
+            self.needs_copy |= is_pipe or file.name.startswith("/dev/")
+            self._add_file(file)
+
+    def _add_file(self, file: ManifestFile) -> None:
+        self.warnings += file.warnings
+        problem = why_unusable(file, self.name)
+        if isinstance(file.error, UnrenderedChart):
+            command = f"helm template app {chart_argument(file, Path())}"
+            self._refuse(problem, f"pipe `{command}` to -f -")
+        elif problem and not (file.is_built and self._include_with_empty_inputs(file.name)):
+            self._refuse(problem, RENDER if file.is_template else "")
+        for document in file.documents:
+            for path, data in flatten(document.data):
+                self._add(data, partial(_place, file, document, *path))
 
     def _include_with_empty_inputs(self, name: str) -> bool:
         """Report a kustomization's missing inputs, and return whether it builds with empty ones."""
@@ -103,47 +126,26 @@ class Source:
         with contextlib.suppress(OSError, BadFile, Invalid), tempfile.TemporaryDirectory() as root:
             if missing := list(copy_with_empty_inputs(directory, Path(root))):
                 self.obstacles += missing
-                copy = mirrored(directory, Path(root))
-                include_from(copy, ".", lambda data: self._add(data, name))
-                return True
+                (copy,) = read_files(mirrored(directory, Path(root)), ".")
+                if copy.documents:
+                    self._add_file(attrs.evolve(copy, name=name))
+                    return True
         return False
 
     def rejected_keys(self, *kinds: str) -> Iterator[str]:
         """Yield NAMESPACE/NAME for each invalid object of these kinds."""
         for data in self.rejected:
-            if _title_of(data) and data["kind"] in kinds:
+            if written_title(data) and data["kind"] in kinds:
                 yield f"{self.namespace or meta.namespace(data) or 'default'}/{meta.name(data)}"
 
-    def _read_file(self, path: Path | None) -> None:
-        name = str(path or "<stdin>")
-        self.needs_copy |= not (path and os.path.isfile(path)) or name.startswith("/dev/")
-        text = ""
+    def _add(self, data: Any, place: Callable[..., str]) -> None:
         try:
-            if path is None:
-                text = read_text(sys.stdin.buffer, name)
-            else:
-                with path.open("rb") as file:
-                    text = read_text(file, name)
-            for document in parse_documents(text, name, self.repeated_keys):
-                self._add(document.data, name, document)
-        except BadFile as error:  # without the quoted line, which may be part of a Secret
-            self._refuse(str(error).partition("\n")[0], RENDER if "{{" in text else "")
-        except OSError as error:
-            self._refuse(f"{name} cannot be read: {error.strerror}")
-        self.needs_copy |= bool(self.repeated_keys)
-
-    def _add(self, data: Any, file: str, document: Document | None = None) -> None:
-        def place(*path: str | int) -> str:
-            return f"{file}:{document.line_of(path)}" if document else file
-
-        try:
-            objects = [in_namespace(obj, self.namespace) for obj in objects_of(data)]
+            written = in_namespace(checked_object(data), self.namespace)
         except Invalid as error:
             self.obstacles.append(_obstacle(data, error, place))
             self.rejected.append(data)
             self._add_as_meant(data, place, error)
-            return
-        for written in objects:
+        else:
             self._validate(written, place)
 
     def _validate(
@@ -169,7 +171,7 @@ class Source:
 
     def _add_as_meant(self, data: Any, place: Callable[..., str], reported: Invalid) -> None:
         """Look past an old apiVersion or a misspelt field, for further mistakes and needs."""
-        if not _title_of(data):
+        if not written_title(data):
             return
         kind = by_gvk(str(data.get("apiVersion")), data["kind"])
         kind = kind or next((known for known in KINDS if known.kind == data["kind"]), None)
@@ -195,16 +197,21 @@ class Source:
                     self.fragments.append(Manifest(written, obj, place))
 
 
-def _title_of(data: Any) -> str:
-    """Return a document's kind and name, or "" if they or its namespace are malformed."""
-    match data:
-        case {"kind": str(kind), "metadata": {"name": str(name), **metadata}} if name:
-            return f"{kind} {name}" if isinstance(metadata.get("namespace") or "", str) else ""
-    return ""
+def split_names(values: Iterable[str]) -> list[str]:
+    """Split the comma-separated values of `-f`, except for paths that contain a comma."""
+    names: list[str] = []
+    for value in values:
+        is_path = os.path.exists(os.path.expanduser(value).removesuffix(RECURSIVE))
+        names += [value] if is_path else filter(None, value.split(","))
+    return list(dict.fromkeys(names))
+
+
+def _place(file: ManifestFile, document: Document, *path: str | int) -> str:
+    return file.name if file.is_built else f"{file.name}:{document.line_of(path)}"
 
 
 def _obstacle(data: Any, error: Invalid, place: Callable[..., str]) -> Obstacle:
-    problem = ": ".join(filter(None, [_title_of(data), str(error)]))
+    problem = ": ".join(filter(None, [written_title(data), str(error)]))
     return Obstacle(place(*error.path), problem, _remedy_for(data))
 
 

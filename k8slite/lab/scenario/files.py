@@ -5,9 +5,10 @@ from __future__ import annotations
 import contextlib
 import difflib
 import functools
+import logging
 import os
 import shlex
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -18,9 +19,10 @@ from k8slite.grammar.fields import TEXT, Invalid, at, choice, list_of, mapping
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import as_invalid, is_ours
 from k8slite.lab.checkers.table import CHECKERS
-from k8slite.lab.clusters.base.manifests import KUSTOMIZATIONS, read_manifests
+from k8slite.lab.clusters.base.manifests import SUFFIXES, ManifestFile, UnrenderedChart, read_files
 from k8slite.lab.scenario.format import scenario_from
 from k8slite.lab.scenario.headers import hide_headers
+from k8slite.lab.scenario.manifests import written_title
 from k8slite.lab.scenario.parameters import Parameters, text_of
 from k8slite.lab.scenario.plugins import admit, load_plugins
 from k8slite.lab.scenario.values import Scenario, WantedCluster
@@ -38,9 +40,8 @@ __all__ = [
 SHIPPED: Final = Path(__file__).resolve().parent / "shipped"
 SHIPPED_PREFIX: Final = "shipped:"
 """Names the manifests of shipped scenarios, so that a copy of one runs in any directory."""
-RECURSIVE: Final = "**"
-"""As the last part of a path: the directory with all its subdirectories."""
-SUFFIXES: Final = (".yaml", ".yml", ".json")
+
+log = logging.getLogger(__name__)
 
 
 def shipped() -> dict[str, Path]:
@@ -82,73 +83,65 @@ def include_from(
     directory: Path, name: str, read: Callable[[Any], Any], parameters: Parameters | None = None
 ) -> list[Any]:
     """Apply `read` to each manifest in a file or directory. Raises Invalid or BadFile."""
-    path = directory / os.path.expanduser(name)
-    if name.startswith(SHIPPED_PREFIX):
-        paths = {SHIPPED_PREFIX + each.stem: each for each in _files_in(SHIPPED / "manifests")}
-        path = paths[choice(*paths).read(name)]
-    if is_recursive := path.name == RECURSIVE:
-        path = path.parent
-    if is_chart(path):
-        chart = shlex.quote(os.path.join(".", name.removesuffix("Chart.yaml")))
-        raise Invalid(
-            f"{name} is a Helm chart: install it with a setup command, such as "
-            f"`run: helm install app {chart} --wait`"
-        )
-    found = []
-    try:
-        for file in paths_in(path, recursive=is_recursive):
-            if is_kustomization(file):
-                found += _built(file, read, parameters)
-                continue
-            for document in read_documents(file):
-                with document.located():
-                    data, is_quoted = document.data, document.is_quoted
-                    found.append(read(parameters.fill(data, is_quoted) if parameters else data))
-    except FileNotFoundError:
-        beside = [str(Path(name).with_name(each.name)) for each in _files_in(path.parent)]
-        raise Invalid(f"there is no file {path}{_nearest(name, beside)}") from None
-    except OSError as error:
-        raise Invalid(f"{error.filename or path} cannot be read: {error.strerror}") from None
+    found: list[Any] = []
+    for file in read_files(directory, resolve_shipped(name)):
+        if isinstance(file.error, BadFile):
+            raise file.error
+        if isinstance(file.error, UnrenderedChart):
+            command = f"run: helm install app {chart_argument(file, directory)} --wait"
+            raise Invalid(f"{file.error}: install it with a setup command, such as `{command}`")
+        if problem := why_unusable(file, name):
+            raise Invalid(problem)
+        for warning in file.warnings:
+            log.warning("warning: %s", warning)
+        found += _included(file, read, parameters)
     if not found:
-        raise Invalid(f"there is no manifest in {path}")
+        raise Invalid(f"there is no manifest in {directory / os.path.expanduser(name)}")
     return found
 
 
-def paths_in(path: Path, *, recursive: bool = False) -> list[Path]:
-    """Return the files that a path stands for. A kustomization or a chart counts as one file."""
-    if not os.path.isdir(path) or is_kustomization(path) or is_chart(path):
-        return [path]
-    found = [file for file in _files_in(path) if not os.path.isdir(file)]
-    for child in path.glob("[!.]*") if recursive else ():
-        if os.path.isdir(child) and not child.is_symlink():
-            found += paths_in(child, recursive=True)
-    return sorted(found)
+def resolve_shipped(name: str) -> str:
+    """Return the path of `shipped:NAME`, and any other name unchanged. Raises Invalid."""
+    if not name.startswith(SHIPPED_PREFIX):
+        return name
+    paths = {SHIPPED_PREFIX + path.stem: path for path in _files_in(SHIPPED / "manifests")}
+    return str(paths[choice(*paths).read(name)])
 
 
-def is_kustomization(path: Path) -> bool:
-    return _is_or_has(path, *KUSTOMIZATIONS)
+def chart_argument(chart: ManifestFile, directory: Path) -> str:
+    """Return a chart's path for a helm command that runs in `directory`."""
+    path = chart.name.removeprefix(f"{directory}/").removesuffix("Chart.yaml")
+    return shlex.quote(os.path.join(".", path))
 
 
-def is_chart(path: Path) -> bool:
-    return not is_kustomization(path) and (_is_or_has(path, "Chart.yaml") or path.suffix == ".tgz")
+def why_unusable(file: ManifestFile, name: str) -> str:
+    """Explain the error of a file that was found under `name`, or return "" if it has none."""
+    match file.error:
+        case FileNotFoundError():
+            beside = [Path(name).parent / path.name for path in _files_in(Path(file.name).parent)]
+            return f"there is no file {file.name}{_nearest(name, list(map(str, beside)))}"
+        case OSError() as error:
+            return f"{error.filename or file.name} cannot be read: {error.strerror}"
+        case BadFile() as error:
+            return error.headline
+        case None if file.is_built and not file.documents:
+            return f"the kustomization {file.name} builds no object"
+    return str(file.error or "")
 
 
-def _is_or_has(path: Path, *names: str) -> bool:
-    return path.name in names or any(os.path.isfile(path / each) for each in names)
-
-
-def _built(path: Path, read: Callable[[Any], Any], parameters: Parameters | None) -> list[Any]:
-    """Apply `read` to each object that a kustomization builds. Raises Invalid and OSError."""
-    found, place = [], ""
-    try:
-        for obj in read_manifests(path):
-            place = f"{path}, {obj['kind']} {obj['metadata'].get('name', '')}: "
-            found.append(read(parameters.fill(obj, lambda _: False) if parameters else obj))
-    except ValueError as error:
-        raise Invalid(f"{place}{error}") from None
-    if not found:
-        raise Invalid(f"the kustomization {path} builds no object")
-    return found
+def _included(
+    file: ManifestFile, read: Callable[[Any], Any], parameters: Parameters | None
+) -> Iterator[Any]:
+    for document in file.documents:
+        data = document.data
+        if file.is_built:
+            try:
+                yield read(parameters.fill(data, lambda _: False) if parameters else data)
+            except ValueError as error:
+                raise Invalid(f"{file.name}, {written_title(data)}: {error}") from None
+        else:
+            with document.located():
+                yield read(parameters.fill(data, document.is_quoted) if parameters else data)
 
 
 def _spec_of(data: Any) -> Mapping[str, Any]:

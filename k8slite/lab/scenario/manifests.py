@@ -11,6 +11,7 @@ from k8slite.api import schema
 from k8slite.api.kinds import KINDS, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import TEXT, Invalid, at, list_of, mapping, option, shown, unknown
+from k8slite.lab.clusters.base.manifests import flatten
 
 __all__ = ["CHAOS_MESH", "is_chaos_mesh", "objects_of"]
 
@@ -24,6 +25,15 @@ def is_chaos_mesh(manifest: Any) -> bool:
 
 def objects_of(manifest: Any) -> list[Obj]:
     """The object of a manifest, or the items of a `List`. Raises Invalid."""
+    objects = []
+    for path, item in flatten(manifest):
+        with at(*path):
+            objects.append(checked_object(item))
+    return objects
+
+
+def checked_object(manifest: Any) -> Obj:
+    """Return a single object, if its kind, name and fields are known. Raises Invalid."""
     if not isinstance(manifest, Mapping):
         raise Invalid(f"must be a manifest with apiVersion and kind, not {shown(manifest)}")
     for key in ("apiVersion", "kind"):
@@ -31,12 +41,6 @@ def objects_of(manifest: Any) -> list[Obj]:
             raise Invalid(f"{key!r} is missing in the manifest")
         with at(key):
             TEXT.read(manifest[key])
-    if manifest["kind"].endswith("List") and isinstance(manifest.get("items"), list):
-        objects = []
-        for index, item in enumerate(manifest["items"]):
-            with at("items", index):
-                objects += objects_of(item)
-        return objects
     _check_kind(manifest["apiVersion"], manifest["kind"])
     with at("metadata"):
         metadata = mapping(manifest.get("metadata"))
@@ -48,7 +52,7 @@ def objects_of(manifest: Any) -> list[Obj]:
     if kind := by_gvk(manifest["apiVersion"], manifest["kind"]):
         for error in unknown_fields(schema.type_of(kind), manifest):
             raise error
-    return [dict(manifest)]
+    return dict(manifest)
 
 
 @attrs.frozen
@@ -62,6 +66,14 @@ class Selection:
     def objects_of(self, manifest: Any) -> list[Obj]:
         kept = (obj for obj in objects_of(manifest) if skip_name(obj) not in self.skip)
         return [in_namespace(obj, self.namespace) for obj in kept]
+
+
+def written_title(data: Any) -> str:
+    """Return a document's kind and name, or "" if they or its namespace are malformed."""
+    match data:
+        case {"kind": str(kind), "metadata": {"name": str(name), **metadata}} if name:
+            return f"{kind} {name}" if isinstance(metadata.get("namespace") or "", str) else ""
+    return ""
 
 
 def skip_name(obj: Obj) -> str:

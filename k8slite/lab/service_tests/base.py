@@ -27,7 +27,7 @@ from k8slite.lab.experiments.progress import run_with_progress, say
 from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.preflight.findings import Findings
-from k8slite.lab.preflight.sources import Source
+from k8slite.lab.preflight.sources import Source, split_names
 from k8slite.lab.report.directory import check_report, report_files
 from k8slite.lab.report.results import write_junit
 from k8slite.lab.report.results.summary import printable
@@ -110,7 +110,7 @@ class BaseSuite(ABC):
         """Read and check the manifests, unless the cluster is the user's. Raises Obstructed."""
         if self.name:
             return None
-        names = dict.fromkeys(self.files)
+        names = split_names(self.files)
         sources = [Source(name, self.namespace, self.is_recursive).read() for name in names]
         self.passwords.learn([m.written for source in sources for m in source.manifests])
         size = self.cluster.get("nodes", 2), self.cluster.get("zones", 1)

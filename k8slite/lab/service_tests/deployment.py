@@ -18,6 +18,7 @@ from k8slite.grammar.fields import duration_text
 from k8slite.kubelet.images.archive import architecture
 from k8slite.kubelet.node import apparmor
 from k8slite.kubelet.paths import KUBELET_DIRECTORY, LOG_DIRECTORY
+from k8slite.lab.clusters.base.manifests import RECURSIVE
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal import JournalWriter, Note, Record
 from k8slite.lab.journal.hiding import Passwords
@@ -31,7 +32,7 @@ from k8slite.lab.preflight.references import RESOURCES
 from k8slite.lab.preflight.sources import Source
 from k8slite.lab.preflight.supplies import namespaces_for
 from k8slite.lab.runner.setup import Setup
-from k8slite.lab.scenario.files import RECURSIVE, SHIPPED_PREFIX
+from k8slite.lab.scenario.files import SHIPPED_PREFIX
 from k8slite.lab.scenario.manifests import skip_name
 from k8slite.lab.scenario.steps import Manifests, Run
 from k8slite.lab.scenario.values import Scenario
@@ -171,7 +172,8 @@ class Deployment:
             skipped = (m.written for m in source.manifests if m in self.findings.skipped)
             options = {"namespace": source.namespace, "skip": sorted(set(map(skip_name, skipped)))}
             given = {key: value for key, value in options.items() if value}
-            together.append({"file": path, **given} if given else path)
+            if source.manifests:
+                together.append({"file": path, **given} if given else path)
         setup += [together] if together[1:] else together
         total = self._seconds * (len(self._commands) + 1)
         return {"setup": setup, "setupTimeout": duration_text(total)}
@@ -197,7 +199,8 @@ def _path_from(directory: Path, source: Source) -> str:
         return source.name
     name = os.path.expanduser(source.name)
     path = Path(os.path.relpath(Path.cwd(), directory.resolve()), name)
-    return str(path / RECURSIVE if source.is_recursive and os.path.isdir(name) else path)
+    is_tree = source.is_recursive and not os.path.isfile(name) and path.name != RECURSIVE
+    return str(path / RECURSIVE if is_tree else path)
 
 
 def from_directory(directory: Path, command: str) -> str:

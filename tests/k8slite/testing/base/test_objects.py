@@ -98,7 +98,7 @@ def test_files_are_read_as_people_save_them(data, tmp_path):
         (f"{MAP}---\nkind: Pod\n", "a.yaml, document 2: apiVersion is missing"),
         ("apiVersion: v1\nkind: Pod\n", "metadata.name is missing"),
         ("- a\n", "expected a mapping"),
-        ("a: [\n", "a.yaml: "),
+        ("a: [\n", "a.yaml:1: "),
     ],
 )
 def test_a_mistake_in_a_manifest_is_located(text, words, tmp_path):

@@ -1,0 +1,65 @@
+"""Parses concatenated JSON objects into YAML syntax trees, which know their lines. Pure.
+
+YAML 1.1 is no superset of JSON: it rejects such streams, and escaped surrogate pairs.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any, Final
+
+import orjson
+import yaml
+
+from k8slite.api.encoding.yaml_codec import DEPTH_MAX, TOO_DEEP
+
+SPACE: Final = re.compile(r"\s*")
+TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"|[][{}\n]|[-+.\w]+')
+TAG: Final = "tag:yaml.org,2002:"
+SCALAR_TAGS: Final = {"null": "null", "true": "bool", "false": "bool"}
+
+
+def parse_objects(text: str) -> list[tuple[yaml.Node, Any]]:
+    """Return the syntax tree and the data of each object. Raises ValueError for any other text."""
+    decoder = json.JSONDecoder()
+    objects = []
+    end = 0
+    while (space := SPACE.match(text, end)) and (start := space.end()) < len(text):
+        if text[start] != "{":
+            raise ValueError("expected an object")
+        try:
+            end = decoder.raw_decode(text, start)[1]
+        except RecursionError:
+            raise ValueError(TOO_DEEP) from None
+        objects.append(orjson.loads(text[start:end]))  # rejects NaN and lone surrogates
+    return list(zip(_nodes(_tokens(text), 0), objects, strict=True))
+
+
+def _tokens(text: str) -> Iterator[tuple[str, yaml.Mark]]:
+    mark = yaml.Mark("", 0, 0, 0, None, 0)
+    for token in TOKEN.finditer(text):
+        if token[0] == "\n":
+            mark = yaml.Mark("", token.end(), mark.line + 1, 0, None, 0)
+        else:
+            yield token[0], mark
+
+
+def _nodes(tokens: Iterator[tuple[str, yaml.Mark]], depth: int) -> Iterator[yaml.Node]:
+    """Yield the keys and values of valid JSON, up to the next closing bracket."""
+    if depth > DEPTH_MAX:
+        raise ValueError(TOO_DEEP)
+    for token, mark in tokens:
+        if token in "]}":
+            return
+        if token == "[":
+            yield yaml.SequenceNode(f"{TAG}seq", list(_nodes(tokens, depth + 1)), mark, mark, True)
+        elif token == "{":
+            children = list(_nodes(tokens, depth + 1))
+            pairs = list(zip(children[::2], children[1::2], strict=True))
+            yield yaml.MappingNode(f"{TAG}map", pairs, mark, mark, True)
+        elif token.startswith('"'):
+            yield yaml.ScalarNode(f"{TAG}str", orjson.loads(token), mark, mark, '"')
+        else:
+            yield yaml.ScalarNode(TAG + SCALAR_TAGS.get(token, "float"), token, mark, mark)
