@@ -15,7 +15,7 @@ GROUPS: Final = {
     "process faults": "kill pause restart power-loss",
     "network faults": "partition delay drop bandwidth reset fail-dns",
     "disk faults": "slow-disk hang-disk fill lose-disk corrupt io-error",
-    "other faults": "skew stress api chaos-mesh",
+    "other faults": "skew stress api stall-leases chaos-mesh",
     "manage faults": "list heal resume prepare-disks trace",
     "reports and tools": "report check matrix client schema",
 }

@@ -10,7 +10,7 @@ from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError
 from raftkv.base.cli.parser import seconds
 
-TESTS: Final = ("crash", "node", "freeze", "partition", "rollout", "control-plane")
+TESTS: Final = ("crash", "node", "freeze", "partition", "renewal", "rollout", "control-plane")
 NODES: Final = 3
 DESCRIPTION: Final = """\
 Test a controller that elects its leader with a Lease, and name the cause of each failure. Use -f
@@ -18,7 +18,8 @@ to deploy it into a temporary realistic cluster, or --name to test it in a runni
 
   crash, node     Does a pod take over in time when the leader or its node dies?
   freeze          Does the former leader stop after it wakes up, and can it lead again?
-  partition       Cut off from the API, does it stop before its successor starts?
+  partition       Cut off from the API, does it stop before its Lease expires?
+  renewal         Does it also stop in time if only its Lease renewals stall?
   rollout         Does an update finish, and how long does nobody lead?
   control-plane   Does work resume after the store's leader dies, and after an API outage?
 
@@ -26,7 +27,7 @@ A pod's work is its API writes, and its log lines that match --work-log.
 """
 EPILOG: Final = f"""\
 examples:
-  k8slite chaos leader default/my-operator -f config/default --report out
+  k8slite chaos leader -f config/default --report out
   k8slite chaos leader default/my-operator -f k8s --work ./create-one-sample.sh
   k8slite chaos leader jobs/mailer --name local --work-log 'sent mail' --only partition
 
@@ -39,7 +40,8 @@ def add_commands(actions: Any) -> None:
     parser = add_command(actions, "leader", words, _run, DESCRIPTION)
     parser.epilog = EPILOG
     add = parser.add_argument
-    add("lease", metavar="NAMESPACE/LEASE", help="the Lease that the controller's leader holds")
+    words = "the Lease that the leader holds (default: the one that the pods renew)"
+    add("lease", metavar="NAMESPACE/LEASE", nargs="?", help=words)
     chaos_suites.add_cluster_flags(parser, TESTS, NODES)
     words = "run this every second, to give the controller new work each time"
     add("--work", metavar="COMMAND", help=words)
@@ -68,11 +70,14 @@ def _run(arguments: argparse.Namespace) -> int:
         except Invalid as error:
             raise UsageError(f"{flag}: {error.message}") from None
 
-    lease = chaos_suites.qualified(arguments.lease, arguments)
-    lease = lease if "/" in lease else f"default/{lease}"
-    check_rule("the Lease", lease=lease)
+    named = [] if arguments.lease is None else [arguments.lease]
+    lease = ""
+    if named:
+        lease = chaos_suites.qualified(arguments.lease, arguments)
+        lease = lease if "/" in lease else f"default/{lease}"
+        check_rule("the Lease", lease=lease)
     if arguments.work_log is not None:
-        check_rule("--work-log", lease=lease, logs=arguments.work_log)
+        check_rule("--work-log", lease=lease or "any", logs=arguments.work_log)
     if arguments.max_failover == 0:
         raise UsageError("--max-failover must be longer than 0s")
     options = Options(
@@ -89,7 +94,7 @@ def _run(arguments: argparse.Namespace) -> int:
     suite = LeaderSuite(
         lease=lease,
         options=options,
-        words=["k8slite", "chaos", "leader", arguments.lease, *flags],
+        words=["k8slite", "chaos", "leader", *named, *flags],
         **chaos_suites.suite_fields(arguments, TESTS, nodes=NODES, control_planes=planes),
     )
     return chaos_suites.run_suite(suite)

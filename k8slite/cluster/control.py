@@ -61,7 +61,7 @@ class OpenAnswer(dict[str, Any]):
 
 
 @contextlib.contextmanager
-def _short(path: Path) -> Iterator[str]:
+def short_address(path: Path) -> Iterator[str]:
     """A short name of the path, since socket addresses have a limited length."""
     directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
@@ -74,7 +74,7 @@ def listen(path: Path) -> trio.SocketListener:
     """Listen on a control socket that only its owner can use. Raises OSError."""
     path.unlink(missing_ok=True)
     sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    with _short(path) as address:
+    with short_address(path) as address:
         sock.bind(address)
     path.chmod(0o600)
     sock.listen()
@@ -85,7 +85,7 @@ def is_listening(path: Path) -> bool:
     """Whether a server listens on a control socket. It does not wait for a paused server."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as sock:
         try:
-            with _short(path) as address:
+            with short_address(path) as address:
                 sock.connect(address)
         except OSError:
             return False
@@ -169,7 +169,7 @@ async def request(path: Path, message: Request[T] | Json) -> T:
     """Like `ask`, but under trio and without a time limit. Raises NotRunning and Refused."""
     data = b""
     try:
-        with _short(path) as address:
+        with short_address(path) as address:
             stream = await trio.open_unix_socket(address)
         async with stream:
             await stream.send_all(as_line(message))
@@ -205,7 +205,7 @@ def ask(path: Path, request: Request[Any] | Json, *, seconds: float = ASK_SECOND
 def _exchange(sock: socket.socket, path: Path, request: Request[T] | Json, seconds: float) -> T:
     sock.settimeout(seconds)
     try:
-        with _short(path) as address:
+        with short_address(path) as address:
             sock.connect(address)
         sock.sendall(as_line(request))
         data = b""

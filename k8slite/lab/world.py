@@ -17,7 +17,7 @@ from k8slite.client.client import Client
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.base.sighting import Sighting
-from k8slite.lab.journal.work_records import PodWrite
+from k8slite.lab.journal.work_records import Audited, PodWrite
 from k8slite.lab.targets.apps import LeaderRule
 from k8slite.lab.targets.pods import PodInfo
 from raftkv.base.host import Host
@@ -159,6 +159,10 @@ class PodInspector(Protocol):
 
     def new_writes(self) -> list[PodWrite]:
         """Return the API writes of all pods since the last call, in seconds since 1970."""
+        ...
+
+    def new_records(self) -> list[Audited]:
+        """Like `new_writes`, but with the updates of Leases and the writes of unknown pods."""
         ...
 
     def logs_of(self, pod: PodInfo) -> Path:

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
-from k8slite.lab.journal import Journal, LeaseHeld, Readiness
+from k8slite.lab.checkers.unprovoked_outages import api_outages, disturbs_api
+from k8slite.lab.journal import Journal, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.elections import DEFAULT_LEASE_SECONDS, failover_limit, retry_period
 from k8slite.lab.journal.fault_records import TaskFailed
 from k8slite.lab.journal.leaders import node_of
-from k8slite.lab.journal.service_records import PodTerminating
+from k8slite.lab.journal.leases import Term
 from k8slite.lab.journal.verdict import Cause, Violation, seconds
-from k8slite.lab.journal.work import LOGGED, Overlap, Term, Work, work_of
+from k8slite.lab.journal.work import LOGGED, Act, LateWork, Work, work_of
 from k8slite.lab.journal.work_records import PodProcess
 from k8slite.lab.targets.tasks import ROLLING_RESTART
 
@@ -23,7 +25,8 @@ CAUSES: Final = {
     ),
     "stopsLate": (
         "{} did not stop before its Lease expired",
-        "give Lease requests a timeout, and exit at once when the renew deadline passes",
+        "exit from a timer when no renewal has succeeded for the renew deadline; "
+        "with client-go or controller-runtime, turn off ReleaseOnCancel",
     ),
     "noticesLate": (
         "{} notices a lost Lease only at its renew deadline, as client-go does",
@@ -32,6 +35,11 @@ CAUSES: Final = {
     "releasesEarly": (
         "{} released the Lease before it had stopped working",
         "wait for the workers to stop, and only then release the Lease",
+    ),
+    "releasesOthersLease": (
+        "{} released the Lease after another pod had taken it",
+        "release the Lease only if you have just read your own identity in it; "
+        "with client-go or controller-runtime, turn off ReleaseOnCancel",
     ),
     "workWithoutLease": (
         "{} works without having won the election",
@@ -64,7 +72,7 @@ CAUSES: Final = {
     ),
     "leaseNotReleased": (
         "{} exited without releasing the Lease, so its successor had to wait for it to expire",
-        "release the Lease on SIGTERM, for example with ReleaseOnCancel",
+        "on SIGTERM, but not after a failed renewal, stop the workers and then release the Lease",
     ),
     "longLease": (
         "the successor had to wait for the Lease to expire",
@@ -75,8 +83,8 @@ CAUSES: Final = {
         "let standbys pass the readiness probe too",
     ),
 }
-RETRY_SECONDS: Final = 10.0
-"""client-go's standbys poll at most 4.4 s apart, which can delay a takeover twice."""
+MISSED_RENEWALS_MIN: Final = 3
+"""A leader that exits after so many retry periods without a renewal has given up its Lease."""
 
 
 def name_of(pod: str) -> str:
@@ -88,77 +96,85 @@ def diagnosis(cause: str, pod: str = "") -> Diagnosis:
     return Diagnosis(cause, text.format(name_of(pod)), fix)
 
 
-def failover_limit(lease_seconds: float) -> float:
-    """The time within which any working election replaces a leader that has failed."""
-    return lease_seconds + max(lease_seconds, RETRY_SECONDS)
+def usual_failover(work: Work, term: Term) -> float:
+    """The time after a term's last renewal within which a working election finds a successor."""
+    retry = retry_period(work.leases[term.lease]) if term.lease else 0.0
+    return failover_limit(term.duration or DEFAULT_LEASE_SECONDS, retry)
 
 
-def _was_terminated(journal: Journal, pod: str, start: float, end: float) -> bool:
-    return any(e.pod == pod and start <= e.t <= end for e in journal.of(PodTerminating))
-
-
-def was_released(work: Work, term: Term) -> bool:
-    """Whether a pod ended this term by releasing the Lease as it shut down."""
-    latest = term.renewed + work.lease_seconds / 2
-    changes = (held for held in work.journal.of(LeaseHeld) if held.lease == work.lease)
-    is_vacated = any(not held.holder and term.renewed <= held.t <= latest for held in changes)
-    return is_vacated and _was_terminated(work.journal, term.pod, term.t, latest)
-
-
-def violation_of(late: Overlap, work: Work) -> Violation:
-    """Describe an overlap, with its cause."""
-    if late.own_term is None:
+def violation_of(late: LateWork, work: Work) -> Violation:
+    """Describe late work, with its cause."""
+    term = late.own_term
+    if term is None:
         cause = "workWithoutLease"
     elif late.was_frozen:
-        cause = "keepsWorking" if late.seconds > work.lease_seconds else "noticesLate"
+        cause = "keepsWorking" if late.seconds > work.duration_of(term) else "noticesLate"
     else:
-        cause = "releasesEarly" if was_released(work, late.own_term) else "stopsLate"
+        cause = "releasesEarly" if work.was_released(term) else "stopsLate"
     kinds = Counter(act.kind for act in late.acts).most_common(5)
     details = [f"{count} x {kind}" for kind, count in kinds]
     causes = [diagnosis(cause, late.pod)]
     return Violation(
-        late.start, overlap_text(late), details, cause=Cause.TWO_HOLDERS, diagnoses=causes
+        late.start, late_text(late, work), details, cause=Cause.TWO_HOLDERS, diagnoses=causes
     )
 
 
-def overlap_text(late: Overlap) -> str:
-    counts = Counter(LOGGED if act.kind == LOGGED else "API write" for act in late.acts)
-    what = " and ".join(f"{n} {noun}{'s' if n > 1 else ''}" for noun, n in sorted(counts.items()))
-    when = "after it woke up, while" if late.was_frozen else "while"
-    lasted = seconds(late.seconds)
-    return f"{name_of(late.pod)} worked for {lasted} {when} {name_of(late.leader.pod)} led ({what})"
+def late_text(late: LateWork, work: Work) -> str:
+    """Say how long a pod worked beside another leader, or else how long without the Lease."""
+    name = name_of(late.pod)
+    woke = "after it woke up, " if late.was_frozen else ""
+    if late.leader:
+        lasted = seconds(late.end - late.overlap_start)
+        acts = count_text(act for act in late.acts if act.t >= late.overlap_start)
+        other = name_of(late.leader.pod) or repr(late.leader.identity)
+        return f"{name} worked for {lasted} {woke}while {other} led ({acts})"
+    when = f"{woke}without the Lease"
+    if late.own_term and work.was_released(late.own_term):
+        when = "after it had released the Lease"
+    elif late.own_term and late.own_term.ending == "expired" and not late.was_frozen:
+        when = "after its Lease had expired"
+    worked = f"{name} worked for {seconds(late.seconds)} {when} ({count_text(late.acts)})"
+    return f"{worked}, and there was no overlap only because no standby had taken over yet"
+
+
+def count_text(acts: Iterable[Act]) -> str:
+    counts = Counter(LOGGED if act.kind == LOGGED else "API write" for act in acts)
+    return " and ".join(f"{n} {noun}{'s' if n > 1 else ''}" for noun, n in sorted(counts.items()))
+
+
+def _lost_term(work: Work, start: float) -> Term | None:
+    """Return the term before a time without a leader, if its renewals were observed."""
+    return work.term_at(start) if work.lease and work.leases[work.lease].is_audited else None
 
 
 def unreleased_lease(work: Work, start: float, end: float) -> list[Diagnosis]:
     """Diagnose a time without a leader that began when the leader shut down, holding the Lease."""
-    term = work.term_at(start)
-    if (
-        term is None
-        or not work.renewals
-        or not _was_terminated(work.journal, term.pod, term.t, end)
-    ):
+    term = _lost_term(work, start)
+    if term is None or not work.was_terminated(term, end) or work.was_released(term):
         return []
-    has_expired = end - term.renewed >= work.lease_seconds - 1 and not was_released(work, term)
+    has_expired = end - term.renewed >= work.lease_seconds - 1
     return [diagnosis("leaseNotReleased", term.pod)] if has_expired else []
 
 
 def why_no_leader(journal: Journal, app: str, start: float, end: float) -> list[Diagnosis]:
     """Diagnose a time in which no pod held an application's Lease."""
     work = journal.derived(work_of).get(app)
-    if work is None or not work.renewals or (term := work.term_at(start)) is None:
+    if work is None or (term := _lost_term(work, start)) is None:
         return []
-    if end - term.renewed < failover_limit(work.lease_seconds) and term != work.terms[-1]:
-        waited = [] if was_released(work, term) else [diagnosis("longLease")]
+    following = work.terms[work.terms.index(term) + 1 :][:1]
+    pods = [state.pods for state in work.states if state.t <= end][-1]
+    # A former leader that returns says nothing about how long a standby needs.
+    following = [successor for successor in following if successor.pod != term.pod or not pods[1:]]
+    if any(successor.start - term.renewed < usual_failover(work, term) for successor in following):
+        waited = [] if work.was_released(term) else [diagnosis("longLease")]
         return unreleased_lease(work, start, end) or waited
     # A candidate is to blame only if it ran undisturbed for long enough to win.
     since = end - work.lease_seconds - 1
-    faults = [span.fault for span in journal.faults if span.start < end and span.end > since]
-    aims = {aim for fault in faults if fault.kind != "maintenance" for aim in fault.aims}
-    if any(fault.kind == "api" for fault in faults) or any(
-        aim.startswith(("apiserver-", "raftkv-")) for fault in faults for aim in fault.targets
-    ):
+    spans = [span for span in journal.faults if span.start < end and span.end > since]
+    was_down = any(a < end and b > since for a, b in journal.derived(api_outages))
+    if was_down or any(map(disturbs_api, spans)):
         return []
-    pods = [state.pods for state in work.states if state.t <= end][-1]
+    aims = {aim for span in spans if not span.fault.is_maintenance for aim in span.fault.aims}
     for pod in pods:
         started = _running_since(journal, pod, end)
         if started is not None and started < since and not {pod, node_of(journal, pod, end)} & aims:
@@ -183,13 +199,9 @@ def stuck_rollouts(work: Work) -> Iterator[Violation]:
     journal = work.journal
     failed = {task.id for task in journal.of(TaskFailed)}
     ready = {seen.name for seen in journal.of(Readiness) if seen.state == "ready"} & work.pods
-    leaders = {term.pod for term in work.terms}
+    leaders = set(filter(work.terms_of, work.pods))
     for span in journal.faults:
-        if (
-            span.fault.id in failed
-            and span.fault.text.endswith(ROLLING_RESTART)
-            and ready <= leaders
-        ):
+        if span.fault.id in failed and span.fault.task == ROLLING_RESTART and ready <= leaders:
             for pod in sorted(work.pods - ready - span.fault.aims):
                 started = _running_since(journal, pod, span.end)
                 if started is not None and started < span.end - failover_limit(work.lease_seconds):
@@ -205,9 +217,10 @@ def exited_without_lease(journal: Journal, pod: str, restarted: float) -> bool:
     stops = (e.t for e in journal.of(PodProcess) if (e.pod, e.event) == (pod, "stopped"))
     ended = next((t for t in stops if previous < t < latest), latest)
     for work in journal.derived(work_of).values():
-        renewed = [
-            write.t for write in work.renewals if write.pod == pod and previous <= write.t < ended
-        ]
-        if renewed and ended - renewed[-1] >= work.lease_seconds / 2:
-            return True
+        for lease in work.leases.values():
+            own = (update.t for update in lease.renewals if update.pod == pod)
+            renewed = [t for t in own if previous <= t < ended]
+            retries = MISSED_RENEWALS_MIN * retry_period(lease) or work.lease_seconds
+            if renewed and ended - renewed[-1] >= min(work.lease_seconds / 2, retries):
+                return True
     return False

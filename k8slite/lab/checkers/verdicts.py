@@ -29,6 +29,7 @@ from k8slite.lab.checkers.run.faults import unless_injector_failed
 from k8slite.lab.checkers.scope import concerns_control_plane
 from k8slite.lab.checkers.starvation import unless_starved
 from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry, history_checkers
+from k8slite.lab.checkers.unprovoked_outages import unless_api_failed
 from k8slite.lab.journal import AppState, ClientStarted, Journal, LoadStarted, Readiness, Step
 from k8slite.lab.journal.contents import without_collector
 from k8slite.lab.journal.failovers import failovers
@@ -66,6 +67,7 @@ def _judge(journal: Journal) -> Verdict:
     for checker in checkers:
         made = [diagnosed(check, journal) for check in _checks_of(checker, journal)]
         made = [unless_starved(check, journal) for check in made]
+        made = [unless_api_failed(check, journal) for check in made]
         made = [unless_injector_failed(check, checker, journal) for check in made]
         if doubt and not checker.safety:
             made = [_doubted(check, doubt, cause) for check in made]
@@ -81,7 +83,7 @@ def _judge(journal: Journal) -> Verdict:
             saw_data |= checker.sees_data and any(map(_judges_application, made))
         if isinstance(checker, Condition) and checker.sees_data and not checker.sometimes:
             caveats += [f"{check.name} failed before it held" for check in made if check.remark]
-        caveats += [check.caveat for check in made if check.caveat]
+        caveats += [note for check in made for note in (check.caveat, *check.notes) if note]
         checks += made
     answers = [check for check in checks if check.result is not Result.SKIPPED]
     if all(c.result is Result.PASS and c.subject is Subject.RUN for c in answers):

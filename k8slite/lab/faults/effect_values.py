@@ -106,5 +106,10 @@ class ApiDisturbance:
 
 
 @attrs.frozen
+class LeaseStall:
+    """The API servers do not complete the Lease writes of the pods."""
+
+
+@attrs.frozen
 class Scripted:
     """The process that injects the fault carries it out. The cluster only keeps its record."""

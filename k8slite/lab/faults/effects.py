@@ -16,6 +16,7 @@ from k8slite.lab.faults.effect_values import (
     DiskState,
     DnsFailure,
     Killed,
+    LeaseStall,
     LinkState,
     Paused,
     Resets,
@@ -45,6 +46,7 @@ Effect: TypeAlias = (
     | Pressure
     | FileChange
     | ApiDisturbance
+    | LeaseStall
     | Scripted
     | Traced
 )

@@ -294,6 +294,10 @@ class FaultMethods(BasicFaultMethods):
         """Make the DNS queries of pods fail: all, or those for `names`, which may contain *."""
         return self._inject("fail-dns", target=target, names=names, answer=answer, seconds=seconds)
 
+    def stall_leases(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
+        """Make the Lease writes of pods hang and then fail, while their other requests work."""
+        return self._inject("stall-leases", target=target, seconds=seconds)
+
     # --- disks and clocks -----------------------------------------------------------------------
 
     def slow_disk(

@@ -9,6 +9,7 @@ from typing import Final
 
 import attrs
 
+from k8slite.lab.faults.effect_values import LeaseStall
 from k8slite.lab.faults.effects import (
     ApiDisturbance,
     Effect,
@@ -34,6 +35,11 @@ USE_CONTAINERS: Final = "use the runtime oci (`k8slite doctor` says what it need
 def hits_pods(fault: Fault) -> bool:
     """Whether a fault names pods, as its target or as peers."""
     return isinstance(fault.effect, PodFault) or any(isinstance(t, Pods) for t in fault.targets())
+
+
+def acts_outside_pods(fault: Fault) -> bool:
+    """Whether a fault needs only the names of its pods, and not the pod injector."""
+    return isinstance(fault.effect, Scripted | LeaseStall)
 
 
 def needs_disks(fault: Fault) -> bool:
@@ -74,7 +80,7 @@ def _effect_on_pods(effect: Effect) -> PodEffect | None:
         case LinkState(loss, delay, jitter, rate):
             buckets = (Bucket(rate),) if rate < math.inf else ()
             return Shaping(loss=Chance(loss), delay=delay, jitter=jitter, buckets=buckets)
-        case ApiDisturbance() | Scripted():
+        case ApiDisturbance() | LeaseStall() | Scripted():
             return None
         case _:
             return effect
@@ -160,13 +166,12 @@ def why_not(fault: Fault, runtime: str, control_planes: int = 1) -> str:
 
     `runtime` is oci, cri, process or fake.
     """
-    effect = fault.effect
     needs = _needs_of(fault)
     if runtime == "fake" and Need.VOLUMES in needs:
         return f"{fault.kind} needs volumes, which pods on fake nodes lack: {USE_CONTAINERS}"
     if runtime in ("fake", "process") and Need.CGROUPS in needs:
         return f"stress needs per-container cgroups, which require root: {USE_CONTAINERS}"
-    if isinstance(effect, Scripted) or not (hits_pods(fault) or Need.NAME_SERVER in needs):
+    if acts_outside_pods(fault) or not (hits_pods(fault) or Need.NAME_SERVER in needs):
         return ""
     if zone := next((each for each in fault.targets() if isinstance(each, Zone)), None):
         return f"a pod fault cannot name {zone}: name the zone's nodes instead"

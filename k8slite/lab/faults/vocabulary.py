@@ -16,7 +16,17 @@ from typing import Any, Final
 from k8slite.grammar.fields import Invalid, Type, at, unknown
 from k8slite.lab.base.table import Table
 from k8slite.lab.faults.api_faults import ApiFault
-from k8slite.lab.faults.kinds import calls, clocks, corrupt, disks, dns, network, processes, stress
+from k8slite.lab.faults.kinds import (
+    calls,
+    clocks,
+    corrupt,
+    disks,
+    dns,
+    leases,
+    network,
+    processes,
+    stress,
+)
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.options import loosely, options_of
 from k8slite.lab.faults.scripted import StandIn
@@ -32,6 +42,7 @@ TARGETED: Final[tuple[type[Fault], ...]] = (
     processes.Kill, processes.Pause, processes.Restart, processes.PowerLoss,
     network.Partition, network.Drop, network.Delay, network.Bandwidth, network.Reset,
     dns.FailDns,
+    leases.StallLeases,
     disks.SlowDisk, disks.HangDisk, disks.Fill, disks.LoseDisk, disks.PrepareDisks,
     corrupt.Corrupt,
     calls.IoError, calls.Trace,

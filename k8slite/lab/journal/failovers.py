@@ -269,7 +269,8 @@ def _start_of(
     if cause is None:
         return lost
     start = min(max(cause.start, loss.since), ended)
-    if loss.is_hit_by(cause) and (cause.has(Trait.CUTS_LINKS) or _stops(cause, loss)):
+    is_cut_off = cause.has(Trait.CUTS_LINKS | Trait.STALLS_LEASES)
+    if loss.is_hit_by(cause) and (is_cut_off or _stops(cause, loss)):
         return start  # a leader that is cut off only seems to lead
     # Under other faults, such as a delay or a rolling update, the leader works on for a while.
     return max(start, *served) if served else max(start, lost)

@@ -65,7 +65,15 @@ from k8slite.lab.journal.service_records import (
 from k8slite.lab.journal.traits import (
     FaultTraits,
 )
-from k8slite.lab.journal.work_records import InFlight, PodProcess, PodWrite, WorkLogged, WorkWatched
+from k8slite.lab.journal.work_records import (
+    InFlight,
+    LeaseUpdated,
+    PodProcess,
+    PodWrite,
+    UnattributedWrite,
+    WorkLogged,
+    WorkWatched,
+)
 
 VERSION: Final = 1
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
@@ -486,6 +494,8 @@ Record = (
     | EventCount
     | LeaseExpiry
     | PodWrite
+    | UnattributedWrite
+    | LeaseUpdated
     | WorkLogged
     | PodProcess
     | InFlight

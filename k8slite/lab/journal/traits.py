@@ -37,6 +37,8 @@ class Trait(enum.Flag):
     """The target reads the wrong time."""
     DISTORTS_TIMERS = enum.auto()
     """Even a correct program may miss its own deadlines, because it is stalled or misled."""
+    STALLS_LEASES = enum.auto()
+    """The target cannot renew a Lease, but its other requests work."""
     DISTURBS_API = enum.auto()
     """Requests to the Kubernetes API fail or are late, although the API servers work."""
 

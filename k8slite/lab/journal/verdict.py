@@ -221,6 +221,8 @@ class Check:
     """What the result does not show. The verdict repeats it as a note."""
     doubts: Sequence[str] = ()
     """Why what it found may be wrong. `text` ends with them."""
+    notes: Sequence[str] = ()
+    """Further caveats, each of which the verdict repeats on its own."""
 
     def doubted(self, why: str, cause: Cause | None) -> Check:
         """Return this check as inconclusive, because something else can explain its finding."""

@@ -9,14 +9,33 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import groupby, pairwise
-from operator import itemgetter
 from typing import Final, NamedTuple
 
-from k8slite.lab.journal import AppState, FaultEnded, FaultStarted, Journal, LeaseHeld, Phase, Step
-from k8slite.lab.journal.leaders import leaders_of, states_of
+from k8slite.lab.journal import (
+    AppState,
+    FaultEnded,
+    FaultStarted,
+    Journal,
+    LeaseHeld,
+    Phase,
+    ProcessorTime,
+    Readiness,
+    Step,
+)
+from k8slite.lab.journal.elections import (
+    DEFAULT_LEASE_SECONDS,
+    is_heartbeat,
+    leases_held_by,
+    polled_terms,
+)
+from k8slite.lab.journal.leaders import states_of
+from k8slite.lab.journal.leases import Lease, Sharing, Term, holds, latest_term, name_pattern
+from k8slite.lab.journal.service_records import PodTerminating
+from k8slite.lab.journal.traits import FaultTraits
 from k8slite.lab.journal.work_records import (
     LEASES,
     InFlight,
+    LeaseUpdated,
     PodProcess,
     PodWrite,
     WorkLogged,
@@ -24,12 +43,10 @@ from k8slite.lab.journal.work_records import (
 )
 
 RECORDS: Final = (
-    AppState, FaultEnded, FaultStarted, InFlight, LeaseHeld, Phase, PodProcess, PodWrite, Step,
-    WorkLogged, WorkWatched,
+    AppState, FaultEnded, FaultStarted, FaultTraits, InFlight, LeaseHeld, LeaseUpdated, Phase,
+    PodProcess, PodTerminating, PodWrite, ProcessorTime, Readiness, Step, WorkLogged, WorkWatched,
 )  # fmt: skip
 """The records from which the work is judged."""
-DEFAULT_LEASE_SECONDS: Final = 15.0
-"""client-go's Lease duration, which sets the limits for elections without a Lease."""
 BURST_SECONDS: Final = 0.2
 """Acts within this time count as one, such as the requests of a connection that has recovered."""
 OWN_OBJECTS_MAX: Final = 3
@@ -50,23 +67,18 @@ class Act(NamedTuple):
     pod: str
     kind: str
     succeeded: bool = True
+    object: str = ""
+    """The resource and name of the object that it wrote, unless the name was generated."""
 
 
-class Term(NamedTuple):
-    """A pod was the latest leader from `t` until the next term. It last led at `renewed`."""
-
-    t: float
-    pod: str
-    renewed: float
-
-
-class Overlap(NamedTuple):
-    """A pod did the leader's work from `start` on, although another pod led."""
+class LateWork(NamedTuple):
+    """A pod did the leader's work from `start` on, although it did not lead."""
 
     pod: str
     start: float
     acts: Sequence[Act]
-    leader: Term
+    leader: Term | None
+    """The term of another pod that led meanwhile. Without one, there was no overlap."""
     own_term: Term | None
     """The term in which the same process had led, if it had."""
     was_frozen: bool
@@ -79,17 +91,16 @@ class Overlap(NamedTuple):
     def seconds(self) -> float:
         return self.end - self.start
 
+    @property
+    def overlap_start(self) -> float:
+        """When the other pod's term and this work began to overlap. That is `end` if never."""
+        return min(self.end, max(self.start, self.leader.start)) if self.leader else self.end
+
 
 def work_of(journal: Journal) -> dict[str, Work]:
     """The work of each application whose work was watched."""
     latest = {watched.app: watched for watched in journal.of(WorkWatched)}
     return {app: Work(journal, watched) for app, watched in latest.items()}
-
-
-def taking_turns(renewals: Iterable[PodWrite]) -> set[str]:
-    """Return the pods that renew a Lease alternately, which a mere takeover does not explain."""
-    turns = [pod for pod, _ in groupby(write.pod for write in renewals)]
-    return set(turns) if len(turns) > len(set(turns)) else set()
 
 
 def bursts_of(acts: Iterable[Act]) -> list[float]:
@@ -112,7 +123,15 @@ class Work:
         self.is_busy = watched.busy
         self.states = states_of(journal).get(self.app, [])
         self.pods = {pod for state in self.states for pod in state.pods}
-        self.renewals = [write for write in journal.of(PodWrite) if write.renews(self.lease)]
+        self.leases: dict[str, Lease] = {}
+        if self.lease:
+            self.leases = leases_held_by(journal, self.pods, self.lease, watched.duration)
+        self.terms = self.leases[self.lease].terms if self.lease else polled_terms(self.states)
+        self.elections = {self.lease: self.terms} | {
+            key: lease.terms for key, lease in self.leases.items() if not is_heartbeat(lease)
+        }
+        """The terms of each Lease for which the pods compete. Any of them makes a pod a leader."""
+        self.was_inspected = bool(journal.of(PodProcess))
         self.changes = [
             step for step in journal.of(Step) if step.kind in ("run", "apply", "delete")
         ]
@@ -120,89 +139,86 @@ class Work:
         starts = [span.start for span in journal.faults] or [step.t for step in self.changes]
         self.calm_until = min(starts, default=math.inf)
 
-    @cached_property
-    def terms(self) -> list[Term]:
-        """The leaders in order. Renewals give exact times, and polling only approximate ones."""
-        polled = [
-            Term(tenure.earliest, tenure.pod, tenure.end) for tenure in leaders_of(self.states)
-        ]
-        renewers = {write.pod for write in self.renewals}
-        terms = [term for term in polled if term.pod not in renewers]
-        starts = [event for event in self.journal.of(PodProcess) if event.event == "started"]
-
-        def process_of(write: PodWrite) -> tuple[str, int]:
-            return write.pod, sum(e.pod == write.pod and e.t <= write.t for e in starts)
-
-        for (pod, _), group in groupby(self.renewals, key=process_of):
-            writes = list(group)
-            terms.append(Term(writes[0].t, pod, writes[-1].t))
-        return sorted(terms)
-
     def term_at(self, t: float) -> Term | None:
-        """The latest term. Before the first, that is the first, which may be older than the run."""
-        position = bisect_right(self.terms, t, key=itemgetter(0))
-        return self.terms[max(0, position - 1)] if self.terms else None
+        """The latest term of the election that the leader rule names."""
+        return latest_term(self.terms, t)
+
+    def terms_of(self, pod: str) -> list[Term]:
+        return [term for terms in self.elections.values() for term in terms if term.pod == pod]
+
+    def duration_of(self, term: Term | None) -> float:
+        return (term.duration if term else 0.0) or self.lease_seconds
+
+    def held_by(self, act: Act) -> set[str]:
+        """Return the elections that an act's pod led at that time."""
+        return {key for key, terms in self.elections.items() if holds(terms, act.pod, act.t)}
 
     def is_by_leader(self, act: Act) -> bool:
-        term = self.term_at(act.t)
-        return term is not None and term.pod == act.pod
+        return bool(self.held_by(act))
+
+    def was_terminated(self, term: Term, end: float) -> bool:
+        """Whether a term's pod was told to shut down between the term's start and `end`."""
+        records = self.journal.of(PodTerminating)
+        return any(record.pod == term.pod and term.start <= record.t <= end for record in records)
+
+    def was_released(self, term: Term) -> bool:
+        """Whether its pod gave the Lease up, which is assumed of an unknown author at shutdown."""
+        if term.ending == "cleared" and not term.ended_by:
+            return self.was_terminated(term, term.end + BURST_SECONDS)
+        return term.ending == "released"
 
     @cached_property
-    def shared_identity(self) -> tuple[float, str, set[str]] | None:
-        """When, and under which one identity, several pods renewed the Lease."""
-        holders = [held for held in self.journal.of(LeaseHeld) if held.lease == self.lease]
-        for write in self.renewals:
-            held = next((held for held in reversed(holders) if held.t < write.t), None)
-            if held is None or not held.holder:
-                continue
-            # An API outage can hide takeovers from the watch, but each takes a whole duration.
-            since = max(held.t, write.t - self.lease_seconds)
-            first, last = (
-                bisect_right(self.renewals, t, key=itemgetter(0)) for t in (since, write.t)
-            )
-            if pods := taking_turns(self.renewals[first:last]):
-                return self.renewals[first].t, held.holder, pods
-        return None
+    def shared_identity(self) -> Sharing | None:
+        """The first time that several pods held the named Lease under one identity."""
+        return next(iter(self.leases[self.lease].sharings), None) if self.lease else None
 
     @cached_property
-    def _writes(self) -> list[Act]:
-        """The API writes, except for those that any replica may make at any time."""
-        writes = [
+    def _all_writes(self) -> list[PodWrite]:
+        return [
             write
             for write in self.journal.of(PodWrite)
             if write.pod in self.pods and not NEVER_WORK.fullmatch(write.resource)
             if write.succeeded or write.status == CONFLICT  # it has lost a race with another leader
         ]
-        named: dict[tuple[str, str], set[str]] = defaultdict(set)
-        for write in writes:
-            if _own_name(write).search(write.name):
-                named[write.pod, write.resource].add(write.name)
-        own = {
-            (*key, name)
-            for key, names in named.items()
-            if len(names) <= OWN_OBJECTS_MAX
-            for name in names
-        }
-        return [
-            Act(write.t, write.pod, _kind_of(write), write.succeeded)
+
+    @cached_property
+    def own_writes(self) -> set[Act]:
+        """The writes to the few objects that have the name of the pod that wrote them."""
+        named: dict[tuple[str, str], list[PodWrite]] = defaultdict(list)
+        for write in self._all_writes:
+            if name_pattern(write.pod).search(write.name):
+                named[write.pod, write.resource].append(write)
+        return {
+            _act_of(write)
+            for writes in named.values()
+            if len({write.name for write in writes}) <= OWN_OBJECTS_MAX
             for write in writes
-            if (write.pod, write.resource, write.name) not in own
-        ]
+        }
+
+    @cached_property
+    def writes(self) -> list[Act]:
+        """The API writes, except for those that any replica may make at any time."""
+        return [act for act in map(_act_of, self._all_writes) if act not in self.own_writes]
 
     @cached_property
     def standby_kinds(self) -> set[str]:
         """The kinds of write that standbys make too, and that therefore need no leadership.
 
         These are the kinds that a standby wrote before the first fault. That time may be too short
-        for a rare kind, which counts whenever a pod writes it before it first leads.
+        for a rare kind, or there may be no standby. A kind then counts whenever a pod writes it
+        before it first leads.
         """
-        first_led = {term.pod: term.t for term in reversed(self.terms)}
-        early = Counter(act.kind for act in self._writes if act.t < self.calm_until)
+        first_led = {
+            pod: min((term.start for term in self.terms_of(pod)), default=math.inf)
+            for pod in self.pods
+        }
+        early = Counter(act.kind for act in self.writes if act.t < self.calm_until)
+        is_alone = all(len(state.pods) < 2 for state in self.states if state.t < self.calm_until)
         return {
             act.kind
-            for act in self._writes
-            if act.t < first_led.get(act.pod, math.inf) and not self.is_by_leader(act)
-            if act.t < self.calm_until or early[act.kind] < 2
+            for act in self.writes
+            if act.t < first_led[act.pod] and not self.is_by_leader(act)
+            if act.t < self.calm_until or early[act.kind] < 2 or is_alone
         }
 
     @cached_property
@@ -211,7 +227,7 @@ class Work:
         lines = (line for line in self.journal.of(WorkLogged) if line.app == self.app)
         logged = [Act(line.t, line.pod, LOGGED) for line in lines]
         return sorted(
-            [*logged, *(act for act in self._writes if act.kind not in self.standby_kinds)]
+            [*logged, *(act for act in self.writes if act.kind not in self.standby_kinds)]
         )
 
     @cached_property
@@ -221,81 +237,68 @@ class Work:
         return begin is not None and any(act.t >= begin for act in self.acts)
 
     @cached_property
-    def late_work(self) -> list[Overlap]:
-        """All work without leadership, including what may be harmless. See `overlaps`."""
-        if self.shared_identity:  # each pod has reason to believe that it leads
+    def late_work(self) -> list[LateWork]:
+        """All work without leadership. `checkers/application/excuses.py` says what is allowed."""
+        if self.shared_identity or not self.terms:  # nothing says which pod should have stopped
             return []
         found = (late for pod in sorted(self.pods) for late in self._late_work_of(pod))
         return sorted(found, key=lambda late: late.start)
 
-    def _late_work_of(self, pod: str) -> Iterator[Overlap]:
+    def _acts_without_lease(self, pod: str) -> Iterator[Act]:
+        """A Lease for which nobody competes covers only the kinds of work that nobody else does."""
+        shared = {act.kind for act in self.acts if act.pod != pod}
+        for act in self.acts:
+            if act.pod != pod or self.is_by_leader(act):
+                continue
+            has_lease = any(holds(lease.terms, pod, act.t) for lease in self.leases.values())
+            if act.kind in shared or not has_lease:
+                yield act
+
+    def _late_work_of(self, pod: str) -> Iterator[LateWork]:
         events = [event for event in self.journal.of(PodProcess) if event.pod == pod]
-        own_terms = [term for term in self.terms if term.pod == pod]
-        # An overlap ends when the pod leads again, restarts or freezes.
-        breaks = [event.t for event in events if event.event in ("started", "frozen")]
-        breaks = sorted([*breaks, *(term.t for term in own_terms)])
-        late = (act for act in self.acts if act.pod == pod and not self.is_by_leader(act))
-        for _, group in groupby(
-            late if self.terms else (), key=lambda act: bisect_right(breaks, act.t)
-        ):
+        starts = [event.t for event in events if event.event == "started"]
+        own_terms = self.terms_of(pod)
+        # Late work ends when the pod leads again, restarts or freezes.
+        freezes = (event.t for event in events if event.event == "frozen")
+        breaks = sorted([*starts, *freezes, *(term.start for term in own_terms)])
+        late = self._acts_without_lease(pod)
+        for _, group in groupby(late, key=lambda act: bisect_right(breaks, act.t)):
             acts = list(group)
-            first = acts[0].t
-            started = max(
-                (e.t for e in events if e.event == "started" and e.t <= first), default=0.0
-            )
-            led = [term for term in own_terms if term.t <= first and term.renewed >= started]
+            started = max((t for t in starts if 0 < t <= acts[0].t), default=-math.inf)
+            led = [
+                term for term in own_terms if term.start <= acts[0].t and term.renewed >= started
+            ]
             if led:
-                yield self._after_term(led[-1], acts, events)
+                yield self._after_term(max(led, key=lambda term: term.end), acts, events)
                 continue
             for chain in _chains(acts, self.lease_seconds):
-                if leader := self.term_at(chain[0].t):
-                    yield Overlap(pod, chain[0].t, chain, leader, None, was_frozen=False)
+                leader = _other_leader(self.terms, chain[0].t, chain)
+                yield LateWork(pod, chain[0].t, chain, leader, None, was_frozen=False)
 
-    def _after_term(self, term: Term, acts: list[Act], events: list[PodProcess]) -> Overlap:
-        successor = self.terms[self.terms.index(term) + 1]
-        start = successor.t
+    def _after_term(self, term: Term, acts: list[Act], events: list[PodProcess]) -> LateWork:
+        start = min(term.end, acts[0].t)
         was_frozen = False
         for event, following in pairwise([*events, None]):
             woke = following.t if following else math.inf
             if event and event.event == "frozen" and event.t < acts[0].t and woke > term.renewed:
                 was_frozen = True
                 start = max(start, min(woke, acts[0].t))
-        return Overlap(term.pod, start, acts, successor, term, was_frozen)
-
-    @cached_property
-    def overlaps(self) -> list[Overlap]:
-        """The late work that neither requests in flight nor a pod's start-up can explain."""
-        return [late for late in self.late_work if not self._is_harmless(late)]
-
-    def _is_harmless(self, late: Overlap) -> bool:
-        logged = sum(act.kind == LOGGED for act in late.acts)
-        if late.own_term is None:
-            # Programs may write as they start, for example to install their CRDs.
-            return logged < 2 and late.seconds <= self.lease_seconds
-        if late.was_frozen:
-            return logged < 2 and len(late.acts) - logged < 2
-        # No response reaches a pod that is cut off, so its lines report no request in flight.
-        cuts = [span for span in self.journal.faults if span.fault.kind == "partition"]
-        lines = (act for act in late.acts if act.kind == LOGGED)
-        if len(bursts_of(act for act in lines if any(c.start < act.t < c.end for c in cuts))) > 1:
-            return False
-        counts = (
-            record.connections
-            for record in self.journal.of(InFlight)
-            if record.pod == late.pod and record.t >= late.leader.t
-        )
-        # One of the connections carries its attempts to reach the Lease.
-        return len(bursts_of(late.acts)) <= max(1, next(counts, 0) - 1)
+        leader = _other_leader(self.elections[term.lease], start, acts)
+        return LateWork(term.pod, start, acts, leader, term, was_frozen)
 
 
-def _own_name(write: PodWrite) -> re.Pattern[str]:
-    return re.compile(rf"\b{re.escape(write.pod.partition('/')[2])}\b")
+def _other_leader(terms: Sequence[Term], start: float, acts: Sequence[Act]) -> Term | None:
+    last = acts[-1]
+    others = (term for term in terms if term.pod != last.pod)
+    return next((term for term in others if term.start <= last.t and term.end > start), None)
 
 
-def _kind_of(write: PodWrite) -> str:
+def _act_of(write: PodWrite) -> Act:
     namespace, _, name = write.name.partition("/")
-    shape = VARYING.sub("*", _own_name(write).sub("*", name)) or "*"
-    return f"{write.verb} {write.resource} {namespace}/{shape}".replace(" /", " ")
+    shape = VARYING.sub("*", name_pattern(write.pod).sub("*", name)) or "*"
+    kind = f"{write.verb} {write.resource} {namespace}/{shape}".replace(" /", " ")
+    written = f"{write.resource.partition('/')[0]} {write.name.removeprefix('/')}" if name else ""
+    return Act(write.t, write.pod, kind, write.succeeded, written)
 
 
 def _chains(acts: Sequence[Act], pause: float) -> list[list[Act]]:

@@ -30,6 +30,34 @@ class PodWrite(NamedTuple):
         return is_written and (self.resource, self.name) == (LEASES, lease)
 
 
+class UnattributedWrite(NamedTuple):
+    """A service account (NAMESPACE/NAME) made a write with a token that leads to no pod."""
+
+    t: float
+    end: float
+    account: str
+    verb: str
+    resource: str
+
+
+class LeaseUpdated(NamedTuple):
+    """A `pod` wrote a Lease between `t` and `end`. Without a pod, our watch saw it change then."""
+
+    t: float
+    end: float
+    lease: str
+    holder: str = ""
+    duration: float = 0.0
+    revision: int = 0
+    stamp: float | None = None
+    """The `renewTime` that its writer claims."""
+    pod: str = ""
+
+
+Audited = PodWrite | UnattributedWrite | LeaseUpdated
+"""The records that come from an audit log."""
+
+
 class WorkLogged(NamedTuple):
     """A pod logged a line that matches the `logs` pattern of its application's leader rule."""
 

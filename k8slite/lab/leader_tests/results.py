@@ -17,10 +17,14 @@ FINDINGS: Final = {
     "crash": "a pod took over in time",
     "node": "a pod on another node took over in time",
     "freeze": "the former leader stopped, and could lead again",
-    "partition": "the leader stopped before its successor started",
+    "partition": "no late work was seen in the log of the leader that was cut off",
+    "renewal": "no late work was seen while the leader could not renew",
     "rollout": "the update finished",
     "control-plane": "a pod led again after the outages",
 }
+BLIND_PARTITION: Final = (
+    "a pod took over in time; work during the partition is visible only with --work-log"
+)
 
 
 @attrs.frozen
@@ -68,14 +72,26 @@ class LeaderRow(Row):
     def finding(self) -> str:
         if self.result is not Result.PASS:
             return super().finding
-        return "only the election was checked" if _saw_no_work(self) else FINDINGS[self.test.kind]
+        kind = self.test.kind
+        if _saw_no_work(self):
+            return "only the election was checked"
+        if kind == "partition" and not self._measured("work", "log lines"):
+            return BLIND_PARTITION
+        if kind in ("partition", "renewal") and self._measured("work", "late actions"):
+            return "all late work had an excuse"
+        return FINDINGS[kind]
 
     @property
     def notes(self) -> list[str]:
         return [note for note in super().notes if note != UNSEEN]
 
     def to_json(self) -> dict[str, Any]:
-        return {**super().to_json(), "noLeader": self.no_leader, "overlap": self.overlap}
+        return {
+            **super().to_json(),
+            "noLeader": self.no_leader,
+            "overlap": self.overlap,
+            "lateWork": self._measured("work", "late work"),
+        }
 
 
 def _saw_no_work(row: Row) -> bool:

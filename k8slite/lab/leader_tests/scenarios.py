@@ -2,27 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 
 from k8slite.grammar.fields import duration_text
-from k8slite.lab.checkers.leader_causes import failover_limit
+from k8slite.lab.journal.elections import failover_limit
 from k8slite.lab.service_tests.scenarios import Backends, ServiceTest
 
 QUESTIONS: Final = {
     "crash": "Does a pod take over in time when the leader dies?",
     "node": "Does a pod take over in time when the leader's node dies?",
     "freeze": "Does the former leader stop after it wakes up, and can it lead again?",
-    "partition": "Cut off from the API, does the leader stop before its successor starts?",
+    "partition": "Cut off from the API, does the leader stop before its Lease expires?",
+    "renewal": "If only its renewals stall, does the leader stop before its Lease expires?",
     "rollout": "Does an update finish, and how long does nobody lead?",
     "control-plane": "Does work resume after the store's leader dies, and after an API outage?",
 }
 APP: Final = "controller"
 LEADER: Final = f"leader:{APP}"
+LEADER_NODE: Final = f"leader-node:{APP}"
 BASELINE_SECONDS: Final = 7.0
 """How long the pods are watched before a fault, to learn what the leader and standbys write."""
+STANDBY_AGE_MAX: Final = 30.0
+"""Some standbys give up after one Lease duration, so they get that long, up to this limit."""
 RECOVERY_SECONDS: Final = 60.0
 """Enough for the back-offs of a restarted container and of client-go's watches."""
 
@@ -51,6 +55,17 @@ class Controller:
     control_planes: int
     why_no_rollout: str = ""
     runtime: str = "oci"
+    retry_seconds: float = 0.0
+    other_leases: Mapping[str, float] = attrs.field(factory=dict)
+    """The duration of each further Lease that its pods hold."""
+
+    @property
+    def standbys(self) -> int:
+        return len(self.replicas.pods) - 1
+
+    @property
+    def uses_host_network(self) -> bool:
+        return any(pod.obj["spec"].get("hostNetwork") for pod in self.replicas.pods)
 
 
 def plan_tests(
@@ -63,13 +78,14 @@ def plan_tests(
         "pods": controller.replicas.selection,
         "leader": {key: value for key, value in rule.items() if value},
     }
-    usual = failover_limit(controller.lease_seconds)
+    usual = failover_limit(controller.lease_seconds, controller.retry_seconds)
     for kind in (kind for kind in QUESTIONS if kind in kinds):
         if reason := _why_not(kind, controller):
             yield ServiceTest(kind, kind, skipped=reason)
             continue
         expect = []
-        if kind != "control-plane":  # nobody can lead while the API is down
+        # Nobody can lead while the API is down, or while the only replica cannot renew.
+        if kind != "control-plane" and (kind != "renewal" or controller.standbys):
             limit = duration_text(options.max_failover or usual)
             expect.append({"failover": {"of": APP, "max": limit}})
         if kind == "freeze" and options.max_overlap is not None:
@@ -91,10 +107,13 @@ def _why_not(kind: str, controller: Controller) -> str:
         return controller.why_no_rollout
     if kind == "node" and controller.nodes < 2:
         return "the cluster has only one node: create it with --nodes 3"
-    if kind in ("freeze", "partition") and len(controller.replicas.pods) < 2:
+    if kind in ("freeze", "partition") and not controller.standbys:
         return "a single replica has no standby that could take over: run two"
     if kind == "partition" and controller.runtime == "process":
         return "pods are plain processes, without their own network: see `k8slite doctor`"
+    nodes = {pod.node for pod in controller.replicas.pods}
+    if kind == "partition" and controller.uses_host_network and len(nodes) < 2:
+        return "with hostNetwork, the whole node is cut off, and no standby runs on another node"
     return ""
 
 
@@ -106,22 +125,26 @@ class _Steps:
     """How long to wait for a successor. That is just beyond the limit, which then fails."""
 
     def of(self, kind: str) -> list[Step]:
-        standbys = len(self._controller.replicas.pods) - 1
+        standbys = self._controller.standbys
         lease = self._controller.lease_seconds
-        heal = {"heal": "all"}
-        if kind == "crash":
-            # With standbys the leader stays down, so that its restart cannot hide their failure.
-            return self._depose("kill") if standbys else [{"kill": LEADER}, self._successor()]
+        aging = [_wait(min(lease, STANDBY_AGE_MAX))] if standbys else []
+        if kind == "crash" and not standbys:
+            return [{"kill": LEADER}, self._successor()]
+        if kind == "crash":  # the leader stays down, so that its restart cannot hide a failure
+            return [*aging, *self._depose("kill")]
         if kind == "node":
-            return self._depose("kill", target=f"leader-node:{APP}")
+            return [*aging, *self._depose("kill", target=LEADER_NODE)]
         if kind == "freeze":
             # Killing one leader after another leaves the frozen pod no choice but to lead again.
             others = [step for _ in range(standbys) for step in self._depose("kill")]
-            return [*self._depose("pause"), heal, _wait(lease * 4 / 3), self._working(), *others]
+            return [*self._disturb("pause", 0), _wait(lease * 4 / 3), self._working(), *others]
+        # These faults last for a fixed time, so that a quick standby does not change what is seen.
         if kind == "partition":
-            # Logs show late work during the partition, but API writes only once it is healed.
-            hold = [_wait(lease / 2)] if self._options.logs else []
-            return [*self._depose("partition", peers="apiserver-all"), *hold, heal, _wait(lease)]
+            target = LEADER_NODE if self._controller.uses_host_network else LEADER
+            cut = self._disturb("partition", lease * 3 / 2, target=target, peers="apiserver-all")
+            return [*cut, _wait(lease)]
+        if kind == "renewal":
+            return [*self._disturb("stall-leases", lease * 5 / 3), _wait(lease / 3)]
         if kind == "rollout":
             return [
                 {"maintenance": {"task": "rolling-restart", "timeout": self._rollout_timeout()}}
@@ -131,8 +154,20 @@ class _Steps:
     def _depose(self, fault: str, **options: str) -> list[Step]:
         return [{fault: {"target": LEADER, **options, "for": "inf"}}, self._successor()]
 
-    def _successor(self) -> Step:
-        timeout = duration_text(self._patience)
+    def _disturb(self, fault: str, seconds: float, **options: str) -> Iterator[Step]:
+        """Hit the leader for at least so long, and until all of its Leases could change hands."""
+        retry = self._controller.retry_seconds
+        others = self._controller.other_leases.values()
+        seconds = max([seconds, *(failover_limit(duration, retry) for duration in others)])
+        yield {fault: {"target": LEADER, **options, "for": "inf"}}
+        if seconds:
+            yield _wait(seconds)
+        if self._controller.standbys:
+            yield self._successor(waited=seconds)
+        yield {"heal": "all"}
+
+    def _successor(self, waited: float = 0.0) -> Step:
+        timeout = duration_text(max(1.0, round(self._patience - waited, 1)))
         return {"wait": {"until": {"failover": APP}, "timeout": timeout, "orStop": True}}
 
     def _working(self) -> Step:

@@ -7,11 +7,13 @@ from functools import partial
 
 import attrs
 
+from k8slite.api import meta
 from k8slite.cluster.layout import Layout
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.leader_tests.results import LeaderRow
 from k8slite.lab.leader_tests.scenarios import Options, plan_tests
-from k8slite.lab.leader_tests.survey import Survey, try_work
+from k8slite.lab.leader_tests.survey import SUBJECT, Survey, try_work
+from k8slite.lab.objects.templates import templates_in
 from k8slite.lab.service_tests.base import BaseSuite, in_world
 from k8slite.lab.service_tests.deployment import from_directory
 from k8slite.lab.service_tests.scenarios import ServiceTest
@@ -26,21 +28,32 @@ class LeaderSuite(BaseSuite):
     awaits_pods = False  # some standbys are never ready
 
     lease: str
-    """The Lease, as NAMESPACE/NAME."""
+    """The Lease, as NAMESPACE/NAME, or "" to discover it."""
     options: Options
+    _discovered: list[str] = attrs.field(factory=list, init=False)
 
     @property
     def title(self) -> str:
-        return self.lease
+        return self.lease or next(iter(self._discovered), SUBJECT)
 
     @property
     def _sensitive(self) -> Sequence[str]:
         return [self.options.work]
 
     def _plan(self, layout: Layout) -> tuple[Survey, list[ServiceTest]]:
-        survey = Survey(self.lease, layout.read()[0], self._waiter())
-        say(f"waiting until a pod holds {self.lease}")
+        objects = self._deployment.manifests.objects if self._deployment else ()
+        deployed = {
+            f"{template.namespace or 'default'}/{meta.name(template.owner)}"
+            for template in templates_in(objects)
+        }
+        survey = Survey(self.lease, layout.read()[0], self._waiter(), deployed, self.namespace)
+        say(f"waiting until a pod holds {self.lease or 'a Lease'}")
         controller = in_world(layout, survey.find)
+        self._discovered.append(controller.lease)
+        if controller.other_leases or not self.lease:
+            held = ", ".join([controller.lease, *controller.other_leases])
+            first = "; the faults hit the holder of the first" if controller.other_leases else ""
+            say(f"the pods of {controller.replicas.service} hold {held}{first}")
         options = self.options
         if self.save and options.work:
             options = attrs.evolve(options, work=from_directory(self.save, options.work))

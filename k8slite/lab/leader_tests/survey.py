@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import math
+from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -16,9 +18,17 @@ from k8slite.api.status import NOT_FOUND, ignoring
 from k8slite.client.client import Client
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.grammar.fields import Invalid, unknown
-from k8slite.lab.journal.work import DEFAULT_LEASE_SECONDS
+from k8slite.lab.journal.elections import DEFAULT_LEASE_SECONDS, retry_period
+from k8slite.lab.journal.leases import Lease
+from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.journal.work_records import LEASES as LEASE_RESOURCE
-from k8slite.lab.journal.work_records import PodWrite
+from k8slite.lab.journal.work_records import Audited, LeaseUpdated, PodWrite
+from k8slite.lab.leader_tests.discovery import (
+    WITHOUT_LEASE,
+    choose_lease,
+    elections_by_workload,
+    held_leases,
+)
 from k8slite.lab.leader_tests.scenarios import Controller
 from k8slite.lab.objects.startup import RBAC, WORKLOADS, list_all
 from k8slite.lab.objects.states import why_not_started
@@ -32,7 +42,6 @@ from k8slite.lab.service_tests.rollback import Rollback
 from k8slite.lab.service_tests.scenarios import Backends
 from k8slite.lab.service_tests.waiting import Waiter
 from k8slite.lab.targets.pods import PodInfo
-from k8slite.lab.targets.resolution import is_identity_of
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import InspectsPods, World
@@ -44,6 +53,12 @@ STANDBY_SECONDS: Final = 20.0
 """How long a running pod may be unready, before it counts as a standby that never gets ready."""
 OTHER_RENEWALS_MAX: Final = 15
 """If pods renew other Leases so often while ours does not exist, its name is probably wrong."""
+OTHER_ELECTIONS_SECONDS: Final = 15.0
+"""How long after the first election other workloads that may write Leases get to do so."""
+FIRST_LEASE_SECONDS: Final = 60.0
+"""How long running pods get to write a Lease, unless the user sets a timeout."""
+FORBIDDEN_SECONDS: Final = 15.0
+"""That time if RBAC lets none of them write one, and only other credentials could."""
 OPERATORS: Final = {
     "In": "{} in ({})",
     "NotIn": "{} notin ({})",
@@ -57,13 +72,21 @@ class Survey:
     """Looks at the controller behind a Lease. Call `find` first."""
 
     _lease: str
+    """NAMESPACE/NAME, or "" until the Lease is discovered."""
     _spec: ClusterSpec
     _waiter: Waiter = attrs.Factory(Waiter)
+    _deployed: Collection[str] = ()
+    """The workloads in the user's manifests, if there are any. Only their Leases are discovered."""
+    _namespace: str = ""
+    """Otherwise, the only namespace in whose workloads Leases are discovered."""
     rollback: Rollback = attrs.Factory(Rollback)
     _replicas: Backends = attrs.Factory(lambda: Backends(""))
     _wanted: int = 1
     _candidates: set[str] = attrs.Factory(set)
     """The workloads that may turn out to be the controller."""
+    _may_write: bool = True
+    _running_since: float = math.inf
+    _elected_since: float = math.inf
 
     async def find(self, world: World) -> Controller:
         """Wait until a pod holds the Lease and its replicas run. Raises NotReady and Invalid."""
@@ -71,54 +94,108 @@ class Survey:
         inspector = await world.pod_inspector(needs_writes=True)
         if inspector is None:
             raise Invalid("this cluster's pods are fake, so no controller can run in them")
-        writes: list[PodWrite] = []
+        audited: list[Audited] = []
 
         async def attempt() -> Controller:
-            writes.extend(w for w in inspector.new_writes() if w.resource == LEASE_RESOURCE)
+            audited.extend(filter(_concerns_lease, inspector.new_records()))
             if not self._candidates:
                 await self._note_candidates(client)
-            return await self._read(client, world, writes)
+            return await self._read(client, world, audited)
 
         async with world.open_api(2) as client:
             return await self._waiter.until(attempt, client, self._is_awaited, subject=SUBJECT)
 
     async def _note_candidates(self, client: Client) -> None:
         objects = await list_all(client, (*WORKLOADS, *RBAC))
-        templates = creators_of(["leases"], objects) or templates_in(objects)
+        writers = creators_of(["leases"], objects)
+        self._may_write = bool(writers)
+        templates = writers or templates_in(objects)
         self._candidates = {meta.key(template.owner) for template in templates}
         self._waiter.startup = startup_seconds(templates)
 
     def _is_awaited(self, workload: Obj) -> bool:
         return meta.key(workload) in self._candidates
 
-    async def _read(self, client: Client, world: World, writes: list[PodWrite]) -> Controller:
-        leases = {meta.key(lease): lease for lease in (await client.list(LEASES)).items}
-        pods = PodInfo.of(pod for pod in (await client.list(PODS)).items if not why_no_target(pod))
-        is_starting = any(why_not_started(pod.obj) for pod in pods)
+    async def _read(self, client: Client, world: World, audited: Sequence[Audited]) -> Controller:
+        listed = (await client.list(LEASES)).items
+        objects = (pod for pod in (await client.list(PODS)).items if not why_no_target(pod))
+        pods = {pod.key: pod for pod in PodInfo.of(objects)}
+        now = world.host.now()
+        is_starting = not pods or any(why_not_started(pod.obj) for pod in pods.values())
+        self._running_since = math.inf if is_starting else min(self._running_since, now)
+        leases = held_leases(listed, audited, pods, now)
+        self._lease = self._lease or await self._discover(leases, pods, client, now)
         if self._lease not in leases:
-            others = [write.name for write in writes if write.succeeded]
-            if len(others) > OTHER_RENEWALS_MAX and not is_starting:
-                raise Invalid(unknown("Lease", self._lease, dict.fromkeys(others)))
-            hint = ": check its name, and look for denied requests in the pods' logs"
-            raise NotReady(f"there is no Lease {self._lease}{'' if is_starting else hint}")
-        spec = leases[self._lease].get("spec") or {}
-        identity = spec.get("holderIdentity") or ""
-        renewers = [write.pod for write in writes if write.renews(self._lease)][-1:]
-        holders = [pod for pod in pods if pod.key in renewers]
-        holders = holders or [pod for pod in pods if is_identity_of(identity, pod.name)]
-        if not (identity and holders):
-            raise NotReady(f"no pod renews {self._lease}, whose holder is {identity!r}")
-        await self._note_workload(max(holders, key=lambda pod: len(pod.name)), client)
+            raise self._lack_of_holder(set(map(meta.key, listed)), audited, now)
+        lease = leases[self._lease]
+        duration = lease.duration or DEFAULT_LEASE_SECONDS
+        self._elected_since = min(self._elected_since, now)
+        await self._note_workload(pods[lease.terms[-1].pod], client)
         await self._check_replicas(client, world)
+        # A few renewals show the retry period, and meanwhile the pods renew their other Leases.
+        renewals = sum(isinstance(r, PodWrite) and r.renews(self._lease) for r in audited)
+        if renewals < 3 and now < self._elected_since + duration / 2:
+            raise NotReady(f"{self._lease} has not been renewed yet")
+        replicas = {pod.key for pod in self._replicas.pods}
         return Controller(
             replicas=self._replicas,
             lease=self._lease,
-            lease_seconds=spec.get("leaseDurationSeconds") or DEFAULT_LEASE_SECONDS,
+            lease_seconds=duration,
+            retry_seconds=retry_period(lease),
+            other_leases={
+                key: other.duration
+                for key, other in leases.items()
+                if other is not lease and other.terms[-1].pod in replicas
+            },
             nodes=self._spec.nodes,
             runtime=self._spec.runtime,
             control_planes=self._spec.control_planes,
             why_no_rollout=await self.rollback.remember(self._replicas, client),
         )
+
+    async def _discover(
+        self, leases: Mapping[str, Lease], pods: Mapping[str, PodInfo], client: Client, now: float
+    ) -> str:
+        """Return the Lease to test, or "" if no pod holds one. Raises NotReady and Invalid."""
+        holders = {lease.terms[-1].pod for lease in leases.values()}
+        workloads = {pod: meta.key(await _workload_of(pods[pod], client)) for pod in holders}
+        elections = elections_by_workload(leases, workloads)
+        elections = {name: keys for name, keys in elections.items() if self._is_meant(name)}
+        if not elections:
+            return ""
+        self._elected_since = min(self._elected_since, now)
+        pending = sorted(filter(self._is_meant, self._candidates - elections.keys()))
+        if pending and now < self._elected_since + OTHER_ELECTIONS_SECONDS:
+            raise NotReady(f"{pending[0]} may elect a leader too")
+        return choose_lease(elections)
+
+    def _is_meant(self, workload: str) -> bool:
+        if self._deployed:
+            return workload in self._deployed
+        return self._namespace in ("", workload.partition("/")[0])
+
+    def _lack_of_holder(
+        self, listed: Collection[str], audited: Sequence[Audited], now: float
+    ) -> Exception:
+        """Return the error to raise while no pod holds the Lease."""
+        if self._lease in listed:
+            return NotReady(f"no pod renews {self._lease}")
+        problem = f"there is no Lease {self._lease}" if self._lease else "its pods hold no Lease"
+        if self._running_since > now:
+            return NotReady(problem)
+        written = [r.name for r in audited if isinstance(r, PodWrite) and r.succeeded]
+        if self._lease and len(written) > OTHER_RENEWALS_MAX:
+            return Invalid(unknown("Lease", self._lease, dict.fromkeys(written)))
+        if written:
+            return NotReady(f"{problem}, but pods renew {', '.join(sorted(set(written)))}")
+        hint = "check that leader election is enabled, and look for denied requests in the logs"
+        patience = FIRST_LEASE_SECONDS + self._waiter.startup
+        if not self._may_write:
+            hint = "RBAC allows no workload to write Leases"
+            patience = FORBIDDEN_SECONDS
+        is_final = now > self._running_since + (self._waiter.timeout or patience)
+        cause = Cause.BROKEN if is_final else None
+        return NotReady(f"{problem}: {hint}; {WITHOUT_LEASE}", cause=cause)
 
     async def _note_workload(self, holder: PodInfo, client: Client) -> None:
         """Note how to select the holder's replicas: by its workload, or else by its labels."""
@@ -176,6 +253,10 @@ class Survey:
                     raise NotReady(f"{pod.name} may be broken, and no workload would replace it")
                 with ignoring(NOT_FOUND):
                     await client.delete(PODS, pod.name, pod.namespace, grace_period_seconds=1)
+
+
+def _concerns_lease(record: Audited) -> bool:
+    return isinstance(record, LeaseUpdated) or record.resource == LEASE_RESOURCE
 
 
 async def try_work(command: str, world: World) -> None:

@@ -7,6 +7,7 @@ from operator import itemgetter
 from typing import Any, Final
 
 from k8slite.lab import journal as records
+from k8slite.lab.checkers.application.excuses import real_late_work
 from k8slite.lab.journal import Journal, LogLine, Member, Record
 from k8slite.lab.journal.causes import up_to_date
 from k8slite.lab.journal.component_records import LeaseExpiry
@@ -88,16 +89,18 @@ def whole_run(journal: Journal, verdict: Verdict) -> dict[str, Any]:
 
 
 def _work(journal: Journal) -> Iterator[dict[str, Any]]:
-    """Yield when each pod renewed the Lease, worked as the leader, and worked beside one."""
+    """Yield when each pod renewed the Lease, worked as the leader, and worked without leading."""
     for app, work in journal.derived(work_of).items():
+        late_work = real_late_work(work)
+        renewals = sorted(update for lease in work.leases.values() for update in lease.renewals)
         for pod in sorted(work.pods):
-            overlaps = [late for late in work.overlaps if late.pod == pod]
+            own = [late for late in late_work if late.pod == pod]
             times = {
-                "renewals": [write.t for write in work.renewals if write.pod == pod],
+                "renewals": [update.t for update in renewals if update.pod == pod],
                 "acts": bursts_of(act for act in work.acts if act.pod == pod),
-                "late": bursts_of(act for late in overlaps for act in late.acts),
+                "late": bursts_of(act for late in own for act in late.acts),
             }
-            spans = [[late.start, late.end, late.leader.pod] for late in overlaps]
+            spans = [[late.overlap_start, late.end, late.leader.pod] for late in own if late.leader]
             rounded = {name: [round(t, 3) for t in some] for name, some in times.items()}
             yield {"app": app, "pod": pod, "overlaps": spans, **rounded}
 

@@ -70,6 +70,7 @@ def test_the_matrix_has_every_kind_of_fault_that_can_be_simulated():
         "fail-dns",
         "io-error",
         "prepare-disks",
+        "stall-leases",
         "stress",
         "trace",
     }

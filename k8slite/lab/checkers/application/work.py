@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterator
 from itertools import pairwise
 from statistics import median
@@ -9,34 +10,33 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
+from k8slite.lab.checkers.application.excuses import excuse_of, real_late_work
+from k8slite.lab.checkers.application.work_notes import (
+    contested_objects,
+    kinds_text,
+    unjudged_writes,
+)
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.checkers.control_plane.leases import early_takeovers
+from k8slite.lab.checkers.control_plane.leases import EARLY_SECONDS
 from k8slite.lab.checkers.leader_causes import (
+    count_text,
     diagnosis,
+    late_text,
     name_of,
-    overlap_text,
     stuck_rollouts,
+    usual_failover,
     violation_of,
-    was_released,
 )
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.windows import Interval, merged
-from k8slite.lab.journal import Health, Journal, LeaseHeld
-from k8slite.lab.journal.leaders import leaders_of, leases_of
+from k8slite.lab.journal import Health, Journal
+from k8slite.lab.journal.leaders import leaders_of, leases_of, node_of
+from k8slite.lab.journal.leases import Term, holds
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
-from k8slite.lab.journal.work import Overlap, Work, bursts_of, work_of
+from k8slite.lab.journal.work import LOGGED, LateWork, Work, bursts_of, work_of
 
 ONLY_ELECTION: Final = "no work of {} was seen, so only its election was checked"
-KEEPS_DEADLINES: Final = (
-    "kill",
-    "pause",
-    "partition",
-    "restart",
-    "power-loss",
-    "reset",
-    "maintenance",
-)
-"""The faults that leave a running pod able to stop in time, unlike a skewed clock, for example."""
 STEADY_BURSTS_MIN: Final = 3
 STEADY_SECONDS_MIN: Final = 1.9
 """Three rounds of a loop that runs once a second count as steady work."""
@@ -71,14 +71,18 @@ class LeaderWork(Checker):
             check = self._check(watched[app]) if app in watched else self._unseen(app)
             yield evolve(check, name=f"work/{app}")
 
-    def _unseen(self, app: str, reason: str = "") -> Check:
-        text = ONLY_ELECTION.format(app) + reason
+    def _unseen(self, app: str) -> Check:
+        text = ONLY_ELECTION.format(app)
         return evolve(self.skip(text), caveat=text)
 
     def _check(self, work: Work) -> Check:
+        check = self._judge(work)
+        return evolve(check, notes=[*_excused(work), *check.notes, *unjudged_writes(work)])
+
+    def _judge(self, work: Work) -> Check:
         found = [*_election_mistakes(work), *stuck_rollouts(work)]
-        found += [violation_of(late, work) for late in work.overlaps if _is_forbidden(late, work)]
-        doubt = ""
+        found += [violation_of(late, work) for late in work.late_work if not excuse_of(late, work)]
+        doubt = _contest_after_takeover(work)
         if (idle := _idle_leader(work)) and _has_recovered(work.journal):
             silence = work.journal.duration - max(idle.since, _healthy_since(work.journal))
             doubt = f"{name_of(idle.pod)} leads, but has done no work for {seconds(silence)}"
@@ -88,32 +92,49 @@ class LeaderWork(Checker):
         elif late := _ongoing(work):
             doubt = f"the run ended while {name_of(late.pod)} still worked without leading"
         if not (found or work.was_seen):
-            kinds = ", ".join(sorted(work.standby_kinds)[:3])
-            check = self._unseen(work.app, kinds and f" (standbys also {kinds})")
+            check = self._unseen(work.app)
             if work.is_busy:
                 doubt = f"{check.text}: either its leader is idle, or only its log shows the work"
                 return self.conclude("", doubt=doubt, cause=Cause.UNTESTED)
             return check
-        measured = [
-            Measurement("actions", len(work.acts)),
-            Measurement(
-                "late actions",
-                sum(
-                    len(late.acts)
-                    for late in work.late_work
-                    if late.own_term or late in work.overlaps
-                ),
-            ),
-            Measurement("two at once", sum(b - a for a, b in two_at_once(work)), "seconds"),
-        ]
-        check = self.conclude(f"the leader of {work.app} did its work", found, measured, doubt)
-        return check if found else evolve(check, caveat="; ".join(_caveats(work)))
+        claim = f"the leader of {work.app} did its work"
+        check = self.conclude(claim, _as_one(found), _measurements(work), doubt)
+        return check if found else evolve(check, notes=list(_caveats(work)))
+
+
+def _as_one(violations: list[Violation]) -> list[Violation]:
+    """Add the other causes to the first violation, because a check shows only that one."""
+    if not violations:
+        return []
+    first, *others = sorted(violations, key=lambda v: (v.cause is not Cause.TWO_HOLDERS, v.t))
+    causes = {found.cause: found for found in first.diagnoses}
+    for found in (found for other in others for found in other.diagnoses):
+        causes.setdefault(found.cause, found)
+    details = [*first.details, *(f"{other.t:.2f}s: {other.text}" for other in others[:5])]
+    return [evolve(first, details=details, diagnoses=list(causes.values()))]
+
+
+def _measurements(work: Work) -> list[Measurement]:
+    real = real_late_work(work)
+    late_acts = sum(len(late.acts) for late in work.late_work if late.own_term or late in real)
+    measured = [
+        Measurement("actions", len(work.acts)),
+        Measurement("late actions", late_acts),
+        Measurement("two at once", sum(b - a for a, b in two_at_once(work)), "seconds"),
+        Measurement("late work", sum(late.seconds for late in real), "seconds"),
+    ]
+    if lines := sum(act.kind == LOGGED for act in work.acts):
+        measured.append(Measurement("log lines", lines))
+    return measured
 
 
 def why_unsettled(work: Work) -> str:
     """Say why the runner must go on watching before the work can be judged, or return ""."""
     if idle := _idle_leader(work):
         return f"{name_of(idle.pod)} leads, but has not resumed its work"
+    for term in _vacant(work):
+        if work.journal.duration < term.renewed + usual_failover(work, term):
+            return f"nobody holds {term.lease}"
     late = _ongoing(work)
     return f"{name_of(late.pod)} works without leading" if late else ""
 
@@ -123,48 +144,102 @@ def two_at_once(work: Work) -> list[Interval]:
     ends = [*(state.t for state in work.states[1:]), work.journal.duration]
     spans = zip(work.states, ends, strict=False)
     claimed = (Interval(state.t, end) for state, end in spans if len(state.leaders) > 1)
-    return merged([*claimed, *(Interval(late.start, late.end) for late in work.overlaps)])
+    overlaps = (Interval(late.overlap_start, late.end) for late in real_late_work(work))
+    return merged([*claimed, *overlaps])
 
 
 def _election_mistakes(work: Work) -> Iterator[Violation]:
-    if work.shared_identity:
-        t, identity, pods = work.shared_identity
-        text = f"{' and '.join(sorted(map(name_of, pods)))} hold the Lease at once, as {identity!r}"
-        yield Violation(t, text, cause=Cause.TWO_HOLDERS, diagnoses=[diagnosis("sharedIdentity")])
-    for early in early_takeovers(work.journal, {work.lease}):
-        yield evolve(early, cause=Cause.TWO_HOLDERS, diagnoses=[diagnosis("earlyTakeover")])
+    def mistake(t: float, text: str, cause: str, pod: str = "") -> Violation:
+        return Violation(t, text, cause=Cause.TWO_HOLDERS, diagnoses=[diagnosis(cause, pod)])
+
+    if shared := work.shared_identity:
+        names = " and ".join(sorted(map(name_of, shared.pods)))
+        text = f"{names} hold the Lease at once, as {shared.identity!r}"
+        yield mistake(shared.start, text, "sharedIdentity")
+        return
+    for key, terms in work.elections.items():
+        for old, new in pairwise(terms):
+            if new.early > EARLY_SECONDS and not _had_wrong_clock(work, old, new):
+                name = name_of(new.pod) or new.identity
+                text = f"{name} took {key} {seconds(new.early)} before it expired"
+                yield mistake(new.start, text, "earlyTakeover")
+        for term in terms:
+            if (
+                term.ending == "cleared"
+                and term.ended_by in work.pods
+                and _ran_until_end(work, term)
+            ):
+                text = f"{name_of(term.ended_by)} released {key} while {name_of(term.pod)} held it"
+                yield mistake(term.end, text, "releasesOthersLease", term.ended_by)
 
 
-def _is_forbidden(late: Overlap, work: Work) -> bool:
-    """Whether an overlap outlasted the Lease, or the former leader could have avoided it."""
-    if late.seconds > work.lease_seconds:
-        return True
-    if late.own_term is None or late.was_frozen or not work.lease:
-        return False
-    faults = (span.fault for span in work.journal.faults if span.start <= late.end)
-    if any(fault.kind not in KEEPS_DEADLINES for fault in faults):
-        return False
-    silence = late.leader.t - late.own_term.renewed
-    if not work.renewals:  # the audit log does not name these pods
-        changes = (held for held in work.journal.of(LeaseHeld) if held.lease == work.lease)
-        silence = next((held.silence for held in changes if held.t >= late.leader.t), 0.0)
-    return silence > work.lease_seconds - 1 or was_released(work, late.own_term)
+def _had_wrong_clock(work: Work, old: Term, new: Term) -> bool:
+    """Whether a fault skewed the clock of either pod between a renewal and the takeover."""
+    pods = (old.pod, new.pod)
+    names = {*pods, *(node_of(work.journal, pod, new.start) for pod in pods)}
+    return any(
+        span.has(Trait.SKEWS_CLOCK) and not names.isdisjoint(span.fault.aims)
+        for span in work.journal.faults
+        if span.start <= new.start and span.end >= old.renewed - LAG_SECONDS
+    )
 
 
-def _ongoing(work: Work) -> Overlap | None:
+def _ran_until_end(work: Work, term: Term) -> bool:
+    """Whether a term's pod still existed. Clearing the Lease of a deleted pod is safe."""
+    states = [state for state in work.states if state.t <= term.end]
+    return bool(states) and term.pod in states[-1].pods
+
+
+def _contest_after_takeover(work: Work) -> str:
+    """Describe an object that holders of different Leases began to share only after a fault."""
+    for name, acts in contested_objects(work).items():
+        before = {act.pod for act in acts if act.t < work.calm_until}
+        if len(before) == 1 and not any(act.kind in work.standby_kinds for act in acts):
+            pods = " and ".join(sorted({name_of(act.pod) for act in acts}))
+            return f"{pods} held different Leases, and it is unknown which of them covers {name}"
+    return ""
+
+
+def _ongoing(work: Work) -> LateWork | None:
     """Find late work that may yet turn out to last longer than the Lease."""
     for late in work.late_work:
         is_recent = work.journal.duration - late.end < work.lease_seconds / 3
-        if is_recent and late.seconds <= work.lease_seconds and len(bursts_of(late.acts)) > 1:
+        is_short = late.seconds <= work.duration_of(late.own_term)
+        if is_recent and is_short and len(bursts_of(late.acts)) > 1:
             return late
     return None
 
 
+def _vacant(work: Work) -> list[Term]:
+    """Return the last term of each further election that has no leader at the end."""
+    last = (terms[-1] for key, terms in work.elections.items() if key != work.lease)
+    return [term for term in last if term.end < work.journal.duration]
+
+
+def _excused(work: Work) -> Iterator[str]:
+    """Describe the longest late work that each excuse allows, and all that it hides."""
+    by_excuse = defaultdict(list)
+    for late in work.late_work:
+        if excuse := excuse_of(late, work):
+            by_excuse[excuse].append(late)
+    for excuse, excused in by_excuse.items():
+        if excuse.is_real:
+            longest = max(excused, key=lambda late: late.seconds)
+            yield f"{late_text(longest, work)}, which is allowed because {excuse.reason}"
+        else:
+            acts = [act for late in excused for act in late.acts]
+            kinds = kinds_text({act.kind for act in acts})
+            yield f"{count_text(acts)} without leadership ({kinds}) did not count: {excuse.reason}"
+
+
 def _caveats(work: Work) -> Iterator[str]:
-    yield from map(overlap_text, work.overlaps[:3])
+    yield from (f"nobody held {term.lease} at the end" for term in _vacant(work))
     faults = work.journal.faults
-    if faults and work.acts[-1].t < max(faults[-1].start, work.terms[-1].t if work.terms else 0):
-        yield f"the leader of {work.app} did no work after the last fault, and may have had none"
+    if faults and work.terms:
+        since = max(faults[-1].start, work.terms[-1].start)
+        if not any(act.t >= since and holds(work.terms, act.pod, act.t) for act in work.acts):
+            leader = f"the leader of {work.app}"
+            yield f"{leader} did no work after the last fault, and may have had none"
 
 
 def _idle_leader(work: Work) -> Idle | None:

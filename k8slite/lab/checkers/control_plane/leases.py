@@ -11,7 +11,7 @@ from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.journal import Journal, LeaseHeld, LeaseWrite
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
-from k8slite.lab.journal.work_records import WorkWatched
+from k8slite.lab.journal.work import work_of
 
 EARLY_SECONDS: Final = 1.0
 """By how much a Lease may seem to be taken early: some clients write their times in seconds."""
@@ -27,7 +27,8 @@ class Leases(Checker):
         holders: dict[str, list[LeaseHeld]] = {}
         for held in sorted(journal.of(LeaseHeld), key=lambda held: held.revision):
             holders.setdefault(held.lease, []).append(held)
-        of_apps = {watched.lease for watched in journal.of(WorkWatched)}  # see `work/APP`
+        # `work/APP` checks the Leases of applications.
+        of_apps = {key for work in journal.derived(work_of).values() for key in work.leases}
         found = [
             *_late_writes(journal, holders),
             *early_takeovers(journal, holders.keys() - of_apps),

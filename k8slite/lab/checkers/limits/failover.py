@@ -10,6 +10,7 @@ from attrs import evolve, frozen
 
 from k8slite.grammar.fields import POSITIVE_DURATION, TEXT, option
 from k8slite.lab.checkers.leader_causes import why_no_leader
+from k8slite.lab.checkers.starvation import starved_share
 from k8slite.lab.checkers.windows import Expectation, Interval, intervals, window_text, without
 from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, RoleChanged
 from k8slite.lab.journal.component_records import LeaseExpiry
@@ -37,6 +38,8 @@ LEASES: Final = {
     "scheduler": "kube-system/kube-scheduler",
     "controller-manager": "kube-system/kube-controller-manager",
 }
+STARVED_SHARE_MAX: Final = 1 / 3
+"""If less of a vacancy was starved, a candidate had enough CPU time to take the Lease."""
 
 
 class _Late(NamedTuple):
@@ -111,7 +114,10 @@ class FailoverTime(Expectation):
 
     def _violation(self, journal: Journal, role: str, late: _Late) -> Violation:
         causes = why_no_leader(journal, role, late.start, late.end)
-        is_hopeless = any(found.cause in ("noStandby", "sameNode") for found in causes)
+        names = {found.cause for found in causes}
+        is_hopeless = bool(names & {"noStandby", "sameNode"})
+        if names & {"standbyIdle", "leftElection"}:
+            is_hopeless = starved_share(journal, late.start, late.end) < STARVED_SHARE_MAX
         cause = Cause.BROKEN if is_hopeless else None  # so that a busy machine is no excuse
         return Violation(late.start + self.longest, late.text, cause=cause, diagnoses=causes)
 

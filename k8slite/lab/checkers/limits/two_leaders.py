@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from attrs import frozen
 
 from k8slite.grammar.fields import DURATION, NAME, option
+from k8slite.lab.checkers.application.excuses import real_late_work
 from k8slite.lab.checkers.leader_causes import violation_of
 from k8slite.lab.checkers.windows import (
     Expectation,
@@ -48,8 +49,12 @@ class TwoLeaders(Expectation):
         spans = [
             (s.t, end, s.leaders) for s, end in zip(states, ends, strict=True) if len(s.leaders) > 1
         ]
-        late_work = work.overlaps if work else []
-        spans += [(late.start, late.end, (late.pod, late.leader.pod)) for late in late_work]
+        late_work = real_late_work(work) if work else []
+        spans += [
+            (late.overlap_start, late.end, (late.pod, late.leader.pod))
+            for late in late_work
+            if late.leader
+        ]
         overlaps = sorted((part, pods) for a, b, pods in spans for part in _within(a, b, parts))
         seen = [part for part, _ in overlaps]
         total = _length(seen)

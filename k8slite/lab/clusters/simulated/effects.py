@@ -23,6 +23,7 @@ from k8slite.lab.clusters.simulated.nodes import SimNode
 from k8slite.lab.clusters.simulated.pod_effects import FaultPods, kill_pods, pause_pods
 from k8slite.lab.clusters.simulated.process import SimProcess
 from k8slite.lab.faults import effects
+from k8slite.lab.faults.effect_values import LeaseStall
 from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.injection import SCRIPTED, Evidence
 from k8slite.lab.faults.kinds.calls import NO_CALLS
@@ -98,7 +99,7 @@ class Effects:
                 raise NoTarget(NO_CALLS)
             case FileChange():
                 raise NoTarget(NO_VOLUMES)
-            case effects.DiskPreparation() | Pressure():
+            case effects.DiskPreparation() | Pressure() | LeaseStall():
                 raise NoTarget(fault.unavailable["simulation"])
             case _:
                 assert_never(effect)

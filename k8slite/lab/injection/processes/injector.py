@@ -10,9 +10,10 @@ import trio
 from k8slite.cluster import control
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.lab.faults import effects
+from k8slite.lab.faults.effect_values import LeaseStall
 from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.pod_faults import PodFault, Pressure
-from k8slite.lab.faults.pods import hits_pods, needs_disks
+from k8slite.lab.faults.pods import acts_outside_pods, hits_pods, needs_disks
 from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes import targets
@@ -21,6 +22,7 @@ from k8slite.lab.injection.processes.addresses import hosts_of
 from k8slite.lab.injection.processes.api import ApiFaults
 from k8slite.lab.injection.processes.delegates import OnPods
 from k8slite.lab.injection.processes.inspection.service import InspectionService
+from k8slite.lab.injection.processes.lease_stall import LeaseStalls
 from k8slite.lab.injection.processes.lost_disk import LostDisks
 from k8slite.lab.injection.processes.node_power import NodePower
 from k8slite.lab.injection.processes.process_faults import ProcessFaults
@@ -44,6 +46,7 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
         self.inspection = InspectionService(cluster, nursery)
         self._node_power = NodePower(cluster, self.pods.delegate, self.processes)
         self._lost_disks = LostDisks(cluster, nursery)
+        self._lease_stalls = LeaseStalls(cluster, nursery)
         self._api = ApiFaults(lambda: targets.api_client(cluster), nursery)
 
     async def _aim(self, fault: Fault, seed: int) -> Active:
@@ -51,7 +54,7 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
         if reason := targets.why_not(fault, cluster.spec):
             raise control.Refused(reason)
         resolved = await targets.aim(cluster, fault, seed)
-        if needs_disks(fault) or (hits_pods(resolved.fault) and fault.effect != effects.Scripted()):
+        if needs_disks(fault) or (hits_pods(resolved.fault) and not acts_outside_pods(fault)):
             await self.pods.prepare()  # takes seconds the first time, which are not the fault's
         active = self._add(fault, resolved, cluster.timings.chaos_dead)
         active.held = {
@@ -66,6 +69,8 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
                 return Mechanism()
             case effects.ApiDisturbance():
                 return self._api
+            case LeaseStall():
+                return self._lease_stalls
             case effects.DnsFailure() | effects.DiskPreparation() | FileChange():
                 return self.pods
             case Pressure() | PodFault() | Traced():

@@ -5,12 +5,15 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
+import socket
+from pathlib import Path
 from typing import Final
 
 import attrs
 import trio
 
 from k8slite.cluster.context import Context, Jobs
+from k8slite.cluster.control import short_address
 from k8slite.cluster.messages import Request
 from k8slite.cluster.spec import Component
 from k8slite.lab.injection.processes.inspection.requests import RunPodInspector
@@ -38,6 +41,28 @@ class SignalNodePods(Request[None]):
     op = "node-pods"
     node: str
     action: str
+
+
+@attrs.frozen
+class SendSockets(Request[None]):
+    """Creates a TCP socket in the network of each process, and sends them to a Unix socket."""
+
+    op = "send-sockets"
+    pids: tuple[int, ...]
+    path: str
+
+
+def _send_sockets(context: Context, job: SendSockets) -> None:
+    from k8slite.network import namespaces
+
+    descriptors = []
+    for pid in job.pids:
+        namespaces.enter(f"/proc/{pid}/ns/net")
+        descriptors.append(socket.socket().detach())
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as outbox:
+        with short_address(Path(job.path)) as address:
+            outbox.connect(address)
+        socket.send_fds(outbox, [b"."], descriptors)
 
 
 def _set_switch_rules(context: Context, job: SetSwitchRules) -> str:
@@ -83,6 +108,7 @@ def _run_pod_inspector(context: Context, job: RunPodInspector) -> None:
 
 
 JOBS: Final[Jobs] = {
+    SendSockets: _send_sockets,
     SetSwitchRules: _set_switch_rules,
     SignalNodePods: _signal_node_pods,
     RunPodInjector: _run_pod_injector,

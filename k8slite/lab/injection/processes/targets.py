@@ -31,7 +31,6 @@ from k8slite.lab.faults.effects import (
     Killed,
     LinkState,
     Resets,
-    Scripted,
 )
 from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.kinds.processes import ONLY_SIMULATED
@@ -128,10 +127,10 @@ async def aim(cluster: SupervisorView, fault: Fault, seed: int) -> Resolved:
         return Resolved(fault)
     if named := next((each for each in fault.targets() if isinstance(each, AppPods)), None):
         raise NoTarget(f"{named} needs a scenario with `apps`: here, write pod:NAMESPACE/NAME")
-    is_scripted = fault.effect == Scripted()
+    needs_names = pods.acts_outside_pods(fault)
 
     def decide(snapshot: Snapshot) -> Resolved:
-        if is_scripted:
+        if needs_names:
             return resolve(fault, snapshot, random.Random(seed))
         if any(isinstance(each, Pods | LeaseHolder) for each in fault.targets()):
             pinned = _pin(fault, snapshot, random.Random(seed))
@@ -139,7 +138,7 @@ async def aim(cluster: SupervisorView, fault: Fault, seed: int) -> Resolved:
                 return pinned
         return _check(resolve(fault, snapshot, random.Random(seed)), cluster)
 
-    return await _patiently(cluster, fault.targets(), decide, with_pods=is_scripted)
+    return await _patiently(cluster, fault.targets(), decide, with_pods=needs_names)
 
 
 async def find(cluster: SupervisorView, target: Target) -> Hit:

@@ -246,12 +246,12 @@ class TitleRow extends Row {
 /** Ticks for a pod's Lease renewals, and below them for its work. Late work is red. */
 class WorkRow extends Row {
   constructor(work) {
-    const hint = "Lease renewals (top) and work (bottom). Red work was done while another pod led.";
+    const hint = "Lease renewals (top) and work (bottom). Red work was done without leading.";
     super("↳ renewals, work", { height: 22, hint });
     this.layers = [
       { times: work.renewals, y: 1, height: 5, colour: "series-1", words: "renews the Lease" },
       { times: work.acts, y: 8, height: 11, colour: "accent", words: "works" },
-      { times: work.late, y: 8, height: 11, colour: "fail", words: "another pod leads" },
+      { times: work.late, y: 8, height: 11, colour: "fail", words: "it does not lead" },
     ];
   }
 

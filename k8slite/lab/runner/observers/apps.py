@@ -28,7 +28,9 @@ from k8slite.lab.journal import (
     Note,
     Record,
 )
-from k8slite.lab.journal.failovers import STOPS
+from k8slite.lab.journal.lease_updates import update_of
+from k8slite.lab.journal.leases import Lease
+from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.journal.work import work_of
 from k8slite.lab.journal.work_records import InFlight, PodProcess, PodWrite, WorkWatched
@@ -185,10 +187,15 @@ class AppObserver:
     def _by_lease(self, pod: PodInfo, sighting: Sighting) -> Answer:
         if self._work:
             self._work.record_writes()
-        if self._leases and self._holders.key in self._leases:
-            self._holders.saw_lease(*self._leases[self._holders.key])
+        key = self._holders.key
+        if self._leases and key in self._leases and not self._holders.records:
+            spec, written = self._leases[key]
+            update = update_of({"metadata": {"name": key}, "spec": spec}, written)
+            lease = Lease([update], self.pods)
+        else:
+            lease = self._holders.history(self.pods)
         started = self._time_of(min(sighting.starts)) if sighting.starts else -math.inf
-        reason = self._holders.why_not(pod, started, self._journal.now())
+        reason = lease.why_not_held_by(pod.key, started, self._journal.now())
         return Answer(not reason, reason or "it holds the Lease")
 
     def _time_of(self, boot_time: float) -> float:
@@ -281,15 +288,17 @@ class AppObserver:
 
     def saw_record(self, record: Record) -> None:
         self.service.saw_record(record)
-        if isinstance(record, FaultStarted):
+        self._holders.saw_record(record)
+        if isinstance(record, FaultTraits) and Trait.STOPS in record.traits:
+            self._stops[record.id] = set()
+        elif isinstance(record, FaultStarted):
             self.saw_fault(record)
-            if record.kind in STOPS:
+            if record.id in self._stops:
                 self._stops[record.id] = record.aims
         elif isinstance(record, FaultEnded):
             self._stops.pop(record.id, None)
             self._judged = -math.inf, ""
         elif isinstance(record, PodWrite) and record.renews(self._holders.key):
-            self._holders.saw_renewal(record)
             for member in self._members.values():
                 if member.pod.key == record.pod and not member.answer.leads:
                     member.wanted.set()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Callable
 from typing import Final, Literal
 
@@ -16,6 +15,9 @@ from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.journal import JournalWriter, LeaseHeld, Readiness
 from k8slite.lab.journal.component_records import LeaseExpiry
+from k8slite.lab.journal.lease_updates import update_of
+from k8slite.lab.journal.leases import Lease
+from k8slite.lab.journal.work_records import LeaseUpdated
 from k8slite.lab.runner.observers.availability import SLICES, ZONE, AvailabilityObserver
 from k8slite.lab.runner.observers.pods import PodObserver
 
@@ -26,6 +28,7 @@ RETRY_SECONDS: Final = 0.2
 WATCH_SECONDS: Final = 10
 """How long a watch lasts: briefly, so that the observer soon leaves a paused or cut-off server."""
 LIST_SECONDS: Final = 30.0
+EPOCH: Final = "1970-01-01T00:00:00Z"
 GONE: Final = 410
 ACCOUNT_TOKEN: Final = "kubernetes.io/service-account-token"
 """The type of the Secrets that are not hidden, as they also hold their namespace's name."""
@@ -50,6 +53,9 @@ class ObjectObserver:
         self._pods = pods
         self._renewed: dict[str, float] = {}
         """When each Lease was last seen to change."""
+        self._updates: dict[str, LeaseUpdated] = {}
+        """The last change of each Lease's `spec`."""
+        self._recorded: set[str] = set()
         self._expiries: dict[str, float] = {}
         """When each held Lease runs out, unless it is in `_expired` already."""
         self._expired: set[str] = set()
@@ -165,23 +171,44 @@ class ObjectObserver:
             self._expired.add(key)
             self._journal.write(LeaseExpiry(now, key, True))
 
-    def _note_renewal(self, lease: Obj, *, is_new: bool, deleted: bool) -> None:
+    def record_updates(self, lease: str) -> None:
+        """Record the present state of a Lease, and from now on each of its updates."""
+        self._recorded.add(lease)
+        if lease in self._updates:
+            self._journal.write(self._updates[lease])
+
+    def _update_of(self, lease: Obj, *, deleted: bool) -> LeaseUpdated:
+        now = self._journal.now()
+        update = update_of(lease, now, origin=-self._pods.time_of(EPOCH))
+        if deleted:
+            return update._replace(holder="")
+        if meta.key(lease) in self._updates or update.stamp is None:
+            return update
+        written = min(now, update.stamp)  # it may have expired long before our first list
+        return update._replace(t=written, end=written) if self._skipping[LEASES] else update
+
+    def _note_update(self, lease: Obj, *, deleted: bool) -> float:
+        """Apply a change of a Lease's `spec`. Returns by how much it was taken too early."""
         key = meta.key(lease)
-        spec = lease.get("spec") or {}
-        t = self._journal.now()
+        update = self._update_of(lease, deleted=deleted)
+        terms = Lease([self._updates.get(key, update), update]).terms
+        self._updates[key] = update
+        self.leases[key] = ({} if deleted else lease.get("spec") or {}), update.t
+        if key in self._recorded:
+            self._journal.write(update)
         if key in self._expired:
             self._expired.remove(key)
-            self._journal.write(LeaseExpiry(t, key, False))
+            self._journal.write(LeaseExpiry(self._journal.now(), key, False))
         self._expiries.pop(key, None)
-        if spec.get("holderIdentity") and spec.get("leaseDurationSeconds") and not deleted:
-            if is_new and spec.get("renewTime"):
-                t = self._pods.time_of(spec["renewTime"])
-            self._expiries[key] = t + spec["leaseDurationSeconds"]
-        self.leases[key] = ({} if deleted else spec), min(t, self._journal.now())
+        if not update.holder:
+            return 0.0
+        self._expiries[key] = terms[-1].end
+        return 0.0 if self._skipping[LEASES] else terms[-1].early
 
     def _lease(self, old: Obj | None, lease: Obj, deleted: bool) -> None:
+        early = 0.0
         if deleted or old is None or old.get("spec") != lease.get("spec"):
-            self._note_renewal(lease, is_new=old is None, deleted=deleted)
+            early = self._note_update(lease, deleted=deleted)
         key = meta.key(lease)
         t = self._journal.now()
         skipping = self._skipping[LEASES]
@@ -195,7 +222,6 @@ class ObjectObserver:
             holder = ""
         if (holder, transitions) == (_term(old) if old else ("", transitions)):
             return
-        early = _early(old, lease) if old and holder and not skipping else 0.0
         # client-go's identities are the name of the pod, an underscore and a random part.
         pod = meta.make_key(meta.namespace(lease), holder.partition("_")[0])
         component = pod if pod in self._pods.pods else ""
@@ -207,20 +233,6 @@ class ObjectObserver:
 def _term(lease: Obj) -> tuple[str, int]:
     spec = lease.get("spec") or {}
     return spec.get("holderIdentity") or "", spec.get("leaseTransitions") or 0
-
-
-def _early(old: Obj, new: Obj) -> float:
-    """Compute how many seconds before its expiry a Lease was taken by another holder."""
-    before = old.get("spec") or {}
-    after = new["spec"]
-    if before.get("holderIdentity") in (None, "", after["holderIdentity"]):
-        return 0.0
-    with contextlib.suppress(KeyError, TypeError, ValueError):
-        # A candidate may count with its own duration, which it writes into the Lease.
-        lasts: int = min(before["leaseDurationSeconds"], after["leaseDurationSeconds"])
-        taken = meta.parse_time(after["renewTime"])
-        return max(0.0, meta.parse_time(before["renewTime"]) + lasts - taken)
-    return 0.0
 
 
 def _node_state(node: Obj) -> tuple[str, str]:

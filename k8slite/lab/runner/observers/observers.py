@@ -143,6 +143,8 @@ class Observers:
             if self._work_records is not None:
                 observer.work_records = self._work_records
             self.apps[app.name] = observer
+            if app.lease:
+                self._objects.record_updates(app.lease)
             await self._nursery.start(observer.run)
         if seconds is not None:
             for observer in self.apps.values():

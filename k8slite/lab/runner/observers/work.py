@@ -11,7 +11,7 @@ import trio
 
 from k8slite.api import meta
 from k8slite.lab.journal import JournalWriter
-from k8slite.lab.journal.work_records import WorkLogged
+from k8slite.lab.journal.work_records import LeaseUpdated, WorkLogged
 from k8slite.lab.runner.observers.sources import Tails
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.world import PodInspector
@@ -31,7 +31,9 @@ class WorkObserver:
     def record_writes(self) -> None:
         """Record the API writes that pods have made since the last call."""
         origin = self._wall_origin
-        for write in self.inspector.new_writes():
+        for write in self.inspector.new_records():
+            if isinstance(write, LeaseUpdated) and write.stamp is not None:
+                write = write._replace(stamp=round(write.stamp - origin, 6))
             self._journal.write(write._replace(t=write.t - origin, end=write.end - origin))
 
     async def follow_writes(self) -> None:

@@ -8,15 +8,14 @@ from pathlib import Path
 from typing import Final
 
 import attrs
-import orjson
 import trio
 
-from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.cluster import control, pod_audit
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.requests import Restart
 from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.upstream.addresses import private_address
 from k8slite.kubelet.paths import Paths
 from k8slite.lab.base.sighting import Sighting
 from k8slite.lab.injection.processes.inspection.pod_request import InspectPod
@@ -25,15 +24,14 @@ from k8slite.lab.injection.processes.inspection.requests import (
     inspector_socket,
 )
 from k8slite.lab.injection.processes.remote import ASK_SECONDS
-from k8slite.lab.journal.work_records import PodWrite
+from k8slite.lab.journal.work_records import Audited, PodWrite
 from k8slite.lab.runner.observers.pods import containers_of
 from k8slite.lab.runner.observers.sources import Tails
 from k8slite.lab.targets.apps import LeaderRule
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.world import WorldError
+from k8slite.lab.worlds.processes.audit_events import AuditReader
 
-POD_NAME: Final = "authentication.kubernetes.io/pod-name"
-WRITES: Final = ("create", "update", "patch", "delete", "deletecollection")
 RETRY_SECONDS: Final = 0.05
 LOGGING_SECONDS: Final = 0.5
 """How much later than its timestamp an audit event may reach its file."""
@@ -42,8 +40,8 @@ LOGGING_SECONDS: Final = 0.5
 class ProcessInspector:
     """The `PodInspector` of a real cluster. Creating it blocks, and raises WorldError.
 
-    Without `inspects`, only `new_writes` works. With `restarts`, it restarts any API server that
-    cannot begin to audit otherwise.
+    Without `inspects`, it only reads the audit logs. With `restarts`, it restarts any API server
+    that cannot begin to audit otherwise.
     """
 
     def __init__(
@@ -59,17 +57,27 @@ class ProcessInspector:
             raise WorldError(f"the pods of {spec.name!r} cannot be observed: {error}") from error
         directory = pod_audit.directory_of(layout, spec)
         self._read_at = time.time()
-        self._audit = Tails(directory, f"*{pod_audit.SUFFIX}", from_end=True)
+        self._audit = Tails(directory, f"*{pod_audit.SUFFIX}", from_end=False)
+        numbers = range(1, spec.control_planes + 1)
+        self._reader = AuditReader([private_address("controller-manager", n) for n in numbers])
+        for line in self._audit.lines():  # pods often request their tokens as they start
+            self._reader.learn_tokens(line)
 
     def close(self) -> None:
         self._audit.close()
         self._line.close()
 
     def new_writes(self) -> list[PodWrite]:
+        return [record for record in self.new_records() if isinstance(record, PodWrite)]
+
+    def new_records(self) -> list[Audited]:
         earliest = self._read_at - LOGGING_SECONDS
         self._read_at = time.time()
         found = []
-        for write in filter(None, map(write_in, self._audit.lines())):
+        lines = self._audit.lines()
+        for line in lines:  # another API server's log may have a token's first use
+            self._reader.learn_tokens(line)
+        for write in (record for line in lines for record in self._reader.records_in(line)):
             # A fault may skew an API server's clock, but we know when its line has appeared.
             skew = write.end - min(max(write.end, earliest), time.time())
             found.append(write._replace(t=write.t - skew, end=write.end - skew))
@@ -107,26 +115,3 @@ def _located(pod: PodInfo) -> Obj:
         "spec": {"nodeName": pod.node, "containers": names},
         "status": {"podIP": pod.ip, "containerStatuses": statuses},
     }
-
-
-def write_in(line: bytes) -> PodWrite | None:
-    """Parse an audit event. Returns None unless it is a completed write with a pod's token."""
-    try:
-        event = orjson.loads(line)
-        is_write = event["verb"] in WRITES and "dryRun=" not in event["requestURI"]
-        if not is_write or event["stage"] != "ResponseComplete":
-            return None
-        user = event["user"]
-        target = event["objectRef"]
-        resource = ".".join(filter(None, [target["resource"], target.get("apiGroup")]))
-        return PodWrite(
-            t=meta.parse_time(event["requestReceivedTimestamp"]),
-            end=meta.parse_time(event["stageTimestamp"]),
-            pod=f"{user['username'].split(':')[2]}/{user['extra'][POD_NAME][0]}",
-            verb=event["verb"],
-            resource="/".join(filter(None, [resource, target.get("subresource")])),
-            name=f"{target.get('namespace', '')}/{target.get('name', '')}",
-            status=event["responseStatus"]["code"],
-        )
-    except (ValueError, LookupError):  # another kind of user, or a line that a kill has cut off
-        return None

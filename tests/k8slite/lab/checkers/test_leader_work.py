@@ -93,7 +93,7 @@ RESTARTED = PodProcess(9, A, "started")
         ([*CUT_OFF, RESTARTED, *writes(A, times(9.5))], "workWithoutLease"),
         ([*CUT_OFF, *(WorkLogged(t, "ctl", B) for t in times(0, 4))], "workWithoutLease"),
         ([*CUT_OFF, *renewals(A, 9.2)], "sharedIdentity"),
-        ([*CUT_OFF, LeaseHeld(7.6, LEASE, "z", 3, early=2)], "earlyTakeover"),
+        ([*CUT_OFF, *renewals(A, 4.5, 6.5)], "earlyTakeover"),
     ],
 )
 def test_a_second_worker_fails_with_its_cause(records, cause):
@@ -209,6 +209,7 @@ def test_a_missing_takeover_is_blamed_on_a_standby_only_if_it_ran(node_of_b, cau
 @pytest.mark.parametrize(("ready", "found"), [([A], ["readyOnlyAsLeader"]), (PODS, [])])
 def test_a_rollout_is_stuck_if_only_leaders_get_ready(ready, found):
     task = FaultStarted(1, 9, "maintenance", "maintenance rolling-restart", [A])
+    task = task._replace(step={"maintenance": {"task": "rolling-restart"}})
     records = [task, FaultEnded(16, 9), TaskFailed(16, 9, "it did not end"), *renewals(A, 4.5)]
     assert (
         causes(verdict_on(*records, *(Readiness(0, "pod", pod, "ready") for pod in ready))) == found

@@ -12,6 +12,7 @@ from k8slite.cli import chaos_faults
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.faults.kinds.dns import FailDns
+from k8slite.lab.faults.kinds.leases import StallLeases
 from k8slite.lab.faults.kinds.network import NetworkFault, Partition, Reset
 from k8slite.lab.faults.methods import FaultMethods
 from k8slite.lab.faults.values import TargetedFault
@@ -39,7 +40,7 @@ TIMES = ["250us", "50ms", "1.5s", "1m"]
 
 def random_step(rng):
     cls = rng.choice([cls for cls in FAULTS.values() if issubclass(cls, TargetedFault)])
-    pool = PODS if cls is FailDns else HOSTS + PODS if cls.on_pods else HOSTS
+    pool = PODS if cls in (FailDns, StallLeases) else HOSTS + PODS if cls.on_pods else HOSTS
     body = {"target": rng.choice(pool)}
     if issubclass(cls, NetworkFault) and rng.random() < 0.5:
         body["peers"] = rng.choice(pool)

@@ -1,0 +1,142 @@
+"""The table of all excuses for late work. Work that none of them covers is a failure. Pure.
+
+An excuse looks only at the pod that worked, and at the time from its last renewal to that work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple
+
+from k8slite.lab.journal import FaultSpan, ProcessorTime
+from k8slite.lab.journal.leaders import node_of
+from k8slite.lab.journal.traits import Trait
+from k8slite.lab.journal.work import LOGGED, Act, LateWork, Work, bursts_of
+from k8slite.lab.journal.work_records import InFlight
+
+DELIVERY_SECONDS: Final = 1.0
+"""How long a request or a log line may take to reach us if no fault delays it."""
+BACKLOG_SECONDS: Final = 2.0
+"""How long a resumed API server may take to read the requests that have waited for it."""
+
+
+class Excuse(NamedTuple):
+    applies: Callable[[LateWork, Work], bool]
+    reason: str
+    is_real: bool
+    """Whether the pod certainly did the leader's work too late, which `twoLeaders` can limit."""
+
+
+def _is_start_up(late: LateWork, work: Work) -> bool:
+    """Programs may write as they start, for example to install their CRDs."""
+    return late.own_term is None and len(_lines(late)) < 2 and late.seconds <= work.lease_seconds
+
+
+def _was_in_flight(late: LateWork, work: Work) -> bool:
+    if late.own_term is None:
+        return False
+    lines = _lines(late)
+    if late.was_frozen:
+        return len(lines) < 2 and len(late.acts) - len(lines) < 2
+    faults = list(_faults_on(late, work))
+    # No response reaches a pod that is cut off, so its lines report no request in flight.
+    cuts = [span for span in faults if span.has(Trait.CUTS_LINKS)]
+    if len(bursts_of(act for act in lines if any(c.start < act.t < c.end for c in cuts))) > 1:
+        return False
+    resumed = [span.end for span in faults if span.has(Trait.FREEZES)]
+    acts = [act for act in late.acts if not any(abs(act.t - t) < BACKLOG_SECONDS for t in resumed)]
+    if not (faults or _was_starved(late, work)):
+        return len(bursts_of(acts)) <= 1 and late.seconds <= DELIVERY_SECONDS
+    records = (record for record in work.journal.of(InFlight) if record.pod == late.pod)
+    connections = next((record.connections for record in records if record.t >= late.start), 0)
+    # One of the connections carries its attempts to reach the Lease.
+    return len(bursts_of(acts)) <= max(1, connections - 1)
+
+
+def _is_new_kind(late: LateWork, work: Work) -> bool:
+    """A pod may record that it has stepped down, or make a rare write that any standby makes."""
+    kinds = {LOGGED, *(act.kind for act in work.acts if work.is_by_leader(act))}
+    return len(bursts_of(late.acts)) == 1 and kinds.isdisjoint(act.kind for act in late.acts)
+
+
+def _was_frozen(late: LateWork, work: Work) -> bool:
+    return late.was_frozen and late.seconds <= work.duration_of(late.own_term)
+
+
+def _was_deposed(late: LateWork, work: Work) -> bool:
+    term = late.own_term
+    if term is None or not term.lease or term.ending == "expired" or work.was_released(term):
+        return False
+    return late.end <= term.renewed + work.duration_of(term)
+
+
+def _had_distorted_timers(late: LateWork, work: Work) -> bool:
+    if late.own_term is None or late.seconds > work.duration_of(late.own_term):
+        return False
+    names = _names_of(late, work)
+    return any(
+        span.has(Trait.DISTORTS_TIMERS) and not names.isdisjoint(span.fault.aims)
+        for span in _faults_on(late, work)
+    )
+
+
+def _was_delivered_late(late: LateWork, work: Work) -> bool:
+    """A slow link or a held request shifts whole series of writes, and not just one burst."""
+    if late.own_term is None or _lines(late) or late.seconds > work.duration_of(late.own_term):
+        return False
+    delays = Trait.DISTURBS_API | Trait.ONLY_SLOWS | Trait.LOSES_PACKETS
+    return any(span.has(delays) for span in _faults_on(late, work))
+
+
+def _has_no_deadline(late: LateWork, work: Work) -> bool:
+    return not (late.own_term and work.lease) and late.seconds <= work.lease_seconds
+
+
+EXCUSES: Final = (
+    Excuse(_is_start_up, "a process may write as it starts", is_real=False),
+    Excuse(_was_in_flight, "these requests may have been in flight", is_real=False),
+    Excuse(_is_new_kind, "no leader made such a write", is_real=False),
+    Excuse(_was_frozen, "a frozen leader needs time to notice", is_real=True),
+    Excuse(_was_deposed, "it lost the Lease before the expiry", is_real=True),
+    Excuse(_had_distorted_timers, "a fault distorted its timers", is_real=True),
+    Excuse(_was_delivered_late, "a fault delayed its requests", is_real=True),
+    Excuse(_has_no_deadline, "no Lease gave it a deadline", is_real=True),
+)
+
+
+def excuse_of(late: LateWork, work: Work) -> Excuse | None:
+    return next((excuse for excuse in EXCUSES if excuse.applies(late, work)), None)
+
+
+def real_late_work(work: Work) -> list[LateWork]:
+    """Return what pods certainly did without leading, whether or not it is excused."""
+    judged = ((late, excuse_of(late, work)) for late in work.late_work)
+    return [late for late, excuse in judged if excuse is None or excuse.is_real]
+
+
+def _lines(late: LateWork) -> list[Act]:
+    return [act for act in late.acts if act.kind == LOGGED]
+
+
+def _names_of(late: LateWork, work: Work) -> set[str]:
+    return {late.pod, node_of(work.journal, late.pod, late.start)}
+
+
+def _faults_on(late: LateWork, work: Work) -> Iterator[FaultSpan]:
+    """Yield the faults on the pod or on the API servers, from its last renewal to its late work."""
+    since = min(late.start, late.own_term.renewed) if late.own_term else late.start
+    names = _names_of(late, work)
+    for span in work.journal.faults:
+        fault = span.fault
+        if span.end < since or span.start > late.acts[0].t:
+            continue
+        if fault.is_maintenance or span.has(Trait.STALLS_LEASES):
+            continue  # the pod's work reaches the API as usual
+        is_on_api = any(target.startswith("apiserver-") for target in fault.targets)
+        if is_on_api or span.has(Trait.DISTURBS_API) or not names.isdisjoint(fault.aims):
+            yield span
+
+
+def _was_starved(late: LateWork, work: Work) -> bool:
+    samples = work.journal.of(ProcessorTime)
+    return any(s.starved and s.t < late.end and s.end > late.start for s in samples)
