@@ -1,4 +1,4 @@
-"""`k8slite chaos service`: run the ready-made availability tests on an HTTP Service."""
+"""`k8slite chaos service`: run the ready-made availability tests on a Service."""
 
 from __future__ import annotations
 
@@ -12,25 +12,27 @@ from raftkv.base.cli.parser import seconds
 
 TESTS: Final = ("crash", "node", "zone", "dependency", "drain", "rollout")
 DESCRIPTION: Final = """\
-Test whether an HTTP Service stays available, and name the cause of each failure. Use -f to deploy
-it into a temporary realistic cluster, or --name to test it in a running cluster.
+Test whether an HTTP or gRPC Service stays available, and name the cause of each failure. Use -f to
+deploy it into a temporary realistic cluster, or --name to test it in a running cluster.
 
   crash        Does the service stay up when one pod crashes?
   node, zone   Does it serve again once Kubernetes has noticed the loss?
   dependency   Does it recover, without restarts, from an outage of each --depends-on Service?
   drain        Does draining its nodes in turn drop requests, or never finish?
-  rollout      Does a rolling update drop requests?
+  rollout      Does a rolling update, of the service or of a dependency, drop requests?
 """
 EPILOG: Final = f"""\
 examples:
   k8slite chaos service default/web -f web.yaml --report out
   k8slite chaos service shop/api -f overlays/prod --path /orders --depends-on db
+  k8slite chaos service default/web -f web.yaml -f traefik.yaml --via kube-system/traefik
   k8slite chaos service default/web --name local --only rollout,drain
 
 {chaos_suites.EXIT_CODES}
 """
 NODES: Final = 4
 LOAD_FLAGS: Final = ("path", "method", "body", "status", "rate", "timeout", "connections")
+TRAFFIC_FLAGS: Final = ("via", "protocol", "grpc_method")
 RATE_MIN: Final = 5.0
 """With fewer requests per second, a test would miss an outage or have too few to judge."""
 
@@ -59,7 +61,13 @@ def add_commands(actions: Any) -> None:
     add("--optional", metavar="SERVICE", action="append", help=words)
     words = "how long proxies keep routing to a terminating pod in drain and rollout (default: 2s)"
     add("--propagation-delay", metavar="TIME", type=seconds, help=words)
-    add("--path", help="the URL path to request (default: /)")
+    words = "send the load through this ingress controller or proxy, as [NAMESPACE/]NAME[:PORT]"
+    add("--via", metavar="SERVICE", help=words)
+    words = "the protocol; grpcs is gRPC with TLS (default: from appProtocol or the probes)"
+    add("--protocol", type=str.lower, choices=("http", "https", "grpc", "grpcs"), help=words)
+    words = "a unary gRPC method, as PACKAGE.SERVICE/METHOD (default: the standard health check)"
+    add("--grpc-method", metavar="NAME", help=words)
+    add("--path", help="the URL path to request (default: /, or with --via that of the Ingress)")
     add("--method", type=str.upper, help="the HTTP method (default: GET)")
     add(
         "-H",
@@ -68,7 +76,7 @@ def add_commands(actions: Any) -> None:
         action="append",
         help="a header, as 'NAME: VALUE'; repeatable",
     )
-    add("--body", metavar="TEXT", help="the request body")
+    add("--body", metavar="TEXT", help="the request body; for gRPC, JSON or base64:DATA")
     words = "an expected status code; repeatable (default: any below 400)"
     add("--status", metavar="CODE", type=int, action="append", help=words)
     reuse = parser.add_mutually_exclusive_group().add_argument
@@ -90,6 +98,9 @@ def _load(arguments: argparse.Namespace) -> dict[str, Any]:
     if arguments.timeout is not None:
         load["timeout"] = duration_text(arguments.timeout)
     load |= {
+        "via": arguments.via,
+        "protocol": arguments.protocol,
+        "grpcMethod": arguments.grpc_method,
         "headers": dict(arguments.header or ()) or None,
         "keepAlive": arguments.keep_alive or None,
         "connections": None if arguments.keep_alive else arguments.connections or "mixed",
@@ -102,36 +113,40 @@ def _services(flags: list[str] | None, namespace: str) -> list[str]:
     return [name if "/" in name else f"{namespace}/{name}" for name in names]
 
 
+def _asks_for_websocket(arguments: argparse.Namespace) -> bool:
+    headers = {name.lower(): value.lower() for name, value in arguments.header or ()}
+    upgrades = "upgrade" in headers.get("connection", "") or headers.get("upgrade") == "websocket"
+    return upgrades or 101 in (arguments.status or ())
+
+
 def _run(arguments: argparse.Namespace) -> int:
     chaos_suites.check_flags(arguments, "service")
     if arguments.rate is not None and arguments.rate < RATE_MIN:
         raise UsageError(f"--rate must be at least {RATE_MIN:g}, or short outages would be missed")
     from k8slite.grammar.fields import Invalid
     from k8slite.lab.journal.hiding import Passwords
+    from k8slite.lab.service_tests.request import read_load
     from k8slite.lab.service_tests.scenarios import PROPAGATION_DELAY, Demands
     from k8slite.lab.service_tests.suite import Suite
-    from k8slite.lab.workloads.table import LOAD
+    from k8slite.lab.workloads.http import NO_WEBSOCKETS
     from k8slite.proxy.propagation import DELAY_SECONDS_MAX
 
     given = arguments.propagation_delay
     delay = PROPAGATION_DELAY if given is None else given
     if not 0 <= delay <= DELAY_SECONDS_MAX:
         raise UsageError(f"--propagation-delay must be between 0s and {DELAY_SECONDS_MAX:g}s")
+    if _asks_for_websocket(arguments):
+        raise UsageError(NO_WEBSOCKETS)
     load = _load(arguments)
     passwords = Passwords(load, *arguments.setup or ())
     try:
-        namespace, name, _ = LOAD.read({"http": load}).address
+        namespace, name, _ = read_load(load).address
     except Invalid as error:
-        flag = {"service": "the Service", "headers": "--header"}.get(str(error.path[1]))
-        raise UsageError(
-            passwords.hide(f"{flag or f'--{error.path[1]}'}: {error.message}")
-        ) from None
+        raise UsageError(passwords.hide(error.message)) from None
     needed = _services(arguments.depends_on, namespace)
     optional = _services(arguments.optional, namespace)
-    flags = chaos_suites.repeated_flags(
-        arguments,
-        ("depends_on", "optional", "propagation_delay", "header", *LOAD_FLAGS, "keep_alive"),
-    )
+    own = ("depends_on", "optional", "propagation_delay", "header", *LOAD_FLAGS, "keep_alive")
+    flags = chaos_suites.repeated_flags(arguments, (*TRAFFIC_FLAGS, *own))
     suite = Suite(
         service=f"{namespace}/{name}",
         load=load,

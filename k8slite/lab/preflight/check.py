@@ -10,6 +10,7 @@ from typing import Any, Final
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import unknown
+from k8slite.lab.objects.routes import bypass_warning, routes_to
 from k8slite.lab.objects.templates import REPLICATED, Template, creators_of, of_kind, templates_in
 from k8slite.lab.preflight import custom_kinds as custom
 from k8slite.lab.preflight.findings import Findings, Manifest, Obstacle, title_of
@@ -19,26 +20,37 @@ from k8slite.lab.preflight.references import unmet_needs
 from k8slite.lab.preflight.sources import RENDER, Source
 from k8slite.lab.preflight.supplies import lacks_provisioner, supplies_for
 from k8slite.lab.preflight.volumes import is_remote, local_claim, unmountable
+from k8slite.lab.workloads.http import NO_WEBSOCKETS
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.services import port_doubt
 
 IMAGE: Final = re.compile(r"[\w\[][-\w.:/@\]]*(?<![:/])")
 SERVICE_KEY: Final = re.compile(r"[-a-z0-9]+/[-a-z0-9]+")
 WORKLOADS: Final = ("pods", "deployments", "statefulsets", "replicasets", "daemonsets")
+FOR_WORKERS: Final = (
+    "add its manifest with -f or -R. If {} is a worker that takes no requests, test it with a "
+    "scenario instead (see `WebSockets and workers` in docs/services.md)"
+)
 
 
 class Check:
     """One look at the manifests. It is repeated after the setup commands, with what they made.
 
     `services` must exist, and the first one gets the load, at its `:PORT` if it has one. `existing`
-    are the cluster's objects, or None while commands have yet to run.
+    are the cluster's objects, or None while commands have yet to run. The load goes through the
+    Service `proxy`, if one is given.
     """
 
     def __init__(
-        self, sources: Sequence[Source], services: Sequence[str], existing: Sequence[Obj] | None
+        self,
+        sources: Sequence[Source],
+        services: Sequence[str],
+        existing: Sequence[Obj] | None,
+        proxy: str = "",
     ) -> None:
         self._sources = sources
-        self._services = [service.partition(":")[0] for service in services]
+        self._services = [service.partition(":")[0] for service in (*services, proxy) if service]
+        self._proxy, _, self._proxy_port = proxy.partition(":")
         self._port = services[0].partition(":")[2] if services else ""
         self._is_early = existing is None
         self._existing = existing or ()
@@ -63,6 +75,8 @@ class Check:
         self._declared = dict.fromkeys([*self._known, *filter(SERVICE_KEY.fullmatch, invalid)])
         self._tested = [self._known[key] for key in self._services if key in self._known]
         self._loaded = self._known.get(self._services[0]) if services else None
+        is_direct = services and not proxy
+        self._bypassed = routes_to(self._services[0], everything) if is_direct else []
 
     def nodes(self, hardware: Hardware) -> Nodes:
         return plan_nodes(self._starting(self._applied), hardware)
@@ -77,14 +91,22 @@ class Check:
         supplied = [*supplies_for(self._applied, self._existing), *nodes.supplied]
         supplied += self._local_claims
         doubt = ""
-        if self._loaded:
-            supplied += passes_for(self._loaded, self._objects)
+        if entry := self._known.get(self._proxy) if self._proxy else self._loaded:
+            supplied += passes_for(entry, self._objects)
+            port = self._proxy_port if self._proxy else self._port
             try:
-                doubt = port_doubt(self._loaded, self._port, templates_in(self._objects))
+                doubt = port_doubt(entry, port, templates_in(self._objects))
             except WorldError as error:
-                obstacles.append(Obstacle(self._place(self._loaded), str(error)))
+                obstacles.append(Obstacle(self._place(entry), str(error)))
         warnings = list(dict.fromkeys(filter(None, [doubt, *self._warnings()])))
-        return Findings(obstacles, supplied, self._skipped, warnings, expected)
+        return Findings(
+            obstacles,
+            supplied,
+            self._skipped,
+            warnings,
+            expected,
+            bypasses_routes=bool(self._bypassed),
+        )
 
     def _starting(self, objects: Sequence[Obj]) -> list[Template]:
         """Return the workloads that must start. A DaemonSet may be meant for other nodes."""
@@ -157,6 +179,13 @@ class Check:
         problem = unknown("Service", key, self._declared)
         if f"default/{name}" in self._declared:
             return Obstacle("", problem, f"add -n {namespace} to deploy the files there")
+        services = self._known.values()
+        for pod in templates_in(self._objects):
+            is_meant = meta.key(pod.owner) == key or not self._declared
+            has_ports = any(container.get("ports") for container in pod.containers)
+            is_worker = is_meant and not has_ports and not any(map(pod.is_behind, services))
+            if is_worker and key == self._services[0]:
+                return Obstacle("", problem, FOR_WORKERS.format(title_of(pod.owner)))
         if self._declared:
             return Obstacle("", problem, "correct the name, or add its manifest with -f or -R")
         return Obstacle("", f"{problem} The files have none.", "add its manifest with -f or -R")
@@ -205,7 +234,12 @@ class Check:
         return any(may_be(document) for source in self._sources for document in source.rejected)
 
     def _warnings(self) -> Iterator[str]:
-        yield from (custom.warning_about(manifest.obj) for manifest in self._unknown)
+        yield bypass_warning(self._bypassed)
+        told = [route.owner for route in self._bypassed]
+        yield from (custom.warning_about(m.obj) for m in self._unknown if m.obj not in told)
+        for port in self._loaded["spec"].get("ports", ()) if self._loaded else ():
+            if port.get("appProtocol") in ("kubernetes.io/ws", "kubernetes.io/wss"):
+                yield f"port {port['port']}: {NO_WEBSOCKETS}"
         if self._loaded and self._loaded["spec"].get("clusterIP") == "None":
             yield "the Service is headless: clients that cache DNS answers may see more errors"
         for source in self._sources:

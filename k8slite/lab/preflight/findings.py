@@ -64,6 +64,8 @@ class Findings:
     """What could make the verdict differ from production."""
     expected: Sequence[Obstacle] = ()
     """What is missing so far, but may come from a setup command or an operator."""
+    bypasses_routes: bool = False
+    """Whether a warning says that the load does not take an Ingress or a route."""
 
     def lines(self) -> Iterator[str]:
         """Describe all except the obstacles."""

@@ -101,6 +101,11 @@ class BaseSuite(ABC):
         return ()
 
     @property
+    def _proxy(self) -> str:
+        """The Service through which the load goes, as NAMESPACE/NAME:PORT, if there is one."""
+        return ""
+
+    @property
     def _loads(self) -> list[Any]:
         """The loads that the cluster must support, as in a scenario."""
         return []
@@ -115,7 +120,9 @@ class BaseSuite(ABC):
         self.passwords.learn([m.written for source in sources for m in source.manifests])
         size = self.cluster.get("nodes", 2), self.cluster.get("zones", 1)
         hardware = this_machine(*size, may_grow=self.may_add_nodes)
-        return Deployment(sources, self.commands, self._services, hardware, self.setup_timeout)
+        return Deployment(
+            sources, self.commands, self._services, hardware, self.setup_timeout, self._proxy
+        )
 
     @property
     def _findings(self) -> Findings:

@@ -82,10 +82,12 @@ class Deployment:
         services: Sequence[str],
         hardware: Hardware,
         timeout: float | None,
+        proxy: str = "",
     ) -> None:
         self._sources = sources
         self._services = services
-        check = Check(sources, services, None if commands else ())
+        self._proxy = proxy
+        check = Check(sources, services, None if commands else (), proxy)
         self.nodes = check.nodes(hardware)
         self.findings = _unobstructed(check.findings(self.nodes))
         used = [meta.namespace(manifest.obj) for manifest in self._applied]
@@ -140,7 +142,7 @@ class Deployment:
                 await setup.finish()
 
     def _check_again(self, existing: Sequence[dict[str, Any]]) -> None:
-        found = Check(self._sources, self._services, existing).findings(self.nodes)
+        found = Check(self._sources, self._services, existing, self._proxy).findings(self.nodes)
         supplied = [*self._early, *found.supplied]
         self.findings = _unobstructed(attrs.evolve(found, supplied=supplied))
 

@@ -27,12 +27,12 @@ RESTORE_SECONDS: Final = 120.0
 class Rollback:
     """Remembers workloads as they were before the tests."""
 
-    _workloads: list[tuple[Kind, Obj]] = attrs.Factory(list)
+    _workloads: dict[str, tuple[Kind, Obj]] = attrs.Factory(dict)
     _replica_sets: set[str] = attrs.Factory(set)
 
     @property
     def workloads(self) -> list[Obj]:
-        return [workload for _, workload in self._workloads]
+        return [workload for _, workload in self._workloads.values()]
 
     async def remember(self, own: Backends, client: Client) -> str:
         """Remember the workloads that a rollout changes. Returns why there can be none, or ""."""
@@ -41,8 +41,10 @@ class Rollback:
             names = dict.fromkeys([await replacer.workload_of(pod) for pod in own.pods])
         except NotReplaceable as error:
             return str(error)
-        self._workloads = [(k, await client.get(k, name, own.namespace)) for k, name in names]
-        self._replica_sets = set(
+        for kind, name in names:
+            workload = await client.get(kind, name, own.namespace)
+            self._workloads[meta.uid(workload)] = kind, workload
+        self._replica_sets.update(
             map(meta.uid, (await client.list(REPLICA_SETS, own.namespace)).items)
         )
         return ""
@@ -53,7 +55,9 @@ class Rollback:
             with trio.move_on_after(RESTORE_SECONDS):
                 while True:
                     with contextlib.suppress(*REQUEST_ERRORS):
-                        done = [await self._undo(*each, client) for each in self._workloads]
+                        done = [
+                            await self._undo(*each, client) for each in self._workloads.values()
+                        ]
                         if all(done):
                             return
                     await trio.sleep(POLL_SECONDS)

@@ -73,6 +73,8 @@ class Deployed:
     """The zone of each schedulable node."""
     timings: Timings
     why_no_rollout: str = ""
+    rolled: Mapping[str, str] = attrs.field(factory=dict)
+    """For each dependency that is a Deployment with several replicas, why not to roll it, or ""."""
     workloads: Sequence[Obj] = ()
     budgets: Sequence[Obj] = ()
     """The PodDisruptionBudgets of the Service's namespace."""
@@ -137,6 +139,8 @@ def plan_tests(
         else:
             reason = f"it would repeat the node test: {deployed.lone_node} is alone in its zone"
             yield ServiceTest(kind, kind, skipped=reason)
+    if "dependency" in kinds or "rollout" in kinds:
+        yield from planner.dependency_rollouts()
 
 
 def _why_not(kind: str, deployed: Deployed, victim: Backends) -> str:
@@ -213,15 +217,29 @@ class _Planner:
         task["propagationDelay"] = duration_text(delay)
         task["timeout"] = duration_text(max(RECOVERY_SECONDS, per_pod * len(pods)))
         unforced = "" if delay else "without a propagation delay, a missing preStop sleep may pass"
+        if delay and self._may_outrun_delay():
+            unforced = (
+                "the pods have no preStop hook and may have been lucky, because the propagation "
+                "delay does not slow a proxy that watches the endpoints itself"
+            )
         steps = [{"maintenance": dict(task)} for _ in range(self._rounds())]
         test = self._test(kind, steps, [{"errors": dict(NO_ERRORS)}], caveat, unforced)
         return attrs.evolve(test, propagation_delay=delay)
+
+    def _may_outrun_delay(self) -> bool:
+        """Whether a proxy that reacts at once could hide a missing preStop hook."""
+        own = self.deployed.own
+        containers = (container for pod in own.pods for container in pod.obj["spec"]["containers"])
+        has_hook = any("preStop" in container.get("lifecycle", ()) for container in containers)
+        return bool(self._http.via) and not has_hook and own not in self.deployed.dependencies
 
     def _rounds(self) -> int:
         """How often to replace the pods, so that even a slow load cannot miss the race."""
         delay = self.demands.propagation_delay
         if not delay or waits.sleep_seconds(self.deployed.own.pods) > delay:
             return 1
+        if self._may_outrun_delay():
+            return ROUNDS_MAX
         new_connections = delay * self._http.rate / 2
         return min(ROUNDS_MAX, math.ceil(RACING_CONNECTIONS / new_connections))
 
@@ -233,8 +251,7 @@ class _Planner:
             yield ServiceTest(kind, kind, skipped=reason)
         planned: dict[tuple[frozenset[PodInfo], bool], str] = {}
         for victim in deployed.dependencies:
-            label = victim.service.removeprefix(f"{deployed.own.namespace}/").replace("/", ".")
-            name = f"{kind}-{label}"
+            name = f"{kind}-{self._label(victim)}"
             is_optional = victim.service in self.demands.optional
             first = planned.setdefault((frozenset(victim.pods), is_optional), name)
             if reason := _why_not(kind, deployed, victim):
@@ -243,6 +260,24 @@ class _Planner:
                 yield ServiceTest(name, kind, skipped=f"it would repeat {first}, on the same pods")
             else:
                 yield attrs.evolve(self._dependency_test(victim, is_optional), name=name)
+
+    def _label(self, dependency: Backends) -> str:
+        return dependency.service.removeprefix(f"{self.deployed.own.namespace}/").replace("/", ".")
+
+    def dependency_rollouts(self) -> Iterator[ServiceTest]:
+        """Plan the `rollout` test for the pods of each dependency, under the same load."""
+        covered = set(self.deployed.own.pods)
+        for victim in self.deployed.dependencies:
+            reason = self.deployed.rolled.get(victim.service)
+            if reason is None or covered.issuperset(victim.pods):
+                continue
+            covered.update(victim.pods)
+            name = f"rollout-{self._label(victim)}"
+            if reason:
+                yield ServiceTest(name, "rollout", skipped=reason)
+            else:
+                planner = attrs.evolve(self, deployed=attrs.evolve(self.deployed, own=victim))
+                yield attrs.evolve(planner.maintenance_test("rollout"), name=name)
 
     def _dependency_test(self, victim: Backends, is_optional: bool) -> ServiceTest:
         """The dependency crashes and restarts. Then it goes silent, and is replaced."""

@@ -11,12 +11,14 @@ import attrs
 from k8slite.cluster.layout import Layout
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import Result
+from k8slite.lab.objects.routes import Route, bypass_warning
+from k8slite.lab.preflight.findings import Findings
 from k8slite.lab.service_tests.base import BaseSuite, Subject, in_world
+from k8slite.lab.service_tests.request import provisional, read_load
 from k8slite.lab.service_tests.results import Row
 from k8slite.lab.service_tests.scenarios import Demands, ServiceTest, plan_tests
 from k8slite.lab.service_tests.surroundings import with_surroundings
 from k8slite.lab.service_tests.survey import Survey
-from k8slite.lab.workloads.table import LOAD
 
 
 @attrs.frozen(kw_only=True)
@@ -29,6 +31,8 @@ class Suite(BaseSuite):
     """The options of the `http` load, as in a scenario."""
     dependencies: Sequence[str] = ()
     demands: Demands = attrs.Factory(Demands)
+    _bypassed: list[Route] = attrs.field(factory=list, init=False)
+    """The cluster's routes to the Service that the load does not take."""
 
     @property
     def title(self) -> str:
@@ -44,8 +48,20 @@ class Suite(BaseSuite):
         return [f"{self.service}:{port}", *self.dependencies]
 
     @property
+    def _proxy(self) -> str:
+        load = read_load(self.load) if "via" in self.load else None
+        return "{}/{}:{}".format(*load.entry) if load else ""
+
+    @property
+    def _findings(self) -> Findings:
+        findings = super()._findings
+        if not self._bypassed or findings.bypasses_routes:
+            return findings
+        return attrs.evolve(findings, warnings=[*findings.warnings, bypass_warning(self._bypassed)])
+
+    @property
     def _loads(self) -> list[Any]:
-        return [{"http": self.load}]
+        return [{"http": provisional(self.load)}]
 
     def _run_one(self, test: ServiceTest, layout: Layout, subject: Subject) -> Row:
         assert isinstance(subject, Survey)
@@ -55,15 +71,19 @@ class Suite(BaseSuite):
         return row
 
     def _plan(self, layout: Layout) -> tuple[Survey, list[ServiceTest]]:
-        load = LOAD.read({"http": self.load})
-        survey = Survey(load, self.dependencies, layout.read()[0].timings, waiter=self._waiter())
+        survey = Survey(
+            self.load, self.dependencies, layout.read()[0].timings, waiter=self._waiter()
+        )
         survey.awaits_services = bool(self._findings.expected)
         survey.keeps_data = bool(self.name)
         say(f"waiting until {self.service} serves")
         in_world(layout, survey.wait_until_serving)
+        if survey.options != self.load:
+            say(self.passwords.hide(f"the request is {survey.request}"))
+        self._bypassed[:] = [] if survey.load.via else survey.routes
         deployed = in_world(layout, survey.read)
         deployed = attrs.evolve(deployed, workloads=survey.rollback.workloads)
         deployed = in_world(layout, partial(with_surroundings, deployed))
         if self.save:  # a saved scenario may find the pods on other nodes
             deployed = attrs.evolve(deployed, lone_node="")
-        return survey, list(plan_tests(deployed, self.load, self.kinds, self.demands))
+        return survey, list(plan_tests(deployed, survey.options, self.kinds, self.demands))

@@ -1,4 +1,4 @@
-"""Reads the budgets and the other Services, which decide what a test can show."""
+"""Reads the budgets, the routes and the other Services, which decide what a test can show."""
 
 from __future__ import annotations
 
@@ -6,11 +6,30 @@ import attrs
 
 from k8slite.api import meta
 from k8slite.api.kinds import ENDPOINT_SLICES, NODES, POD_DISRUPTION_BUDGETS
+from k8slite.api.status import ApiError
+from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.objects.routes import ROUTE_KINDS, Route, routes_to
 from k8slite.lab.runner.observers.availability import SERVICE_NAME, SLICES, ZONE
 from k8slite.lab.service_tests.scenarios import Deployed
 from k8slite.lab.targets.places import nodes_to_hit
 from k8slite.lab.world import World, WorldError
+
+
+async def read_routes(service: str, client: Client) -> list[Route]:
+    """List the routes to a Service. Raises REQUEST_ERRORS."""
+    objects = []
+    for kind in ROUTE_KINDS:
+        try:
+            listed = (await client.list(kind)).items
+        except ApiError as error:
+            if error.code != 404:  # the Gateway API need not be installed
+                raise
+        else:
+            objects += [
+                {**obj, "apiVersion": kind.api_version, "kind": kind.kind} for obj in listed
+            ]
+    return routes_to(service, objects)
 
 
 async def with_surroundings(deployed: Deployed, world: World) -> Deployed:

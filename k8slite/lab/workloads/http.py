@@ -1,12 +1,11 @@
-"""Sends HTTP requests to a Service at a fixed rate (the `http` workload)."""
+"""Sends HTTP, HTTPS or gRPC requests to a Service at a fixed rate (the `http` workload)."""
 
 from __future__ import annotations
 
 import contextlib
-import errno
 import itertools
-import os
-from collections.abc import Iterator
+import re
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, Final
 
 import attrs
@@ -25,16 +24,18 @@ from k8slite.grammar.fields import (
     matching,
     option,
 )
-from k8slite.lab.base.delivery import NO_ENDPOINT, Delivery, begin_delivery, current_delivery
-from k8slite.lab.journal import FaultEnded, FaultStarted, LoadStarted, Op, Record
-from k8slite.lab.journal.fault_records import propagation_delay
+from k8slite.lab.base.delivery import Delivery, begin_delivery, current_delivery
+from k8slite.lab.journal import LoadStarted, Op, Record
 from k8slite.lab.journal.replies import Failure, Reply, error_text
-from k8slite.lab.journal.service_records import LOST, REROUTED, STATUS, TRACKS_PODS
+from k8slite.lab.journal.service_records import STATUS, TRACKS_PODS
 from k8slite.lab.workloads import workload as w
 from k8slite.lab.workloads.connection_pool import POOL_SIZE, ConnectionPool
-from k8slite.lab.world import NO_SERVICES, Connect
+from k8slite.lab.workloads.dialing import Dialer, broken_connection
+from k8slite.lab.world import NO_SERVICES
 from raftkv.base.host import Address
 from raftkv.base.http.client import STREAM_ERRORS, Connection, ConnectionLost, encode_request
+from raftkv.base.nursery import open_background
+from raftkv.base.tls import TlsStream, unverified_context
 
 __all__ = ["HttpLoad"]
 
@@ -46,10 +47,27 @@ IDLE_RACE_SECONDS: Final = 0.05
 UNREAD_SECONDS_MAX: Final = 1.0
 """See `_was_closed_as_idle`."""
 OWN_HEADERS: Final = ("connection", "content-length", "transfer-encoding")
-EXHAUSTED: Final = (errno.EMFILE, errno.ENFILE, errno.EADDRNOTAVAIL, errno.ENOMEM)
-"""The errors for a runner without descriptors, ports or memory. They are not the Service's."""
+PROTOCOLS: Final = {
+    "http": "plain HTTP",
+    "https": "HTTPS",
+    "grpc": "gRPC",
+    "grpcs": "gRPC with TLS",
+}
+NO_WEBSOCKETS: Final = (
+    "the load cannot use WebSockets, so request a plain HTTP --path of the same server, "
+    "or run your own client in a scenario (see `WebSockets and workers` in docs/services.md)"
+)
+HEALTH_CHECK: Final = "grpc.health.v1.Health/Check"
 _LABEL: Final = r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?"
 
+_Send = Callable[[Delivery], Awaitable[Reply]]
+"""Sends one request. Raises Failed and NotSent."""
+
+_SERVICE: Final = matching(
+    f"({_LABEL}/)?{_LABEL}(:{_LABEL})?", "a Service such as default/web or web:8080"
+)
+_GRPC_METHOD: Final = matching(r"/?[\w.]+/\w+", "a gRPC method such as shop.Orders/List")
+_SERVER_NAME: Final = re.compile(r"([-\w]{1,63}\.)*[-\w]{1,63}\.?|\[[\da-f:]{2,39}\]", re.ASCII)
 _HEADER_NAME: Final = matching(r"[-\w!#$%&'*+.^`|~]+", "the name of a header, such as Content-Type")
 _CODE: Final = integer(200, 599)
 _CODES: Final = list_of(_CODE, at_least=1)
@@ -75,14 +93,11 @@ _STATUS: Final = Type(
 
 @attrs.frozen(kw_only=True)
 class HttpLoad(w.Workload):
-    """HTTP requests to a Service. A request that fails is not retried."""
+    """HTTP or gRPC requests to a Service. A request that fails is not retried."""
 
     kind = "http"
     short = "service"
-    service: str = option(
-        matching(f"({_LABEL}/)?{_LABEL}(:{_LABEL})?", "a Service such as default/web or web:8080"),
-        "the Service, as NAMESPACE/NAME or NAMESPACE/NAME:PORT",
-    )
+    service: str = option(_SERVICE, "the Service, as NAMESPACE/NAME or NAMESPACE/NAME:PORT")
     path: str = option(matching(r"/.*", "a path that starts with /"), "default: /", "/")
     method: str = option(matching("[A-Z]+", "a method such as POST"), "default: GET", "GET")
     headers: tuple[tuple[str, str], ...] = option(_HEADERS, "request headers, by name", ())
@@ -95,6 +110,24 @@ class HttpLoad(w.Workload):
         "new",
     )
     concurrency: int = w.concurrency_option(512)
+    via: str = option(_SERVICE, "the Service of a proxy through which the requests go", "")
+    protocol: str = option(choice(*PROTOCOLS), "default: http; grpcs is gRPC over TLS", "http")
+    grpc_method: str = option(_GRPC_METHOD, "default: the standard health check", HEALTH_CHECK)
+
+    def __attrs_post_init__(self) -> None:
+        if self.via and self.entry[:2] == self.address[:2]:
+            raise Invalid("must be the proxy's Service, and not the Service behind it", "via")
+        if self.is_secure and not (_SERVER_NAME.fullmatch(self.host) and len(self.host) < 256):
+            raise Invalid("for TLS, the Host header must be a DNS name", "headers")
+        if self.is_grpc:
+            from k8slite.lab.workloads.grpc_requests import encode_offline
+
+            for name, usual in (("path", "/"), ("method", "GET"), ("status", ())):
+                if getattr(self, name) != usual:
+                    raise Invalid("does not apply to gRPC: name a gRPC method instead", name)
+            encode_offline(self.grpc_path, self.body)
+        elif self.grpc_method != HEALTH_CHECK:
+            raise Invalid("must be grpc or grpcs for a gRPC method", "protocol")
 
     @property
     def _mode(self) -> str:
@@ -103,40 +136,104 @@ class HttpLoad(w.Workload):
     @property
     def address(self) -> tuple[str, str, str]:
         """The namespace, the name and the port of the Service. The port may be ""."""
-        key, _, port = self.service.partition(":")
-        namespace, _, name = key.rpartition("/")
-        return namespace or "default", name, port
+        return _split(self.service, "default")
+
+    @property
+    def entry(self) -> tuple[str, str, str]:
+        """The `address` of the Service to which the load connects."""
+        return _split(self.via, self.address[0]) if self.via else self.address
+
+    @property
+    def is_grpc(self) -> bool:
+        return self.protocol in ("grpc", "grpcs")
+
+    @property
+    def is_secure(self) -> bool:
+        return self.protocol in ("https", "grpcs")
+
+    @property
+    def grpc_path(self) -> str:
+        return f"/{self.grpc_method.removeprefix('/')}"
+
+    @property
+    def host(self) -> str:
+        """The name in the Host header, without a port."""
+        return re.sub(r":\d+$", "", self._headers["host"][1])
+
+    @property
+    def _headers(self) -> dict[str, tuple[str, str]]:
+        """All headers, by their names in lower case. Host is the first."""
+        namespace, name, _ = self.entry
+        usual = [("Host", f"{name}.{namespace}.svc"), ("User-Agent", "k8slite-chaos")]
+        usual += [("Connection", "close")] if self._mode == "new" and not self.is_grpc else []
+        return {header[0].lower(): header for header in (*usual, *self.headers)}
 
     def started(self, record: LoadStarted) -> LoadStarted:
-        return record._replace(options={"service": "/".join(self.address[:2]), TRACKS_PODS: True})
+        options: dict[str, Any] = {"service": "/".join(self.address[:2]), TRACKS_PODS: True}
+        if self.via:
+            options["via"] = "/".join(self.entry[:2])
+        if self.status:
+            options["status"] = list(self.status)
+        return record._replace(options=options)
 
     def why_not(self, cluster: w.Abilities) -> str:
         return "" if cluster.services else NO_SERVICES
 
     async def open(self, context: w.LoadContext) -> w.LoadClient:
-        connect = await context.world.reach_service(*self.address)
-        client = _Client(self, connect, self._request(), context.pod_at)
+        connect = await context.world.reach_service(*self.entry)
+        # Behind a proxy, nothing tells which of the Service's pods gets a request.
+        dialer = Dialer(connect, None if self.via else context.pod_at)
+        _listen(context, dialer.saw_record)
+        if self.is_secure:
+            dialer.tls = unverified_context()
+            dialer.tls.set_alpn_protocols(["h2" if self.is_grpc else "http/1.1"])
+            dialer.server_name = self.host
+        reuses = itertools.cycle((False, True) if self._mode == "mixed" else (True,))
+        if self.is_grpc:
+            return _Client(self, await self._open_grpc(context, dialer, reuses))
+        requester = _Requester(self, dialer, self._request(), reuses)
         if self._mode == "mixed":
-            client.pool = ConnectionPool(least=1, per_pod=MIXED_PER_POD)
-            client.reuses = itertools.cycle((False, True))
+            requester.pool = ConnectionPool(least=1, per_pod=MIXED_PER_POD)
         elif self._mode == "reused":
-            client.pool = ConnectionPool(least=POOL_SIZE, per_pod=2 * POOL_SIZE)
-        context.journal.listeners.append(client.saw_record)
-        context.stack.callback(context.journal.listeners.remove, client.saw_record)
-        if client.pool:
-            context.journal.listeners.append(client.pool.saw_record)
-            context.stack.callback(context.journal.listeners.remove, client.pool.saw_record)
-            context.stack.push_async_callback(client.pool.aclose)
-        return client
+            requester.pool = ConnectionPool(least=POOL_SIZE, per_pod=2 * POOL_SIZE)
+        if requester.pool:
+            _listen(context, requester.pool.saw_record)
+            context.stack.push_async_callback(requester.pool.aclose)
+        return _Client(self, requester.send)
+
+    async def _open_grpc(
+        self, context: w.LoadContext, dialer: Dialer, reuses: Iterator[bool]
+    ) -> _Send:
+        from k8slite.lab.workloads.grpc_calls import GrpcCaller  # few runs need protobuf
+
+        caller = GrpcCaller(
+            dialer=dialer,
+            nursery=await context.stack.enter_async_context(open_background()),
+            path=self.grpc_path,
+            body=self.body,
+            headers={name: value for name, (_, value) in self._headers.items()},
+            mode=self._mode,
+            reuses=reuses,
+        )
+        _listen(context, caller.saw_record)
+        return caller.send
 
     def _request(self) -> bytes:
-        namespace, name, _ = self.address
-        usual = [("Host", f"{name}.{namespace}.svc"), ("User-Agent", "k8slite-chaos")]
-        usual += [("Connection", "close")] if self._mode == "new" else []
-        (_, host), *headers = {each[0].lower(): each for each in (*usual, *self.headers)}.values()
+        (_, host), *headers = self._headers.values()
         has_body = self.body or self.method in ("POST", "PUT", "PATCH")
         body = self.body.encode() if has_body else None
         return encode_request(self.method, self.path, host, headers, body)
+
+
+def _split(service: str, usual_namespace: str) -> tuple[str, str, str]:
+    key, _, port = service.partition(":")
+    namespace, _, name = key.rpartition("/")
+    return namespace or usual_namespace, name, port
+
+
+def _listen(context: w.LoadContext, listener: Callable[[Record], None]) -> None:
+    context.journal.listeners.append(listener)
+    context.stack.callback(context.journal.listeners.remove, listener)
 
 
 class _ClosedAsIdle(Exception):
@@ -146,20 +243,7 @@ class _ClosedAsIdle(Exception):
 @attrs.define
 class _Client(w.LoadClient):
     load: HttpLoad
-    connect: Connect
-    request: bytes
-    pod_at: w.PodFinder | None
-    pool: ConnectionPool | None = None
-    reuses: Iterator[bool] = attrs.Factory(lambda: itertools.repeat(True))
-    """For each request, whether it tries to reuse a connection."""
-    delaying: set[int] = attrs.Factory(set)
-    """The IDs of the running maintenance tasks that have a propagation delay."""
-
-    def saw_record(self, record: Record) -> None:
-        if type(record) is FaultStarted and propagation_delay(record.step):
-            self.delaying.add(record.id)
-        elif type(record) is FaultEnded:
-            self.delaying.discard(record.id)
+    send: _Send
 
     async def prepare(self) -> None:
         """Send some requests. Slow ones overlap, but no more than they will under the load."""
@@ -168,8 +252,8 @@ class _Client(w.LoadClient):
         async def send(done: trio.Event) -> None:
             try:
                 with trio.fail_after(self.load.timeout):
-                    await self._send(begin_delivery())
-            except (w.Failed, w.NotSent, trio.TooSlowError) as error:
+                    await self.send(begin_delivery())
+            except (w.Failed, w.NotSent, trio.TooSlowError, Invalid) as error:
                 errors.append(error)
                 nursery.cancel_scope.cancel()
             finally:
@@ -188,18 +272,29 @@ class _Client(w.LoadClient):
             raise errors[0]
 
     async def invoke(self, op: Op) -> Op:
-        reply = await self._send(current_delivery())
+        reply = await self.send(current_delivery())
         return op._replace(error=error_text("", reply))
 
-    async def _send(self, delivery: Delivery) -> Reply:
+
+@attrs.define
+class _Requester:
+    """Sends HTTP/1.1 requests."""
+
+    load: HttpLoad
+    dialer: Dialer
+    request: bytes
+    reuses: Iterator[bool]
+    """For each request, whether it tries to reuse a connection."""
+    pool: ConnectionPool | None = None
+
+    async def send(self, delivery: Delivery) -> Reply:
         if self.pool and next(self.reuses) and (idle := await self.pool.take()):
             delivery.pod = idle.pod
             delivery.reused = True
             with contextlib.suppress(_ClosedAsIdle):
                 return await self._exchange(idle.connection, delivery)
-            delivery.pod = None
-            delivery.reused = False
-        return await self._exchange(await self._dial(delivery), delivery)
+        stream = await self.dialer.dial(delivery)
+        return await self._exchange(Connection(stream, Address("", 0)), delivery)
 
     async def _exchange(self, connection: Connection, delivery: Delivery) -> Reply:
         """Send the request. Raises Failed and _ClosedAsIdle."""
@@ -209,11 +304,10 @@ class _Client(w.LoadClient):
             head = await connection.request(self.request)
             while load.method != "HEAD" and await connection.receive():
                 continue
-        except ConnectionLost:
+        except ConnectionLost as error:
             if delivery.reused and await _was_closed_as_idle(connection, sent):
                 raise _ClosedAsIdle from None
-            is_safe = load.method in ("GET", "HEAD")
-            raise w.Failed(LOST, certain=is_safe, reply=Reply(Failure.LOST)) from None
+            raise broken_connection(error, certain=load.method in ("GET", "HEAD")) from None
         finally:
             if self.pool:
                 await self.pool.put(connection, delivery.pod)
@@ -223,28 +317,6 @@ class _Client(w.LoadClient):
             reply = Reply(Failure.STATUS, head.status)
             raise w.Failed(f"{STATUS}{head.status}", certain=True, reply=reply)
         return Reply(status=head.status)
-
-    async def _dial(self, delivery: Delivery) -> Connection:
-        is_race_forced = bool(self.delaying)
-        try:
-            stream = await self.connect()
-            if is_race_forced and delivery.rerouted_from:
-                # Only luck saved it: a stopped pod refuses connections until its network is gone.
-                delivery.destination = delivery.rerouted_from
-                await stream.aclose()
-                raise w.Failed(REROUTED, certain=True, reply=Reply(Failure.REROUTED))
-            return Connection(stream, Address("", 0))
-        except OSError as error:
-            reason = os.strerror(error.errno) if error.errno else str(error) or "no connection"
-            if error.errno in EXHAUSTED:
-                raise w.NotSent(reason) from None
-            failure = Failure.REFUSED if error.errno == errno.ECONNREFUSED else Failure.OTHER
-            raise w.Failed(reason, certain=True, reply=Reply(failure)) from None
-        finally:
-            if delivery.destination == NO_ENDPOINT:
-                delivery.pod = ""
-            elif delivery.destination and self.pod_at:
-                delivery.pod = self.pod_at(delivery.destination)
 
 
 async def _was_closed_as_idle(connection: Connection, sent: float) -> bool:
@@ -256,8 +328,11 @@ async def _was_closed_as_idle(connection: Connection, sent: float) -> bool:
     waited = trio.current_time() - sent
     if connection.heard_at >= sent or waited > UNREAD_SECONDS_MAX:
         return False
+    stream = connection.stream
+    if isinstance(stream, TlsStream):  # OpenSSL refuses to write after any end of the connection
+        stream = stream.transport_stream
     try:
-        await connection.stream.send_all(b"\r\n")
+        await stream.send_all(b"\r\n")
     except STREAM_ERRORS:
         return True
     return waited < IDLE_RACE_SECONDS

@@ -125,6 +125,8 @@ class Call:
 
         Raises GrpcError.
         """
+        if self._headers.get(":status", "200") != "200":
+            return True  # a proxy's error page holds no messages
         is_behind = bool(self._answers)
         self._answers += self._gathered.add(data)
         if not self._answers:

@@ -38,6 +38,7 @@ from hpack import NeverIndexedHeaderTuple
 from raftkv.base.grpc.call import Call
 from raftkv.base.grpc.protocol import (
     GrpcError,
+    Lost,
     Metadata,
     Method,
     NotSent,
@@ -45,6 +46,7 @@ from raftkv.base.grpc.protocol import (
     metadata_headers,
     timeout_header,
 )
+from raftkv.base.tls import TlsStream
 
 __all__ = ["GONE", "Connection"]
 
@@ -89,7 +91,7 @@ class Connection:
         """New calls must use another connection."""
         self._stream = stream
         self._answer_bytes_max = answer_bytes_max
-        scheme = b"https" if isinstance(stream, trio.SSLStream) else b"http"
+        scheme = b"https" if isinstance(stream, trio.SSLStream | TlsStream) else b"http"
         self._head = [(b":method", b"POST"), (b":scheme", scheme)]
         self._head.append((b":authority", authority.encode()))
         self._fields = [*FIELDS, (b"user-agent", user_agent.encode())]
@@ -131,7 +133,7 @@ class Connection:
         finally:
             self.retired = True
             for call in self._calls.values():
-                call.finish(GrpcError(Status.UNAVAILABLE, reason))
+                call.finish(Lost(Status.UNAVAILABLE, reason))
             self._room.unpark_all()
             await trio.aclose_forcefully(self._stream)
 
@@ -331,4 +333,4 @@ def _reset(event: StreamReset) -> GrpcError:
     if code == ErrorCodes.REFUSED_STREAM:
         return NotSent(Status.UNAVAILABLE, "the server refused the call")
     name = code.name if isinstance(code, ErrorCodes) else str(code)
-    return GrpcError(RESETS.get(code, Status.INTERNAL), f"the server ended the call: {name}")
+    return Lost(RESETS.get(code, Status.INTERNAL), f"the server ended the call: {name}")

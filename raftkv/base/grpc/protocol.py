@@ -66,6 +66,10 @@ class NotSent(GrpcError):
     """The call was certainly not executed, so it can be retried."""
 
 
+class Lost(GrpcError):
+    """The connection or the stream ended before the server had sent a status."""
+
+
 class Method(NamedTuple):
     """A method to call: its path, `/package.Service/Name`, and the class of its responses."""
 

@@ -19,7 +19,6 @@ from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.service_tests.survey import Survey
 from k8slite.lab.service_tests.waiting import Waiter
 from k8slite.lab.workloads import NotReady
-from k8slite.lab.workloads.http import HttpLoad
 from k8slite.lab.world import CommandResult
 from k8slite.lab.worlds.headless import SLICES, HeadlessService
 from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
@@ -48,7 +47,7 @@ def deploy(*objects, waiter=None):
             journal = JournalWriter(None, cluster.now)
             setup = Setup(scenario, world, ObjectClient(client), journal, is_for_suite=True)
             await setup.carry_out()
-            survey = Survey(HttpLoad(service="web"), (), FAST, waiter=waiter)
+            survey = Survey({"service": "web"}, (), FAST, waiter=waiter)
             try:
                 await (survey.wait_until_serving(world) if waiter else setup.finish())
             except NotReady as error:
