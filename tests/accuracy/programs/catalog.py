@@ -62,7 +62,7 @@ ARGOCD = Program(
     lease="58ac56fa.applicationsets.argoproj.io",
     lease_seconds=15,
     work=f"sh '{packages.DRIVERS}/argocd-work.sh'",
-    work_log="generated 1 applications",
+    work_log="apps from generator",
 )
 JAVA = "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp /package:/package/flink.jar"
 PYTHON = f"env PYTHONPATH=/package {packages.PYTHON.runtime}"

@@ -75,7 +75,7 @@ PYTHON = Package("python", _python, runtime=os.path.realpath(sys.executable))
 NODE = Package("node", _node, ("npm", "node"), "node")
 CLIENT_GO = Package("client-go", _client_go, ("mmdebstrap",))
 FABRIC8 = Package("fabric8", _fabric8, ("javac", "java"), "java")
-ARGOCD = Package("argocd", _argocd, ("micromamba",))
+ARGOCD = Package("argocd", _argocd, ("micromamba",), "tee")  # tee brings the dynamic loader
 
 
 def installed(package, cache):

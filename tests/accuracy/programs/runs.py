@@ -7,7 +7,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.accuracy.programs.catalog import Program
+from tests.accuracy.programs.catalog import ARGOCD, Program
 from tests.accuracy.programs.logs import read_events
 from tests.accuracy.programs.scoring import Answer, answer_in
 from tests.accuracy.programs.truth import Truth, truth_of
@@ -35,7 +35,7 @@ def _truth(program, test, journal, events):
 
 def saved_runs(program, output):
     for path in sorted(output.glob(f"{program.name}/*/output.json")):
-        events = read_events(path.with_name("logs"))
+        events = read_events(path.with_name("logs"), program is ARGOCD)
         for row in json.loads(path.read_text() or "{}").get("tests", []):
             journal = path.parent / row["name"] / "journal.jsonl"
             if journal.exists():

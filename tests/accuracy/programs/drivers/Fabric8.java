@@ -1,5 +1,8 @@
 // A controller that follows fabric8's leader election example. See ../logs.py for its log.
+import org.apache.flink.kubernetes.shaded.io.fabric8.kubernetes.api.model.ConfigMap;
+import org.apache.flink.kubernetes.shaded.io.fabric8.kubernetes.api.model.ConfigMapBuilder;
 import org.apache.flink.kubernetes.shaded.io.fabric8.kubernetes.client.*;
+import org.apache.flink.kubernetes.shaded.io.fabric8.kubernetes.client.dsl.base.*;
 import org.apache.flink.kubernetes.shaded.io.fabric8.kubernetes.client.extended.leaderelection.*;
 import org.apache.flink.kubernetes.shaded.io.fabric8.kubernetes.client.extended.leaderelection.resourcelock.*;
 import java.io.*;
@@ -60,9 +63,10 @@ public class Fabric8 {
 
     static void work(KubernetesClient client) {
         record("working");
-        String body = "{\"metadata\": {\"name\": \"work\"}, \"data\": {\"at\": \"%d\"}}";
+        ConfigMap map = new ConfigMapBuilder().withNewMetadata().withName("work").endMetadata().build();
+        String patch = "{\"data\": {\"at\": \"" + System.nanoTime() + "\"}}";
         try {
-            client.raw("/api/v1/namespaces/default/configmaps/work", "PUT", String.format(body, System.nanoTime()));
+            client.configMaps().resource(map).patch(PatchContext.of(PatchType.JSON_MERGE), patch);
         } catch (KubernetesClientException error) {
             System.out.println(error);
         }

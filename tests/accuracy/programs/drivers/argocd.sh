@@ -4,4 +4,4 @@ export ARGOCD_BINARY_NAME=argocd-applicationset-controller
 export ARGOCD_LOG_FORMAT_TIMESTAMP=2006-01-02T15:04:05.000Z07:00
 mkfifo /tmp/output
 tee -a "/logs/$POD.log" </tmp/output &
-exec /package/env/bin/argocd --enable-leader-election --loglevel trace >/tmp/output 2>&1
+exec /package/env/bin/argocd --enable-leader-election --loglevel debug >/tmp/output 2>&1
