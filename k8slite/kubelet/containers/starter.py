@@ -212,7 +212,7 @@ class Starter:
             return
         context, name = self.context, container["name"]
         try:
-            problem = await run_hook(
+            problem, _ = await run_hook(
                 context.host, context.runtime, container, container_id, hook, ip
             )
         except Exception as error:  # of any type: the container must not run without its hook

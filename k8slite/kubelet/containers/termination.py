@@ -94,12 +94,15 @@ async def _pre_stop(
     sandboxes = await context.runtime.list_pod_sandbox(status.pod_uid)
     ip = (sandboxes[0].ip if sandboxes else "") or context.config.node_ip
     problem = "it took longer than the grace period"
+    code = 0
     _report(pod, status, "sleep" if "sleep" in hook else "hook")
     with trio.move_on_at(ends_at) as limit:
-        problem = await run_hook(context.host, context.runtime, container, status.id, hook, ip)
+        problem, code = await run_hook(
+            context.host, context.runtime, container, status.id, hook, ip
+        )
     if problem:
         stage = "hookTimedOut" if limit.cancelled_caught else "hookFailed"
-        _report(pod, status, stage, text=problem[:300])
+        _report(pod, status, stage, text=problem[:300], code=code)
         context.event(pod, "Warning", "FailedPreStopHook", "PreStopHook failed", status.name)
 
 

@@ -15,6 +15,7 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.crashes import crashes
 from k8slite.lab.checkers.diagnosis.explaining import diagnosed, own_causes
+from k8slite.lab.checkers.diagnosis.notes import pass_notes, shutdown_notes
 from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
 from k8slite.lab.checkers.findings import Findings
 from k8slite.lab.checkers.histories.history import HistoryChecker
@@ -104,6 +105,7 @@ def _judge(journal: Journal) -> Verdict:
     verdict = evolve(verdict, concerns_control_plane=concerns_control_plane(journal, checks))
     if verdict.result is Result.PASS:
         verdict = evolve(verdict, caveats=[*_unlimited_errors(journal, checkers), *caveats])
+    verdict = _with_flaws(verdict, journal)
     return _with_leniencies(_with_crash(verdict, journal), journal)
 
 
@@ -114,6 +116,15 @@ def _unlimited_errors(journal: Journal, checkers: Sequence[Checker]) -> Iterator
         for cause in own_causes(journal, load)[:1]:
             count = f"{cause.requests:,} of {len(journal.ops[load.load]):,} requests"
             yield f"{count} of {load.load} failed without an `errors` limit: {cause.text}"
+
+
+def _with_flaws(verdict: Verdict, journal: Journal) -> Verdict:
+    violations = (check.violation for check in verdict.checks if check.violation)
+    told = {diagnosis.cause for violation in violations for diagnosis in violation.diagnoses}
+    flaws = list(shutdown_notes(journal, told))
+    if verdict.result is Result.PASS:
+        flaws += pass_notes(journal)
+    return evolve(verdict, flaws=tuple(flaws), caveats=[*verdict.caveats, *flaws])
 
 
 def _with_leniencies(verdict: Verdict, journal: Journal) -> Verdict:

@@ -202,12 +202,16 @@ def _leniencies(verdicts: Sequence[Verdict]) -> list[Leniency]:
 
 
 def _caveats(verdicts: Sequence[Verdict]) -> list[str]:
-    """What the passes must not hide: the first caveat of each check."""
+    """What the passes must not hide: the first caveat of each check, and the first flaws."""
     first: dict[str, str] = {}
     for verdict in (each for each in verdicts if each.result is Result.PASS):
         for check in (each for each in verdict.checks if each.caveat):
             first.setdefault(check.name, f"with seed {verdict.seed}, {check.caveat}")
-    return list(first.values())
+    flawed = [verdict for verdict in verdicts if verdict.result is Result.PASS and verdict.flaws]
+    flaws = [
+        f"with seed {verdict.seed}, {flaw}" for verdict in flawed[:1] for flaw in verdict.flaws
+    ]
+    return [*first.values(), *flaws]
 
 
 def _counts(verdicts: Sequence[Verdict]) -> str:

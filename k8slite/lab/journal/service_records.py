@@ -32,6 +32,14 @@ class ServiceEndpoints(NamedTuple):
     """The ready pods whose server has no readiness or startup probe that connects to a port."""
 
 
+class UnreadyEndpoint(NamedTuple):
+    """A Service began to route to a pod that is not Ready, due to `publishNotReadyAddresses`."""
+
+    t: float
+    service: str
+    pod: str
+
+
 class PodTerminating(NamedTuple):
     """A pod was deleted or evicted, and its grace period has begun."""
 
@@ -42,6 +50,10 @@ class PodTerminating(NamedTuple):
     evicted: bool = False
     budgets: Sequence[str] = ()
     """The PodDisruptionBudgets that cover it."""
+    forced: bool = False
+    """Whether the deletion allowed it less than its own grace period."""
+    idle_budgets: Sequence[str] = ()
+    """The PodDisruptionBudgets of its namespace that select no pod."""
 
 
 class PodSettings(NamedTuple):
@@ -59,6 +71,13 @@ class PodSettings(NamedTuple):
     """The claims that only one node can use at a time, and that its replicas would share."""
     stateless: bool = False
     """Whether it is no part of a StatefulSet, and has no volume for data."""
+    owner_name: str = ""
+    probes: Sequence[tuple[str, str, str]] = ()
+    """The container, purpose and mechanism of each probe, such as `web`, `liveness`, `exec`."""
+    spread: Sequence[tuple[str, str, bool]] = ()
+    """Its `affinity` or `constraint` rules that separate pods: type, topology key, is required."""
+    programs: Sequence[tuple[str, str]] = ()
+    """Each container with the name of its command, or else of its image."""
 
 
 class ContainerStopping(NamedTuple):
@@ -74,7 +93,7 @@ class ContainerStopping(NamedTuple):
     grace: float = 0.0
     """The seconds from the signal until SIGKILL."""
     code: int = 0
-    """The exit code."""
+    """The exit code of the container, or of the hook that failed."""
 
 
 class PodStopped(NamedTuple):
@@ -113,6 +132,24 @@ class DrainBlocked(NamedTuple):
     budget: str
     healthy: int = 0
     required: int = 0
+    text: str = ""
+    """The message of its SyncFailed condition. The counts are then out of date."""
+    jobs: Sequence[str] = ()
+    """The Jobs whose pods it selects."""
+    unready: Sequence[str] = ()
+    """The running or pending pods that it selects and that are not Ready."""
+    has_allowance: bool = False
+    """Whether its `maxUnavailable` is above zero."""
+    overlaps: Sequence[str] = ()
+    """The other budgets that select the pod. The API refuses to evict such a pod."""
+
+
+class RolloutSharedNode(NamedTuple):
+    """Old and new pods could share a ReadWriteOnce claim only because they had the same node."""
+
+    t: float
+    claim: str
+    node: str
 
 
 ServiceRecord = (
@@ -124,4 +161,6 @@ ServiceRecord = (
     | ContainerRestarted
     | Unschedulable
     | DrainBlocked
+    | RolloutSharedNode
+    | UnreadyEndpoint
 )

@@ -302,6 +302,8 @@ class Verdict:
     """How the cluster spared the user's software. A pass repeats them in its caveats."""
     concerns_control_plane: bool = True
     """False if the run tests only the user's software, and k8slite's own checks have passed."""
+    flaws: Sequence[str] = ()
+    """What went wrong without failing a check, such as a killed pod. `caveats` repeats them."""
 
     @property
     def result(self) -> Result:

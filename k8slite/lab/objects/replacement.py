@@ -17,6 +17,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.client import Client
 from k8slite.lab.objects.apps import pods_of
+from k8slite.lab.objects.servers import job_of
 from k8slite.lab.objects.stalls import StallDetector, Stalled
 from k8slite.lab.objects.states import why_not_ready
 from k8slite.lab.targets.apps import App
@@ -42,18 +43,19 @@ class Replacer:
 
     async def restart_all(
         self, pods: Sequence[PodInfo], stamp: str, *, fails_fast: bool = False
-    ) -> None:
-        """Restart the workloads that own these pods, like `kubectl rollout restart`.
+    ) -> list[Obj]:
+        """Restart the workloads of these pods, like `kubectl rollout restart`, and return them.
 
         With `fails_fast`, it raises Stalled as soon as the rollout cannot progress.
         """
+        pods = without_jobs(pods)
         names = dict.fromkeys([await self.workload_of(pod) for pod in pods])
         patch = {"spec": {"template": {"metadata": {"annotations": {RESTARTED_AT: stamp}}}}}
         namespace = self._app.namespace
         workloads = [await self._client.patch(*name, namespace, patch) for name in names]
         if not fails_fast:
             await self._until_replaced(pods, len(pods))
-            return
+            return workloads
         detector = StallDetector(self._client, min_ready_seconds(workloads))
         left = {pod.uid: pod for pod in pods}
         while True:
@@ -63,7 +65,7 @@ class Replacer:
                 # An autoscaler may have changed the number of replicas.
                 workloads = [await self._client.get(*name, namespace) for name in names]
                 if all(map(_is_ready, present)) and not any(map(why_not_ready, workloads)):
-                    return
+                    return workloads
             if why := await detector.why_stalled(present, await self._creators(workloads)):
                 replaced = f"{len(pods) - len(left)} of {len(pods)}"
                 raise Stalled(f"the rollout is stuck after stopping {replaced} old pods: {why}")
@@ -98,7 +100,7 @@ class Replacer:
     async def _count_with(self, pod: PodInfo) -> int:
         """The number of the application's pods, if a controller would bring this one back."""
         _controller_of(pod.obj)
-        return sum(each.is_active for each in await pods_of(self._app, self._client))
+        return sum(pod.is_active for pod in without_jobs(await pods_of(self._app, self._client)))
 
     async def workload_of(self, pod: PodInfo) -> tuple[Kind, str]:
         """Return the kind and name of the workload whose rollout would replace this pod."""
@@ -134,7 +136,12 @@ class Replacer:
         pods = await pods_of(self._app, self._client)
         for uid in left.keys() - {pod.uid for pod in pods if not meta.deleting(pod.obj)}:
             self._gone(left.pop(uid))
-        return pods
+        return without_jobs(pods)
+
+
+def without_jobs(pods: Sequence[PodInfo]) -> list[PodInfo]:
+    """Leave out the pods of Jobs that merely share the labels of other workloads."""
+    return [pod for pod in pods if not job_of(pod.obj)] or list(pods)
 
 
 def min_ready_seconds(workloads: Sequence[Obj]) -> float:

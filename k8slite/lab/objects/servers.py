@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, controller_of
 
 SCRATCH: Final = re.compile(r"(/var)?/(tmp|run|cache|log|dev/shm)(/|$)")
 CONFIGURATION: Final = ("configMap", "secret", "projected", "downwardAPI", "image")
@@ -26,6 +26,40 @@ def servers_of(pod: Obj, ports: Collection[int]) -> list[Obj]:
 def is_probed(container: Obj) -> bool:
     """Whether a container becomes ready only after a probe has connected to it."""
     return any(_network_probes(container, "readinessProbe", "startupProbe"))
+
+
+def probes_of(pod: Obj) -> list[tuple[str, str, str]]:
+    """List the container, purpose and mechanism of each probe."""
+    return [
+        (container["name"], purpose, mechanism)
+        for container in pod["spec"]["containers"]
+        for purpose in ("readiness", "liveness", "startup")
+        for mechanism in ("httpGet", "tcpSocket", "grpc", "exec")
+        if mechanism in (container.get(f"{purpose}Probe") or ())
+    ]
+
+
+def program_of(container: Obj) -> str:
+    """Return the name of a container's command, or else of its image."""
+    path: str = (container.get("command") or [container.get("image", "")])[0]
+    return re.split("[:@ ]", path.rpartition("/")[2])[0]
+
+
+def spread_rules_of(pod: Obj) -> Iterator[tuple[str, str, bool]]:
+    """Yield the type and topology key of each rule that separates pods, and if it is required."""
+    repulsion = pod["spec"].get("affinity", {}).get("podAntiAffinity", {})
+    for term in repulsion.get("requiredDuringSchedulingIgnoredDuringExecution", ()):
+        yield "affinity", term["topologyKey"], True
+    for preferred in repulsion.get("preferredDuringSchedulingIgnoredDuringExecution", ()):
+        yield "affinity", preferred["podAffinityTerm"]["topologyKey"], False
+    for rule in pod["spec"].get("topologySpreadConstraints", ()):
+        yield "constraint", rule["topologyKey"], rule["whenUnsatisfiable"] == "DoNotSchedule"
+
+
+def job_of(pod: Obj) -> str:
+    """Return the name of the Job that controls a pod, or ""."""
+    owner = controller_of(pod) or {}
+    return str(owner["name"]) if owner.get("kind") == "Job" else ""
 
 
 def has_data_volume(pod: Obj) -> bool:

@@ -12,6 +12,7 @@ from k8slite.api import meta
 from k8slite.api.kinds import EVENTS, LEASES, POD_DISRUPTION_BUDGETS, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
+from k8slite.lab.objects.blockers import PREEMPTION
 from k8slite.lab.objects.states import why_unschedulable
 from k8slite.lab.targets.pods import PodInfo
 
@@ -36,7 +37,7 @@ def why_blocked(pod: PodInfo, attach_errors: Mapping[str, str], pods: Sequence[P
     if status.get("phase") != "Pending" or status.get("nominatedNodeName"):
         return ""
     if reason := why_unschedulable(pod.obj):
-        return f"{pod.name} cannot be scheduled: {reason.partition(' preemption:')[0].rstrip('.')}"
+        return f"{pod.name} cannot be scheduled: {PREEMPTION.sub('', reason).rstrip('.')}"
     if pod.uid not in attach_errors or pod.ip:
         return ""
     # The event outlives its reason, so another node must still use one of the claims.

@@ -13,11 +13,13 @@ import attrs
 import trio
 
 from k8slite.api.kinds import PODS
+from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, LogLine
 from k8slite.lab.journal.fault_records import MAINTENANCE, EmptyDirLost, TaskFailed
+from k8slite.lab.journal.service_records import RolloutSharedNode
 from k8slite.lab.journal.traits import (
     FaultTraits,
     Trait,
@@ -27,6 +29,7 @@ from k8slite.lab.objects.apps import pods_of
 from k8slite.lab.objects.draining import drain, drain_in_turn, is_drained
 from k8slite.lab.objects.propagation import delayed_propagation
 from k8slite.lab.objects.replacement import NotReplaceable, Replacer, delete_pods
+from k8slite.lab.objects.shared_claims import claim_shared_by_luck
 from k8slite.lab.objects.stalls import Stalled
 from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.scenario.steps import MAINTENANCE_STEP, Maintenance
@@ -47,6 +50,10 @@ CONTROL_PLANES: Final = range(3, 6)
 
 class _Failed(Exception):
     """A task has run, and has not succeeded."""
+
+
+class _LuckyRollout(_Failed):
+    """A rollout has finished, but only by chance."""
 
 
 @attrs.define
@@ -74,6 +81,7 @@ class Maintainer:
         async with self._turn, self._world.open_api(2) as client:
             id_ = self._nemesis.spare_id()
             has_run = True
+            has_finished = False
             error = cause = ""
             self._begun += 1
             try:
@@ -109,6 +117,7 @@ class Maintainer:
                 cause = Cause.BROKEN.value
             except (_Failed, *REQUEST_ERRORS) as failure:
                 error = str(failure)
+                has_finished = isinstance(failure, _LuckyRollout)
             finally:
                 journal.write(FaultEnded(journal.now(), id_))
             must_succeed = task is not None or app is None or is_drain or step.must_finish
@@ -124,7 +133,7 @@ class Maintainer:
         is_disturbed = follows_task or await self._has_fault_begun()
         # Pods that Kubernetes has replaced and that do not come back are the checkers' concern.
         if must_succeed and not is_disturbed:
-            self.has_stuck_rollout = step.must_finish
+            self.has_stuck_rollout = step.must_finish and not has_finished
             return error, cause
         journal.write(TaskFailed(journal.now(), id_, error))
         return "", ""
@@ -202,11 +211,22 @@ class Maintainer:
         elif name == tasks.ROLLING_RESTART:
             stamp = datetime.fromtimestamp(self._world.host.now(), UTC).isoformat()
             replacer = Replacer(app, client, note_loss)
-            await replacer.restart_all(pods, stamp, fails_fast=step.must_finish)
+            for workload in await replacer.restart_all(pods, stamp, fails_fast=step.must_finish):
+                if step.must_finish:
+                    await self._check_claims(workload, [*pods, *await pods_of(app, client)], client)
         elif name == tasks.EVICT:
             await Replacer(app, client, note_loss).evict(pods[0])
         else:
             await Replacer(app, client, note_loss).reschedule(pods[0])
+
+    async def _check_claims(self, workload: Obj, pods: Sequence[PodInfo], client: Client) -> None:
+        """Raise _LuckyRollout if another choice of the scheduler would have blocked the rollout."""
+        if shared := await claim_shared_by_luck(workload, pods, client):
+            self._journal.write(RolloutSharedNode(self._journal.now(), shared.name, shared.node))
+            if shared.is_enforced:
+                raise _LuckyRollout(
+                    f"it finished only because the old and new pods all ran on {shared.node}"
+                )
 
     async def _change_cluster(self, name: str) -> None:
         status = await self._world.status()

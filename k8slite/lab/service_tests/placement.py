@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import Final
 
+from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
+from k8slite.lab.checkers.diagnosis.fixes import HOSTNAME, SEPARATING_KEYS, ZONE, tighten
 from k8slite.lab.objects.draining import controller_of, is_drained
-from k8slite.lab.runner.observers.availability import ZONE
+from k8slite.lab.objects.servers import spread_rules_of
 from k8slite.lab.targets.pods import PodInfo
-
-HOSTNAME: Final = "kubernetes.io/hostname"
-SEPARATING_KEYS: Final = {"node": (HOSTNAME, ZONE), "zone": (ZONE,)}
 
 
 def unenforced_spread(pods: Sequence[PodInfo], place: str) -> str:
@@ -22,10 +20,14 @@ def unenforced_spread(pods: Sequence[PodInfo], place: str) -> str:
     is_pinned = any(len({labels.get(key) for labels in selectors} - {None}) > 1 for key in keys)
     if is_pinned or any(key in keys for pod in pods for key in _enforced_keys(pod, pods)):
         return ""
+    rules = (rule for pod in pods for rule in spread_rules_of(pod.obj))
+    fix = tighten(rules, place) or (
+        "add a topology spread constraint with DoNotSchedule, or required pod anti-affinity, "
+        f"on {keys[0]}"
+    )
     return (
-        f"nothing enforces the placement that this relied on, so all replicas may share one "
-        f"{place}: add a topology spread constraint with DoNotSchedule, or required pod "
-        f"anti-affinity, on {keys[0]}"
+        "nothing enforces the placement that this relied on, so all replicas may share one "
+        f"{place}: {fix}"
     )
 
 
@@ -36,9 +38,19 @@ def unenforced_budget(pods: Sequence[PodInfo], budgets: Sequence[Obj]) -> str:
         return ""
     if not all(map(is_drained, pods)):
         return ""
+    own = [budget for budget in budgets if _count(budget["spec"].get("selector"), pods)]
+    idle = [budget for budget in budgets if budget.get("status", {}).get("expectedPods") == 0]
+    if own:
+        fix = f"make the budget {meta.name(own[0])} keep one replica"
+    elif idle:
+        fix = f"correct the selector of the budget {meta.name(idle[0])}, which matches no pod"
+    else:
+        fix = "add a budget with maxUnavailable: 1"
+    if len(pods) == 1:
+        fix = f"run at least two, and {fix}"
     return (
         "this relied on placement and timing, because no PodDisruptionBudget keeps a drain from "
-        "evicting all replicas: run at least two, with a budget of maxUnavailable: 1"
+        f"evicting all replicas: {fix}"
     )
 
 

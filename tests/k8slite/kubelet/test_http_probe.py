@@ -94,8 +94,8 @@ async def test_a_hook_is_content_with_any_answer() -> None:
     async with serving() as (port, asked), open_fake_runtime(host) as runtime:
         headers = [{"name": "Host", "value": "me"}, {"name": "X-A", "value": "b"}]
         hook = {"httpGet": {"port": port, "path": "no", "httpHeaders": headers}}
-        assert await run_hook(host, runtime, container(), "id", hook, "127.0.0.1") == ""
+        assert await run_hook(host, runtime, container(), "id", hook, "127.0.0.1") == ("", 0)
     assert b"\r\nHost: me\r\n" in asked[0]
     assert b"\r\nX-A: b\r\n" in asked[0]
-    problem = await run_hook(host, runtime, container(), "id", hook, "127.0.0.1")
+    problem, _ = await run_hook(host, runtime, container(), "id", hook, "127.0.0.1")
     assert problem.endswith("connect: connection refused")

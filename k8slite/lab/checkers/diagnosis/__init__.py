@@ -7,6 +7,9 @@ The cause of a failed request is what was happening to the pod that got it.
     turnover.py    the rules for a terminating pod
     outages.py     why a Service had no ready endpoint
     restarts.py    why a container restarted
+    tasks.py       why a drain or a rollout failed
+    fixes.py       chooses the fix that fits a manifest
+    notes.py       flaws that no check has failed for
     episodes.py    looks up the state of a Service or pod at a time
 
 A wrong cause is worse than none. The manifest never makes a cause; it only chooses the fix.

@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Sequence
 from typing import Final, NamedTuple
 
+from k8slite.lab.checkers.diagnosis import fixes
 from k8slite.lab.journal import FaultSpan, Journal, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import PodSettings, ServiceEndpoints, Unschedulable
@@ -109,11 +110,20 @@ def unschedulable(journal: Journal, pods: Collection[str], t: float) -> list[Dia
         is_related = any(pod in pods for pod in (each.pod, *each.siblings))
         if is_related and state.state != "gone" and not state.place:
             text = f"{short(each.pod)} could not be scheduled ({each.text.rstrip('.')})"
-            fix = "keep spare capacity, or relax the constraint that the scheduler names"
-            if "pod anti-affinity" in each.text:
-                fix = "make the pod anti-affinity preferred instead of required, or add a node"
+            is_surge = _is_surge(journal, each.pod, t)
+            fix = fixes.make_room(settings_of(journal, each.pod), each.text, is_surge=is_surge)
             return [Diagnosis("unschedulable", text, fix)]
     return []
+
+
+def _is_surge(journal: Journal, pod: str, t: float) -> bool:
+    """Whether a rollout added this pod to a Deployment that could spare a replica instead."""
+    before = siblings_at(journal, [pod], journal.phase("steps") or 0.0)
+    replicas = sum(state.state == "ready" for state in before)
+    ready = sum(state.state == "ready" for state in siblings_at(journal, [pod], t))
+    settings = settings_of(journal, pod)
+    revisions = {settings_of(journal, state.name).owner_name for state in before}
+    return settings.owner == "ReplicaSet" and len(revisions) > 1 and ready >= replicas > 1
 
 
 def short(key: str) -> str:

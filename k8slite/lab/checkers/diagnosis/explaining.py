@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from attrs import evolve
@@ -11,22 +11,20 @@ from attrs import evolve
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
     ServiceHistory,
+    faults_on,
     services_of,
-    settings_of,
     short,
-    siblings_at,
     state_at,
     unschedulable,
 )
-from k8slite.lab.checkers.diagnosis.outages import outages, replicate
+from k8slite.lab.checkers.diagnosis.outages import outages
 from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
 from k8slite.lab.checkers.diagnosis.rules import Traffic
-from k8slite.lab.journal import Journal, LoadStarted, Op, PodEvent, Step
+from k8slite.lab.checkers.diagnosis.tasks import of_drain, of_rollout
+from k8slite.lab.checkers.fatal_errors import fatal_error
+from k8slite.lab.journal import Journal, LoadStarted, LogLine, Op, Step
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.fault_records import MAINTENANCE
 from k8slite.lab.journal.service_records import (
-    NOT_ATTACHED,
-    DrainBlocked,
     Unschedulable,
 )
 from k8slite.lab.journal.verdict import Check, Subject, Violation
@@ -37,6 +35,8 @@ SHARE_MIN: Final = 0.2
 A service that fails at random also does so at a pod that happens to be terminating.
 """
 DIAGNOSES_MAX: Final = 3
+LOG_SECONDS: Final = 0.1
+"""How long after its response a server may log a request's error."""
 
 
 def diagnosed(check: Check, journal: Journal) -> Check:
@@ -49,8 +49,10 @@ def diagnosed(check: Check, journal: Journal) -> Check:
     elif violation.pods:
         found = _of_workload(journal, violation.pods)
     else:
-        found = [*_of_drain(journal, violation.t)] or _of_rollout(journal, violation.t)
+        found = of_drain(journal, violation.t) or of_rollout(journal, violation.t)
     details = violation.details
+    if not found and (evidence := _evidence(journal, violation.requests)):
+        check = evolve(check, notes=[*check.notes, evidence])
     if not found and (check.subject is Subject.RUN or check.cause is None):
         details = [*details, *_meanwhile(journal, violation)][: len(details) + DIAGNOSES_MAX]
     return evolve(
@@ -78,34 +80,23 @@ def _of_workload(journal: Journal, pods: Sequence[str]) -> list[Diagnosis]:
     return [*unschedulable(journal, pods, journal.duration), *causes_of(restarts)]
 
 
-def _of_drain(journal: Journal, t: float) -> Iterator[Diagnosis]:
-    # With more healthy pods than required, a budget only waits for its controller.
-    for each in [b for b in journal.of(DrainBlocked) if b.t == t and b.healthy <= b.required][:1]:
+def _evidence(journal: Journal, requests: Sequence[Op]) -> str:
+    """Describe the pod with the most failed requests, without blaming anything."""
+    failed = [op for op in requests if op.outcome != "ok"]
+    for pod, count in Counter(op.pod for op in failed if op.pod).most_common(1):
+        first = next(op for op in failed if op.pod == pod)
+        faults = (span for span in faults_on(journal, pod) if not span.fault.is_maintenance)
+        if any(span.start <= first.end and first.sent <= span.end for span in faults):
+            break  # the verdict names that fault
+        state = state_at(journal, pod, first.sent)
         text = (
-            f"the PodDisruptionBudget {each.budget} blocked the drain: it requires {each.required} "
-            f"healthy pods, and there were {each.healthy}"
+            f"no known cause fits: {count:,} of {len(failed):,} failed requests reached "
+            f"{short(pod)}, first at {first.sent:.1f}s, when it was {state.reason or state.state}"
         )
-        # Our own drain has uncordoned the node by the time that it fails.
-        pending = unschedulable(journal, [each.pod], t - LAG_SECONDS)
-        fix = "let the budget allow one disruption, or add a replica"
-        if any(e.state == "unready" for e in siblings_at(journal, [each.pod], t - LAG_SECONDS)):
-            fix = "find out why the other replicas are not ready"
-        yield from (Diagnosis("drainBlocked", text, "" if pending else fix), *pending)
-
-
-def _of_rollout(journal: Journal, t: float) -> list[Diagnosis]:
-    """Explain a maintenance step that failed at `t` by a replacement that could not start."""
-    steps = [s for s in journal.of(Step) if s.kind == MAINTENANCE and s.error and s.end == t]
-    tasks = [s.fault for s in journal.faults if s.fault.kind == MAINTENANCE and s.start <= t]
-    if not (steps and tasks and (pods := tasks[-1].targets)):
-        return []
-    waiting = {state.name for state in siblings_at(journal, pods, t) if state.state == "unready"}
-    for event in journal.of(PodEvent):
-        if event.reason == NOT_ATTACHED and event.pod in waiting:
-            text = f"{short(event.pod)} waited for a ReadWriteOnce volume that another node used"
-            fix = f"{replicate(settings_of(journal, pods[0]))}; or accept downtime"
-            return [Diagnosis("multiAttach", text, f"{fix}, with the Recreate strategy")]
-    return unschedulable(journal, pods, t - LAG_SECONDS / 3)
+        own = (line for line in journal.of(LogLine) if line.source.startswith(f"{pod}/"))
+        logged = [line.text for line in own if first.sent <= line.t <= first.end + LOG_SECONDS]
+        return f"{text}; it logged: {quote}" if (quote := fatal_error(logged)) else text
+    return ""
 
 
 def _meanwhile(journal: Journal, violation: Violation) -> list[str]:

@@ -19,6 +19,7 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     usual_count,
     was_ready_between,
 )
+from k8slite.lab.checkers.diagnosis.fixes import mechanism_of, replicate, spread
 from k8slite.lab.checkers.diagnosis.restarts import (
     SLOW_PROBE,
     causes_of,
@@ -31,7 +32,6 @@ from k8slite.lab.journal.service_records import PodSettings, PodTerminating, Uns
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import seconds
 
-SPREAD: Final = "spread the replicas over {}s with topologySpreadConstraints or pod anti-affinity"
 BUDGET: Final = "add a PodDisruptionBudget with maxUnavailable: 1"
 
 
@@ -125,13 +125,6 @@ def dependency_outages(journal: Journal, service: ServiceHistory) -> Iterator[Ou
         yield Outage(service.name, frozenset(service.pods), start, stop - LAG_SECONDS, causes)
 
 
-def replicate(settings: PodSettings) -> str:
-    """Say how to get a second replica of a pod."""
-    for claim in settings.claims:
-        return f"replace the ReadWriteOnce claim {claim} with shared storage, and run two replicas"
-    return "run at least two replicas"
-
-
 def _gaps(journal: Journal, service: ServiceHistory) -> Iterator[_Gap]:
     leavers = list[set[str]]()
     start = None
@@ -167,13 +160,13 @@ def _all_in_one_place(
         return Diagnosis("singleReplica", text, f"{replicate(settings)}, on different nodes")
     text = f"all {len(pods)} replicas of {service.name} ran"
     if len(nodes) == 1:
-        fix = replicate(settings) if settings.claims else SPREAD.format("node")
+        fix = replicate(settings) if settings.claims else spread(settings, "node")
         return Diagnosis("sameNode", f"{text} on {min(nodes)}, which was lost", fix)
     zones = {state_at(journal, node, span.start).place for node in nodes}
     all_zones = {each.place for each in journal.of(Readiness) if each.kind == "node" and each.place}
     if len(zones) == 1 and zones < all_zones:
         text += f" in the zone {min(zones)}, whose nodes were lost"
-        return Diagnosis("sameZone", text, SPREAD.format("zone"))
+        return Diagnosis("sameZone", text, spread(settings, "zone"))
     return None
 
 
@@ -190,8 +183,8 @@ def _reasons(journal: Journal, gap: _Gap) -> list[Diagnosis]:
     # Earlier pods may have left for another reason, such as a rollout before a drain.
     for pods in gap.leavers:
         ends = _terminations(journal, gap, pods)
-        found = _evicted(gap, ends) or _hit(journal, gap, pods, fatal) or _deleted(gap, ends)
-        if found:
+        found = _evicted(gap, ends) or _hit(journal, gap, pods, fatal)
+        if found := found or _deleted(journal, gap, ends):
             return [found]
     pods = gap.leavers[0]
     restarts = journal.derived(unrequested_restarts)
@@ -238,16 +231,22 @@ def _evicted(gap: _Gap, ends: Sequence[PodTerminating]) -> Diagnosis | None:
     if budgets := ends[-1].budgets:
         reason = f"{evicted}, which the PodDisruptionBudget {budgets[0]} allowed"
         return gap.because(reason, f"{first}make the budget keep one replica", "weakBudget")
+    for idle in ends[-1].idle_budgets:
+        reason = f"{evicted}, and the PodDisruptionBudget {idle} selects no pod"
+        return gap.because(reason, f"{first}make its selector match the pods' labels", "noBudget")
     return gap.because(f"{evicted}, with no PodDisruptionBudget", first + BUDGET, "noBudget")
 
 
-def _deleted(gap: _Gap, ends: Sequence[PodTerminating]) -> Diagnosis | None:
+def _deleted(journal: Journal, gap: _Gap, ends: Sequence[PodTerminating]) -> Diagnosis | None:
     if not ends or any(each.evicted for each in ends):
         return None
     reason = f"{gap.who_was([e.pod for e in ends])} terminated before a replacement was ready"
+    owner = settings_of(journal, ends[-1].pod).owner_name
+    created = (s for s in journal.of(PodSettings) if s.t >= ends[-1].t - LAG_SECONDS)
+    is_rollout = not owner or all(s.owner_name != owner or s.pod in gap.leavers[0] for s in created)
     if gap.settings.claims:  # a rolling update would wait for the volume forever
         fix = f"accept the downtime, or {replicate(gap.settings)} with the RollingUpdate strategy"
-    elif gap.settings.owner == "StatefulSet":
+    elif gap.settings.owner == "StatefulSet" or not is_rollout:
         fix = replicate(gap.settings) if gap.replicas == 1 else ""
     else:
         fix = "use a rolling update with maxUnavailable: 0"
@@ -278,6 +277,8 @@ def _marked_unready(journal: Journal, gap: _Gap, pods: set[str]) -> Diagnosis | 
     if pods == {event.pod for event in failures}:
         is_slow = all(SLOW_PROBE.search(event.text) for event in failures)
         fix = "keep shared dependencies out of the readiness probe, if it checks any"
+        if mechanism_of(gap.settings, "readiness") == "tcpSocket":  # which cannot check any
+            fix = ""
         reason = f"{gap.who(pods)} failed the readiness probe"
         return gap.because(reason, fix, "readinessProbe", slow=is_slow)
     return None

@@ -7,15 +7,21 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from k8slite.lab.checkers.crashes import STOP_SIGNALS, log_of
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
     faults_on,
+    services_of,
+    settings_of,
     short,
     state_at,
     was_ready_between,
 )
+from k8slite.lab.checkers.diagnosis.fixes import mechanism_of
+from k8slite.lab.checkers.fatal_errors import fatal_error
 from k8slite.lab.journal import Journal, PodEvent
 from k8slite.lab.journal.causes import was_repeated
+from k8slite.lab.journal.cluster_records import ContainerExit
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import ContainerRestarted
 from k8slite.lab.journal.traits import Trait
@@ -84,17 +90,55 @@ def _of_container(
             why = Diagnosis("oomKilled", text, "raise its memory limit, or make it use less")
             yield Restart(each.t, each.pod, why)
         elif own or not _was_requested(journal, each, since):
-            text = f"{name} was restarted because it exited with code {each.code}"
-            why = Diagnosis("crashed", text, "see its log, and retry instead of exiting", True)
-            kill = next(iter(own or alike), None)
-            yield Restart(each.t, each.pod, _by_probe(journal, kill, name) if kill else why)
+            if kill := next(iter(own or alike), None):
+                yield Restart(each.t, pod, _by_probe(journal, kill, container, name))
+            else:
+                yield Restart(each.t, pod, _by_exit(journal, each, since, name))
         since = each.t
     # A container that ignores SIGTERM may still be in its grace period when the run ends.
     for kill in [kill for result, kill in results if result is None][-1:]:
-        yield Restart(kill.t, kill.pod, _by_probe(journal, kill, name))
+        yield Restart(kill.t, kill.pod, _by_probe(journal, kill, container, name))
 
 
-def _by_probe(journal: Journal, kill: PodEvent, name: str) -> Diagnosis:
+def _by_exit(journal: Journal, restart: ContainerRestarted, since: float, name: str) -> Diagnosis:
+    """Explain a restart that no probe caused. The container's previous restart was at `since`."""
+    events = (event for event in journal.of(PodEvent) if event.pod == restart.pod)
+    if any(e.reason == "FailedPostStartHook" and since - 1 < e.t <= restart.t for e in events):
+        text = f"{name} was restarted because its postStart hook failed"
+        return Diagnosis("hookFailed", text, "", True)
+    exits = [
+        exit_
+        for exit_ in journal.of(ContainerExit)
+        if (exit_.pod, exit_.container, exit_.code)
+        == (restart.pod, restart.container, restart.code)
+        and since - LAG_SECONDS < exit_.t <= restart.t
+    ]
+    log = log_of(journal, exits[-1]) if exits else []
+    text = f"{name} was restarted because it exited with code {restart.code}"
+    if error := fatal_error([line.text for line in log]):
+        text += f"; its log ends with: {error}"
+    service = _lost_service(journal, restart.pod, exits[-1].t if exits else restart.t)
+    # A signal may have come from a probe whose Event was lost.
+    if not service or restart.code in STOP_SIGNALS:
+        return Diagnosis("crashed", text, "", True)
+    fix = f"if it exited because {service} was down, handle that error and retry instead"
+    return Diagnosis("crashed", text, fix)
+
+
+def _lost_service(journal: Journal, pod: str, t: float) -> str:
+    """Name another Service whose pods a fault was all keeping down at about `t`, or return ""."""
+    for service in journal.derived(services_of).values():
+        for span in journal.faults if pod not in service.pods else ():
+            # The API tells the time of an exit only to the second.
+            is_near = span.start - 1 <= t <= span.end + RETURN_SECONDS
+            if is_near and span.has(Trait.STOPS | Trait.CUTS_LINKS | Trait.ENDS_CONTAINERS):
+                pods = service.at(span.start).pods
+                if pods and all(span in faults_on(journal, other) for other in pods):
+                    return service.name
+    return ""
+
+
+def _by_probe(journal: Journal, kill: PodEvent, container: str, name: str) -> Diagnosis:
     probe = "startup" if "failed startup probe" in kill.text else "liveness"
     events = (e for e in journal.of(PodEvent) if (e.pod, e.reason) == (kill.pod, "Unhealthy"))
     failures = [each.text for each in events if each.text.lower().startswith(probe)]
@@ -103,7 +147,11 @@ def _by_probe(journal: Journal, kill: PodEvent, name: str) -> Diagnosis:
         if span.has(Trait.FREEZES) and span.start - 1 <= kill.t <= span.end + LAG_SECONDS:
             return Diagnosis(f"{probe}Probe", f"{text} while it was frozen")  # as a probe should
     is_slow = probe == "startup" or all(map(SLOW_PROBE.search, failures))
-    return Diagnosis(f"{probe}Probe", text, FIXES[probe], is_slow)
+    fix = FIXES[probe]
+    mechanism = mechanism_of(settings_of(journal, kill.pod), probe, [container])
+    if probe == "liveness" and mechanism == "tcpSocket":  # it checks only the process already
+        fix = "keep accepting connections, or raise the liveness probe's failureThreshold"
+    return Diagnosis(f"{probe}Probe", text, fix, is_slow)
 
 
 def _was_requested(journal: Journal, restart: ContainerRestarted, previous: float) -> bool:
@@ -122,8 +170,10 @@ def _was_requested(journal: Journal, restart: ContainerRestarted, previous: floa
 
 
 def causes_of(restarts: Iterable[Restart]) -> Sequence[Diagnosis]:
-    """The first diagnosis of each cause."""
+    """The first diagnosis of each cause, or the first that a busy machine cannot excuse."""
     first: dict[str, Diagnosis] = {}
-    for each in restarts:
-        first.setdefault(each.diagnosis.cause, each.diagnosis)
+    for _, _, diagnosis in restarts:
+        earlier = first.setdefault(diagnosis.cause, diagnosis)
+        if earlier.depends_on_speed and not diagnosis.depends_on_speed:
+            first[diagnosis.cause] = diagnosis
     return list(first.values())

@@ -15,7 +15,7 @@ from typing import Final
 
 from attrs import evolve
 
-from k8slite.lab.checkers.diagnosis import turnover
+from k8slite.lab.checkers.diagnosis import fixes, turnover
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
     ROUTED_SECONDS,
@@ -23,8 +23,10 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     faults_on,
     lost_nodes,
     services_of,
+    settings_of,
     short,
     state_at,
+    was_ready_between,
 )
 from k8slite.lab.checkers.diagnosis.outages import Outage, dependency_outages, outages
 from k8slite.lab.checkers.diagnosis.restarts import unrequested_restarts
@@ -32,12 +34,11 @@ from k8slite.lab.checkers.windows import Interval
 from k8slite.lab.journal import Journal, Op
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.replies import Failure
-from k8slite.lab.journal.service_records import ContainerRestarted
+from k8slite.lab.journal.service_records import ContainerRestarted, UnreadyEndpoint
 from k8slite.lab.journal.traits import Trait
 
 Causes = Sequence[Diagnosis] | None
 
-PROBE: Final = "add a readiness probe on the serving port"
 RECONNECT_SECONDS: Final = 10.0
 """How long a pod may take to use a dependency again."""
 
@@ -105,6 +106,7 @@ class Pod:
         self._journal = traffic.journal
         self._service = traffic.service
         self._name = name
+        self._settings = settings_of(traffic.journal, name)
         self._requests = [op for op in traffic.ops if op.pod == name]
         faults = faults_on(traffic.journal, name) if name else []
         self._faults = [span for span in faults if not span.fault.is_maintenance]
@@ -116,7 +118,9 @@ class Pod:
             flaws = [cause for cause in self._terminating(op) or () if not cause.depends_on_speed]
             return [*outage.diagnoses, *flaws]
         rules = (
+            self._belonging_to_job,
             self._restarting,
+            self._published_unready,
             self._down,
             self._under_fault,
             self._terminating,
@@ -124,6 +128,24 @@ class Pod:
             self._starting,
         )
         return next((causes for rule in rules if (causes := rule(op)) is not None), None)
+
+    def _belonging_to_job(self, op: Op) -> Causes:
+        """The Service selects a Job's pod, which has served nothing."""
+        if self._settings.owner != "Job" or any(other.outcome == "ok" for other in self._requests):
+            return None
+        text = f"the selector of {self._service.name} also matches {short(self._name)}, a Job's pod"
+        return [Diagnosis("jobPod", text, "give the Job's pods labels that it does not match")]
+
+    def _published_unready(self, op: Op) -> Causes:
+        """The Service sent a new connection to the pod, which Kubernetes knew not to be Ready."""
+        if op.reused or not self._is_published or not self._was_unready(op.sent, op.sent):
+            return None
+        text = (
+            f"requests reached {short(self._name)} while it was not Ready, because "
+            f"{self._service.name} sets publishNotReadyAddresses"
+        )
+        fix = "remove publishNotReadyAddresses; if peers need it, give them a headless Service"
+        return [Diagnosis("unreadyEndpoint", text, fix)]
 
     def _restarting(self, op: Op) -> Causes:
         """A container restarted, and the pod served nothing between this request and then."""
@@ -149,7 +171,7 @@ class Pod:
             is_frozen = span.has(Trait.FREEZES) and node not in span.fault.targets
             if is_frozen and self._name in self._service.at(span.end).unprobed:
                 text = f"{short(self._name)} stayed in the Service while it was frozen"
-                return [Diagnosis("notNoticed", text, PROBE, True)]
+                return [Diagnosis("notNoticed", text, fixes.probe_the_port(self._settings), True)]
             text = f"{short(self._name)} was down, but got requests until Kubernetes noticed"
             return [Diagnosis("notNoticed", text, "retry in the client, with a timeout", True)]
         return None
@@ -202,16 +224,32 @@ class Pod:
             op.pod is None and (is_probed or op.failure is not Failure.REFUSED)
         ):
             return None
+        if self._was_unready(op.sent - ROUTED_SECONDS, op.end + LAG_SECONDS):
+            return None
         reached = f"requests reached {short(self._name)}, which was Ready but"
         if math.isinf(resumed) and op.pod:
             return [Diagnosis("notServing", f"{reached} never served any")]
         if op.failure is Failure.REFUSED:
-            return [Diagnosis("notListening", f"{reached} not yet listening", PROBE)]
-        fix = "use an httpGet readiness probe that succeeds only once the pod can serve requests"
+            fix = fixes.probe_the_port(self._settings)
+            return [Diagnosis("notListening", f"{reached} not yet listening", fix)]
+        fix = fixes.probe_a_request(self._settings)
         is_slow = op.failure is not Failure.STATUS
         return [Diagnosis("notServing", f"{reached} could not serve them yet", fix, is_slow)]
 
     # What the rules know about the pod
+
+    def _was_unready(self, start: float, stop: float) -> bool:
+        """Whether the API showed the pod as not Ready, or as deleted, throughout a period."""
+        before = state_at(self._journal, self._name, start)
+        after = state_at(self._journal, self._name, stop)
+        is_known = bool(after.place) or self._is_published
+        became_ready = was_ready_between(self._journal, self._name, start, stop)
+        return is_known and "ready" not in (before.state, after.state) and not became_ready
+
+    @cached_property
+    def _is_published(self) -> bool:
+        records = self._journal.of(UnreadyEndpoint)
+        return any((r.service, r.pod) == (self._service.name, self._name) for r in records)
 
     def _successes_around(self, op: Op) -> tuple[float, float]:
         """When the pod last served a request before this one, and when it next did."""

@@ -9,12 +9,14 @@ from typing import Final
 import attrs
 
 from k8slite.lab.checkers.diagnosis.episodes import LAG_SECONDS, ROUTED_SECONDS, settings_of, short
+from k8slite.lab.checkers.diagnosis.fixes import FINISH, finish_requests
 from k8slite.lab.journal import Journal, Op, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import propagation_delay
 from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.service_records import (
     ContainerStopping,
+    PodSettings,
     PodStopped,
     PodTerminating,
 )
@@ -30,7 +32,6 @@ REACTION_SECONDS: Final = 1.0
 """A server that still takes requests so long after SIGTERM has not reacted to it."""
 LAST_ANSWERS: Final = 2
 """A server that is shutting down may still answer once on each idle connection."""
-FINISH: Final = "on SIGTERM, finish open requests and close connections within the grace period"
 
 
 @attrs.define
@@ -42,6 +43,7 @@ class Stop:
     hook: float = math.inf
     only_sleeps: bool = False
     hook_error: str = ""
+    hook_code: int = 0
     hook_timed_out: bool = False
     signal: float = math.inf
     deadline: float = math.inf
@@ -71,9 +73,10 @@ class Shutdown:
     until: float
     stops: Sequence[Stop]
     servers: Sequence[str]
-    shells: Sequence[str]
+    settings: PodSettings
     delay: float
     """For how long the proxies were expected to send it new connections."""
+    deleted: PodTerminating
 
     @property
     def name(self) -> str:
@@ -98,7 +101,7 @@ def shutdowns(journal: Journal) -> list[Shutdown]:
         servers = settings.servers if reports and settings.servers else [s.container for s in stops]
         active = (span.fault.step for span in journal.faults if span.start <= deleted.t <= span.end)
         delay = max([PROXY_SECONDS, *map(propagation_delay, active)])
-        found.append(Shutdown(pod, until, stops, servers, settings.shells, delay))
+        found.append(Shutdown(pod, until, stops, servers, settings, delay, deleted))
     return found
 
 
@@ -112,6 +115,7 @@ def _reported(reports: Sequence[ContainerStopping]) -> list[Stop]:
                 stop.only_sleeps = report.stage == "sleep"
             case "hookFailed":
                 stop.hook_error = " ".join(report.text.split())
+                stop.hook_code = report.code
             case "hookTimedOut":
                 stop.hook_timed_out = True
             case "signal":
@@ -145,7 +149,7 @@ def explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | N
     servers = [stop for stop in shutdown.stops if stop.container in shutdown.servers]
     signalled = [stop for stop in servers if stop.was_signalled(op)]
     if early := _stopped_first(shutdown, op):
-        return _failed_hook(shutdown, early) or Diagnosis(
+        return failed_hook(shutdown, early) or Diagnosis(
             "containerExitedFirst",
             f"the container {early.container} of {name} stopped while the pod was still serving",
             f"make {early.container} a sidecar, which stops last: "
@@ -157,13 +161,17 @@ def explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | N
         is_cut = op.sent < stop.deadline or op.reused or op.failure is Failure.LOST
         if stop.code == KILLED and op.end >= stop.deadline and is_cut and not stop.hook_timed_out:
             return _killed(shutdown, stop, later)
-        return _failed_hook(shutdown, stop) or _stopped_early(shutdown, stop, op, later)
+        return failed_hook(shutdown, stop) or _stopped_early(shutdown, stop, op, later)
     if any(stop.hook <= op.end and not stop.only_sleeps for stop in servers):
         first = min(stop.hook for stop in servers)
         # Only a pod that never answers a new connection again was stopped by its hook.
         served = (o.sent for o in requests if o.outcome == "ok" and not o.reused)
         if op.pod and not any(max(first, op.end) < t < shutdown.until for t in served):
             text = f"{name} stopped serving while its preStop hook ran"
+            if op.end > first + shutdown.delay and (op.reused or op.failure is Failure.LOST):
+                # The hook has waited for the proxies already.
+                fix = "make the hook stop the server gracefully, so that open requests finish"
+                return Diagnosis("droppedRequests", text, fix)
             fix = f"begin the preStop hook with a sleep of {shutdown.sleep}s"
             return Diagnosis("terminatingPod", text, fix)
     return None
@@ -182,7 +190,7 @@ def _stopped_first(shutdown: Shutdown, op: Op) -> Stop | None:
     return first if is_answered and not op.reply.is_unavailable else None
 
 
-def _failed_hook(shutdown: Shutdown, stop: Stop) -> Diagnosis | None:
+def failed_hook(shutdown: Shutdown, stop: Stop) -> Diagnosis | None:
     hook = f"the preStop hook of {shutdown.name}"
     if stop.hook_timed_out:
         fix = "raise terminationGracePeriodSeconds above the hook's time plus the longest request"
@@ -197,7 +205,7 @@ def _failed_hook(shutdown: Shutdown, stop: Stop) -> Diagnosis | None:
 def _killed(shutdown: Shutdown, stop: Stop, later: Sequence[Op]) -> Diagnosis:
     """Explain a request that SIGKILL has cut off. `later` were sent to the pod after SIGTERM."""
     killed = f"until it was killed at the end of its grace period (exit code {KILLED})"
-    is_wrapped = stop.container in shutdown.shells
+    is_wrapped = stop.container in shutdown.settings.shells
     late = [op for op in later if stop.signal + REACTION_SECONDS < op.sent < stop.deadline]
     if sum(op.outcome == "ok" for op in late) > LAST_ANSWERS or (is_wrapped and late):
         fix = f"{FINISH}; an entrypoint script must `exec` the server"
@@ -222,7 +230,9 @@ def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, later: Sequence[Op]) 
     was_refused = op.pod is None and bool(stop.container) and op.sent > stop.signal
     if op.reused or (was_open and not was_queued and not was_refused):
         text = f"{shutdown.name} dropped open requests while it was terminating"
-        return Diagnosis("droppedRequests", text, FINISH)
+        return Diagnosis(
+            "droppedRequests", text, finish_requests(shutdown.settings, stop.container)
+        )
     text = f"requests reached {shutdown.name} while it was terminating"
     if stop.has_hook and stop.container:
         text += f", after a preStop hook of {seconds(stop.hook_seconds)}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections import deque
 from collections.abc import Collection
 from typing import Final
@@ -13,8 +14,18 @@ from k8slite.api.selectors import from_object
 from k8slite.lab.journal import FaultStarted, JournalWriter, LogLine, Record, Step
 from k8slite.lab.journal import service_records as r
 from k8slite.lab.journal.fault_records import MAINTENANCE, CommandTimedOut
+from k8slite.lab.objects.blockers import PREEMPTION
 from k8slite.lab.objects.draining import is_drained
-from k8slite.lab.objects.servers import has_data_volume, is_probed, is_wrapped_in_shell, servers_of
+from k8slite.lab.objects.servers import (
+    has_data_volume,
+    is_probed,
+    is_wrapped_in_shell,
+    job_of,
+    probes_of,
+    program_of,
+    servers_of,
+    spread_rules_of,
+)
 from k8slite.lab.objects.states import why_unschedulable
 from k8slite.lab.runner.observers.pods import PodObserver, containers_of
 from k8slite.lab.targets.places import nodes_to_hit
@@ -27,6 +38,8 @@ SERVICE_NAME: Final = "kubernetes.io/service-name"
 SLICES: Final = {"labels": f"{SERVICE_NAME} notin (kubernetes,kube-dns),{SERVICE_NAME}"}
 ZONE: Final = "topology.kubernetes.io/zone"
 HEADLESS: Final = "service.kubernetes.io/headless"
+REFUSAL: Final = re.compile("disruption budget|more than one PodDisruptionBudget")
+"""How kubectl reports that the API has refused an eviction."""
 NAMED_MAX: Final = 100
 SIBLINGS_MAX: Final = 20
 
@@ -53,6 +66,7 @@ class AvailabilityObserver:
         self._owners: dict[str | Address, str] = {}
         """The latest pod with each IP, and for pods in a node's network, with each IP and port."""
         self._exclusive_claims: set[str] = set()
+        self._unready_endpoints: set[tuple[str, str]] = set()
 
     def pod_at(self, address: Address) -> str | None:
         """The pod that has this address, or had it last."""
@@ -78,6 +92,8 @@ class AvailabilityObserver:
         }
         for key in sorted(slices[meta.name(obj)]):
             self._saw_endpoint(key, ports)
+        for endpoint in endpoints or ():
+            self._note_unready(service, endpoint)
         if deleted:
             del slices[meta.name(obj)]
         ready = sorted(set[str]().union(*slices.values()))
@@ -87,6 +103,15 @@ class AvailabilityObserver:
             unprobed = [meta.key(e) for e in known if not any(map(is_probed, self._servers(e)))]
             now = self._journal.now()
             self._journal.write(r.ServiceEndpoints(now, service, len(ready), named, unprobed))
+
+    def _note_unready(self, service: str, endpoint: Obj) -> None:
+        conditions = endpoint.get("conditions", {})
+        is_unready = conditions.get("serving") is False or conditions.get("terminating")
+        if is_unready and conditions.get("ready") and "targetRef" in endpoint:
+            pod = f"{service.partition('/')[0]}/{endpoint['targetRef'].get('name')}"
+            if (service, pod) not in self._unready_endpoints:
+                self._unready_endpoints.add((service, pod))
+                self._journal.write(r.UnreadyEndpoint(self._journal.now(), service, pod))
 
     def _saw_endpoint(self, key: str, ports: set[int]) -> None:
         known = self._ports.setdefault(key, set())
@@ -99,14 +124,18 @@ class AvailabilityObserver:
         self._journal.write(self._settings_of(pod))
 
     def _settings_of(self, pod: Obj) -> r.PodSettings:
-        owners = pod["metadata"].get("ownerReferences", ())
-        owner = next((owner["kind"] for owner in owners if owner.get("controller")), "")
+        controller = meta.controller_of(pod) or {}
+        owner = controller.get("kind", "")
         sources = (v.get("persistentVolumeClaim") for v in pod["spec"].get("volumes") or ())
         claims = (source["claimName"] for source in sources if source)
         return r.PodSettings(
             self._journal.now(),
             meta.key(pod),
             owner=owner,
+            owner_name=controller.get("name", ""),
+            probes=probes_of(pod),
+            spread=list(spread_rules_of(pod)),
+            programs=[(c["name"], program_of(c)) for c in pod["spec"]["containers"]],
             stateless=owner != "StatefulSet" and not has_data_volume(pod),
             servers=[container["name"] for container in self._servers(pod)],
             shells=[c["name"] for c in pod["spec"]["containers"] if is_wrapped_in_shell(c)],
@@ -144,16 +173,13 @@ class AvailabilityObserver:
         old = old if old and meta.uid(old) == meta.uid(pod) else None
         siblings = self._siblings.setdefault(_workload_of(pod), deque(maxlen=SIBLINGS_MAX))
         if (text := why_unschedulable(pod)) and not (old and why_unschedulable(old)):
-            write(r.Unschedulable(t, key, text.partition(" preemption:")[0], tuple(siblings)))
+            write(r.Unschedulable(t, key, PREEMPTION.sub("", text), tuple(siblings)))
         if old is None:
             siblings.append(key)
             write(self._settings_of(pod))
             return
         if meta.deleting(pod) and not meta.deleting(old):
-            hooks = (each.get("lifecycle", {}).get("preStop") for each in self._servers(pod))
-            reason = (meta.get_condition(pod, "DisruptionTarget") or {}).get("reason")
-            budgets = [meta.name(each) for each in self._budgets_of(pod)]
-            write(r.PodTerminating(t, key, any(hooks), reason == "EvictionByEvictionAPI", budgets))
+            write(self._termination_of(pod))
         if meta.deleting(pod):
             self._note_stop(old, pod)
         if deleted:
@@ -164,6 +190,23 @@ class AvailabilityObserver:
                 ended = each.get("lastState", {}).get("terminated", {})
                 how = ended.get("exitCode", 0), ended.get("reason", "")
                 write(r.ContainerRestarted(t, key, each["name"], *how))
+
+    def _termination_of(self, pod: Obj) -> r.PodTerminating:
+        hooks = (server.get("lifecycle", {}).get("preStop") for server in self._servers(pod))
+        reason = (meta.get_condition(pod, "DisruptionTarget") or {}).get("reason")
+        grace = pod["spec"].get("terminationGracePeriodSeconds", 0)
+        is_evicted = reason == "EvictionByEvictionAPI"
+        nearby = [b for b in self._budgets.values() if meta.namespace(b) == meta.namespace(pod)]
+        idle = (budget for budget in nearby if not self._selected_by(budget))
+        return r.PodTerminating(
+            self._journal.now(),
+            meta.key(pod),
+            pre_stop=any(hooks),
+            evicted=is_evicted,
+            budgets=[meta.name(budget) for budget in self._budgets_of(pod)],
+            forced=pod["metadata"].get("deletionGracePeriodSeconds", grace) < grace,
+            idle_budgets=tuple(map(meta.name, idle)) if is_evicted else (),
+        )
 
     def _servers(self, pod: Obj) -> list[Obj]:
         return servers_of(pod, self._ports.get(meta.key(pod), ()))
@@ -186,15 +229,31 @@ class AvailabilityObserver:
         elif type(record) is CommandTimedOut and record.drains:  # it has left no output
             self._refused = max(self._refused, record.t)
         elif type(record) is LogLine and record.source == "command":
-            self._refused = record.t if "disruption budget" in record.text else self._refused
+            self._refused = record.t if REFUSAL.search(record.text) else self._refused
         elif type(record) is Step and record.error:
             for pod in self._left_by(record):
-                for budget in self._budgets_of(pod):
-                    status = budget.get("status") or {}
-                    if not status.get("disruptionsAllowed"):
-                        counts = status.get("currentHealthy", 0), status.get("desiredHealthy", 0)
-                        names = meta.key(pod), meta.name(budget)
-                        self._journal.write(r.DrainBlocked(record.end, *names, *counts))
+                budgets = self._budgets_of(pod)
+                for budget in budgets:
+                    if len(budgets) > 1 or not budget.get("status", {}).get("disruptionsAllowed"):
+                        self._journal.write(self._blockage(record.end, pod, budget))
+
+    def _blockage(self, t: float, pod: Obj, budget: Obj) -> r.DrainBlocked:
+        status = budget.get("status", {})
+        condition = meta.get_condition(budget, "DisruptionAllowed") or {}
+        selected = self._selected_by(budget)
+        active = (other for other in PodInfo.of(selected) if not other.has_ended)
+        return r.DrainBlocked(
+            t,
+            meta.key(pod),
+            meta.name(budget),
+            healthy=status.get("currentHealthy", 0),
+            required=status.get("desiredHealthy", 0),
+            text=condition.get("message", "") if condition.get("reason") == "SyncFailed" else "",
+            jobs=sorted(set(map(job_of, selected)) - {""}),
+            unready=[other.key for other in active if not meta.condition_is(other.obj, "Ready")],
+            has_allowance=budget["spec"].get("maxUnavailable") not in (None, 0, "0%"),
+            overlaps=[meta.name(other) for other in self._budgets_of(pod) if other is not budget],
+        )
 
     def _left_by(self, step: Step) -> list[Obj]:
         """The pods that a failed step has tried to evict in vain."""
@@ -217,12 +276,15 @@ class AvailabilityObserver:
         return nodes_to_hit(self._zones, nodes_of(pods), services, whole_zone=whole_zone)
 
     def _budgets_of(self, pod: Obj) -> list[Obj]:
-        return [
-            each
-            for each in self._budgets.values()
-            if meta.namespace(each) == meta.namespace(pod)
-            and from_object(each.get("spec", {}).get("selector")).matches(meta.labels(pod))
-        ]
+        return [budget for budget in self._budgets.values() if _selects(budget, pod)]
+
+    def _selected_by(self, budget: Obj) -> list[Obj]:
+        return [pod for pod in self._pods.pods.values() if _selects(budget, pod)]
+
+
+def _selects(budget: Obj, pod: Obj) -> bool:
+    selector = from_object(budget.get("spec", {}).get("selector"))
+    return meta.namespace(budget) == meta.namespace(pod) and selector.matches(meta.labels(pod))
 
 
 def _ips_of(pod: Obj) -> list[str]:

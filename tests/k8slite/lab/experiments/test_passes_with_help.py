@@ -3,6 +3,7 @@
 import subprocess
 import sys
 
+import attrs
 import pytest
 
 from k8slite.lab.experiments.comparison.results import Configuration, Results, Run
@@ -44,6 +45,12 @@ def test_a_sweep_keeps_the_caveats_of_any_seed(printing, verdicts, capsys):
     printed = capsys.readouterr().out
     assert FIGURES in printed
     assert "db had two leaders at once" in printed
+
+
+def test_a_sweep_keeps_the_flaws_of_any_seed(verdicts, capsys):
+    flawed = attrs.evolve(verdicts[1], flaws=["web-1 was killed"])
+    Sweep(None, range(2))._print([verdicts[0], flawed], verdicts[0], None)
+    assert "web-1 was killed" in capsys.readouterr().out
 
 
 def test_an_outcome_shows_its_help(verdicts):

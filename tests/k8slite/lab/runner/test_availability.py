@@ -36,10 +36,10 @@ class Cluster:
         known = SimpleNamespace(pods={f"a/{each['metadata']['name']}": each for each in pods})
         self.observer = AvailabilityObserver(journal, known)
 
-    def serve(self, ports=({"port": 80},), labels=()):
+    def serve(self, ports=({"port": 80},), labels=(), **endpoint):
         labels = {SERVICE_NAME: "web", **dict.fromkeys(labels, "")}
         metadata = {"name": "web-x", "namespace": "a", "labels": labels}
-        endpoints = [{"targetRef": {"name": "web"}}]
+        endpoints = [{"targetRef": {"name": "web"}, **endpoint}]
         self.observer.saw_slice(
             None, {"metadata": metadata, "ports": ports, "endpoints": endpoints}, False
         )
@@ -78,6 +78,30 @@ def test_a_sidecar_lends_a_terminating_server_neither_its_hook_nor_its_life():
         r.PodTerminating(0, "a/web", budgets=[]),
         r.PodStopped(0, "a/web", 143),
     ]
+
+
+@pytest.mark.parametrize(
+    ("conditions", "count"),
+    [
+        ({"ready": True, "serving": False}, 1),
+        ({"ready": True, "serving": True, "terminating": True}, 1),
+        ({"ready": False, "serving": False}, 0),
+        ({"ready": True}, 0),
+    ],
+)
+def test_an_endpoint_is_recorded_if_it_is_published_despite_its_pod(conditions, count):
+    cluster = Cluster(pod("web", APP))
+    cluster.serve(conditions=conditions)
+    assert cluster.settings.count(r.UnreadyEndpoint(0, "a/web", "a/web")) == count
+
+
+@pytest.mark.parametrize(("granted", "is_forced"), [(30, False), (1, True)])
+def test_a_deletion_is_forced_if_it_shortens_the_grace_period(granted, is_forced):
+    deleted = pod("web", APP, deletionTimestamp="now", deletionGracePeriodSeconds=granted)
+    deleted["spec"]["terminationGracePeriodSeconds"] = 30
+    cluster = Cluster()
+    cluster.observer.saw_pod(pod("web", APP), deleted, False)
+    assert cluster.records[0].forced == is_forced
 
 
 def task(name):

@@ -60,6 +60,7 @@ def test_only_a_binding_rule_enforces_the_spread(spec, lucky):
 @pytest.mark.parametrize(("app", "healthy", "notes"), [("web", 1, 0), ("web", 0, 1), ("db", 1, 1)])
 def test_a_drain_that_passes_without_a_binding_budget_has_a_note(app, healthy, notes):
     budget = {
+        "metadata": {"name": "web"},
         "spec": {"selector": {"matchLabels": {"app": app}}},
         "status": {"desiredHealthy": healthy},
     }
