@@ -1,8 +1,8 @@
-"""A TCP stream for a single request, which costs far less than `trio.SocketStream`.
+"""A TCP stream for the requests of loads, which costs far less than `trio.SocketStream`.
 
 Within one machine, the kernel has usually finished the handshake when `connect` returns, and a
 request fits the socket's buffer. So this stream yields to other tasks only if it has to wait.
-Assumes: one task uses it, and closes it.
+Assumes: one task reads and one writes at a time, and neither is waiting when it is closed.
 """
 
 from __future__ import annotations
@@ -53,6 +53,8 @@ async def open_brief_stream(sock: socket.socket, address: Address) -> trio.abc.S
     """Connect a new socket to an IP address. Raises OSError, and has then closed the socket."""
     try:
         sock.setblocking(False)
+        # TLS and HTTP/2 write twice in a row, and the second write would wait for a delayed ACK.
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         code = sock.connect_ex(address)
         if code == errno.EINPROGRESS:
             code = sock.connect_ex(address)  # tells how the first call has ended
