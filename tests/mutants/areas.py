@@ -134,6 +134,17 @@ AREAS = {
         within("tests/k8slite/controllers", "test_volumes test_attachments"),
         ignored="why_blocked _news",
     ),
+    "attacher": Area(
+        within("k8slite", "controllers/storage/local_attacher kubelet/volumes/attached"),
+        within("tests/safety", "test_volumes_attacher"),
+        within("tests/k8slite/controllers", "test_attachments"),
+    ),
+    "cleanup": Area(
+        within("k8slite/lab/objects", "cleanup cleanup_plan ownership provenance removal")
+        + within("k8slite/cluster", "creation_log"),
+        within("tests/safety", "test_cleanup*"),
+        within("tests/k8slite/lab", "test_ownership"),
+    ),
     "backups": Area(
         within("k8slite/cluster/backup", "archive contents manifest objects relocation restoring")
         + within("k8slite/cluster/backup", "saving settings sparse trees")

@@ -92,6 +92,8 @@ class Context:
     metrics: Metrics = field(kw_only=True, factory=Metrics)
     encrypted: EncryptedStore | None = field(kw_only=True, default=None)
     """The store, if values are encrypted."""
+    before_create: Callable[[User, Obj], None] | None = field(kw_only=True, default=None)
+    """Called just before a new object is stored. The write may still fail."""
 
     def is_stale(self, kind: Kind, entry: Entry) -> bool:
         """Return whether the entry is encrypted with another key or provider than new writes."""

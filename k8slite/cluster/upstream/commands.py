@@ -10,7 +10,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from k8slite.cluster import pod_audit
+import attrs
+
+from k8slite.cluster import creation_log, pod_audit
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.options.flags import flag_of
 from k8slite.cluster.spec import ADMISSION_PLUGINS, APISERVER_FILES, ClusterSpec, Component, Place
@@ -27,6 +29,7 @@ PASSED_ON: Final = {
     "scheduler": ("feature_gates",),
 }  # fmt: skip
 """The options of `up` that are also flags of each role's program."""
+PACKAGE: Final = Path(__file__).parents[2]
 AUTHORIZATION: Final = "--authorization-mode=Node,RBAC"
 OWN_ACCOUNTS: Final = "--use-service-account-credentials"
 
@@ -92,6 +95,11 @@ def elected_flags(role: str, pki: Path, server: str) -> list[str]:
 
 def flags_of(component: Component, spec: ClusterSpec, place: Place, layout: Layout) -> list[str]:
     """Return the flags of a component of `up --upstream`."""
+    policy = Path(spec.audit_policy_file)
+    # The policy of `k8slite.testing` is ours to extend, unlike a policy of the user.
+    if component.role == "apiserver" and policy.is_relative_to(PACKAGE):
+        policy = creation_log.write_audit_policy(layout, policy)
+        spec = attrs.evolve(spec, audit_policy_file=str(policy))
     given = ((option, getattr(spec, option)) for option in PASSED_ON[component.role])
     passed_on = [f"{flag_of(option)}={value}" for option, value in given if value]
     if component.role == "raftkv":
@@ -145,6 +153,6 @@ def _server_flags(
     if spec.audit_policy_file:
         yield f"--audit-log-path={layout.logs}/{server.name}-audit.log"
     elif pod_audit.switch_file(layout).exists():
-        yield f"--audit-policy-file={pod_audit.POLICY}"
+        yield f"--audit-policy-file={creation_log.write_audit_policy(layout, pod_audit.POLICY)}"
         yield f"--audit-log-path={pod_audit.log_of(server.name, layout, spec)}"
         yield "--audit-log-maxbackup=1"

@@ -1,8 +1,7 @@
-"""Determines which cluster objects a run created, and which others it modified (pure).
+"""Determines which objects a run added to a temporary cluster, and which it modified (pure).
 
-An object is the run's if it is new and belongs to nothing that is somebody else's. In a cluster
-that others use too, a new object without an owner also needs a tie to the scenario: one of its
-commands or pods has created it.
+Nobody else uses that cluster, so an object is the run's if it is new and belongs to no older
+object. A user's cluster needs proof instead: see `provenance.py`.
 """
 
 from __future__ import annotations
@@ -20,8 +19,6 @@ from k8slite.lab.objects.requests import label_of
 
 __all__ = ["Footprint", "Inventory", "Ref", "claim_patterns", "first_change", "ref_of"]
 
-BY_HAND: Final = ("kubectl", "helm", "k9s")
-"""How the field managers of the tools that people use begin."""
 OF_THE_CLUSTER: Final = re.compile(
     r"(CSI)?Node//.*|StorageClass//standard|ServiceAccount/.*/default"
     r"|ConfigMap/.*/kube-root-ca\.crt|Lease/(kube-node-lease/|kube-system/(kube|apiserver)-).*"
@@ -49,23 +46,26 @@ def ref_of(obj: Obj) -> Ref:
     return Ref(obj["kind"], meta.namespace(obj), obj["metadata"].get("name", ""), group)
 
 
+def is_of_the_cluster(ref: Ref) -> bool:
+    return bool(OF_THE_CLUSTER.fullmatch("/".join(ref[:3])))
+
+
 @attrs.define
 class Footprint:
-    """Finds and remembers a run's objects, since an owner may be deleted before its dependents."""
+    """Finds and remembers a run's objects, since an owner may be deleted before its dependents.
+
+    `namespaces`, `commands` and `creations` prove nothing, and only remain for compatibility.
+    """
 
     before: Collection[Ref]
     """What the cluster had when the run began."""
     is_shared: bool = False
-    """Whether others may have made objects meanwhile. Only then do the next fields matter."""
+    """Whether only the objects of `manifests` and their dependents count as the run's."""
     manifests: Sequence[Obj] = ()
     namespaces: Collection[str] = ()
-    """The namespaces of the applications, besides those of the manifests."""
     commands: Sequence[tuple[float, float]] = ()
-    """From when to when the scenario's commands ran, in seconds since 1970."""
     _found: dict[Ref, bool] = attrs.Factory(dict)
     creations: Sequence[PodWrite] | None = None
-    """The writes by which pods created objects, in seconds since 1970. With None, every program
-    in the scenario's namespaces is taken to be the scenario's."""
     keeps_retained: bool = False
     """Whether to leave the volumes whose reclaim policy is Retain."""
     unlisted: Collection[tuple[str, str]] = ()
@@ -82,40 +82,25 @@ class Footprint:
             return self._found[ref]
 
         def decide(ref: Ref) -> bool:
-            if ref in self.before or OF_THE_CLUSTER.fullmatch("/".join(ref[:3])):
+            if ref in self.before or is_of_the_cluster(ref):
                 return False
             if (ref.group, ref.kind) in self.unlisted:
                 return False
             known = [o for o in owners[ref] if o in now or o in self._found or o in self.before]
-            if self._is_named(ref) or is_ours(Ref("Namespace", "", ref.namespace)):
+            if self.is_named(ref):
+                return True
+            if not self.is_shared and is_ours(Ref("Namespace", "", ref.namespace)):
                 return True
             if self.keeps_retained and _is_retained(now[ref]):
                 return False
-            if known:
-                return all(map(is_ours, known))
-            if creator := self._creator_of(now[ref]):
-                return any(map(is_ours, _pod_or_controller(creator, now)))
-            return self._has_tie(now[ref])
+            return all(map(is_ours, known)) if known else not self.is_shared
 
         return [obj for ref, obj in now.items() if is_ours(ref)]
 
     def unexplained(self, now: Inventory) -> list[Obj]:
         """The new objects that the run may have caused, although nothing proves it."""
-        guess = attrs.evolve(self, found={}, creations=None)
-        return [obj for obj in guess.objects_in(now) if not self._creator_of(obj)]
-
-    def _creator_of(self, obj: Obj) -> str:
-        """Return the pod that was seen to create this object, or ""."""
-        ref = ref_of(obj)
-        created = meta.parse_time(obj["metadata"]["creationTimestamp"])
-        for write in self.creations or ():
-            namespace, _, name = write.name.partition("/")
-            plural, _, group = write.resource.partition(".")
-            is_named = (name, group) == (ref.name, ref.group) and ref.namespace in ("", namespace)
-            is_kind = plural.startswith(ref.kind.lower()[:-1]) and "/" not in write.resource
-            if is_named and is_kind and int(write.t) <= created <= write.end:
-                return write.pod
-        return ""
+        ours = set(map(ref_of, self.objects_in(now)))
+        return [obj for obj in Footprint(self.before).objects_in(now) if ref_of(obj) not in ours]
 
     def inherited_claims(self, now: Inventory) -> list[Obj]:
         """The claims that were there before, and to which workloads of the scenario write."""
@@ -125,46 +110,21 @@ class Footprint:
             obj
             for ref, obj in now.items()
             if ref.kind == "PersistentVolumeClaim" and ref in self.before
-            if any(each in ours or self._is_named(each) for each in _all_above(ref, owners))
+            if any(each in ours or self.is_named(each) for each in _all_above(ref, owners))
         ]
 
-    def _is_named(self, ref: Ref) -> bool:
+    def is_named(self, ref: Ref) -> bool:
+        """Whether a manifest has this kind, namespace and name."""
         return any(
             (each.kind, each.name) == (ref.kind, ref.name)
             and ref.namespace in ("", each.namespace or "default")
             for each in map(ref_of, self.manifests)
         )
 
-    def _has_tie(self, obj: Obj) -> bool:
-        """Whether a command has made a new object, or a program beside the scenario's objects."""
-        created = meta.parse_time(obj["metadata"]["creationTimestamp"])
-        if not self.is_shared or any(int(a) <= created <= b for a, b in self.commands):
-            return True
-        prefixes = ((m["kind"], m["metadata"].get("generateName")) for m in self.manifests)
-        if (prefix := obj["metadata"].get("generateName")) and (obj["kind"], prefix) in prefixes:
-            return True
-        if self.creations is not None:
-            return False
-        near = {*self.namespaces, *(meta.namespace(each) or "default" for each in self.manifests)}
-        managers = (each.get("manager", "") for each in obj["metadata"].get("managedFields", ()))
-        return meta.namespace(obj) in near and not any(e.startswith(BY_HAND) for e in managers)
-
 
 def _is_retained(obj: Obj) -> bool:
     is_volume = obj["kind"] == "PersistentVolume"
     return bool(is_volume and obj["spec"].get("persistentVolumeReclaimPolicy") == "Retain")
-
-
-def _pod_or_controller(pod: str, now: Inventory) -> Iterator[Ref]:
-    """Yield a pod and, if it is gone, the controllers from whose name its name can come."""
-    namespace, _, name = pod.partition("/")
-    yield Ref("Pod", namespace, name)
-    if Ref("Pod", namespace, name) not in now:
-        stem = name.rpartition("-")[0]
-        yield from (
-            Ref(f"{kind}Set", namespace, stem, "apps") for kind in ("Replica", "Stateful", "Daemon")
-        )
-        yield Ref("Job", namespace, stem, "batch")
 
 
 def _owners(now: Inventory, *, writers_only: bool = False) -> dict[Ref, list[Ref]]:

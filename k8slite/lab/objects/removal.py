@@ -60,7 +60,8 @@ class Remover:
     async def remove(self, footprint: Footprint, now: Inventory) -> Inventory:
         """Delete the run's objects among those that exist `now`, and return what is left.
 
-        It returns when their containers have ended and their volumes are gone.
+        It returns when their containers have ended and their volumes are gone. Deletions cascade,
+        so a user's cluster needs the `Cleaner` instead.
         """
         pods: dict[str, Obj] = {}
         patient_until = trio.current_time() + FINALIZE_SECONDS
@@ -79,7 +80,7 @@ class Remover:
                 continue
             self.problem = f"{label_of([*pods.values(), *ours][0])} is still there"
             try:
-                for obj in _due(ours, bool(pods), trio.current_time() < patient_until):
+                for obj in due_for_deletion(ours, bool(pods), trio.current_time() < patient_until):
                     await self._delete(obj, keeps_data=_has_older_data(obj, footprint, inherited))
                 await trio.sleep(POLL_SECONDS)
                 kinds = {(ref.group, ref.kind) for ref in map(ref_of, ours)}
@@ -146,12 +147,16 @@ def _has_older_data(obj: Obj, footprint: Footprint, inherited: set[str]) -> bool
     if obj["kind"] == "PersistentVolume":
         named = (ref_of(manifest)._replace(namespace="") for manifest in footprint.manifests)
         return ref_of(obj) in named
-    volumes = obj["spec"].get("volumes") if obj["kind"] == "Pod" else None
-    claims = filter(None, (volume.get("persistentVolumeClaim") for volume in volumes or ()))
-    return any(f"{meta.namespace(obj)}/{claim['claimName']}" in inherited for claim in claims)
+    return obj["kind"] == "Pod" and mounts_any(obj, inherited)
 
 
-def _due(objects: Sequence[Obj], has_pods: bool, is_patient: bool) -> list[Obj]:
+def mounts_any(pod: Obj, claims: set[str]) -> bool:
+    """Whether a pod mounts one of these claims, which are given as NAMESPACE/NAME."""
+    sources = (volume.get("persistentVolumeClaim") for volume in pod["spec"].get("volumes") or ())
+    return any(f"{meta.namespace(pod)}/{s['claimName']}" in claims for s in sources if s)
+
+
+def due_for_deletion(objects: Sequence[Obj], has_pods: bool, is_patient: bool) -> list[Obj]:
     """Select the objects to delete next, so that each is deleted before its controllers."""
     stages: dict[int, list[Obj]] = {}
     for obj in objects:

@@ -47,10 +47,10 @@ def test_what_people_make_meanwhile_in_a_shared_cluster_stays():
     others = [*database("a", by="kubectl-create"), *database("b", "elsewhere")]
     others += [obj("Namespace", "elsewhere", ""), obj("ServiceAccount", "default")]
     installed = obj("Namespace", "chart", "", by="helm", at="2030-01-01T00:00:03Z")
-    ours = [installed, *database("c", "chart", by="helm"), obj("ConfigMap", "leader")]
+    others += [installed, *database("c", "chart", by="helm"), obj("ConfigMap", "leader")]
     began = meta.parse_time("2030-01-01T00:00:03Z") + 0.5
     footprint = Footprint((), True, namespaces=["default"], commands=[(began, began + 1)])
-    assert footprint.objects_in(inventory(*others, *ours)) == ours
+    assert footprint.objects_in(inventory(*others)) == []
 
 
 def test_in_a_cluster_of_its_own_a_run_owns_all_that_is_new_but_the_clusters():
@@ -97,7 +97,7 @@ def test_a_condition_about_generation_0_is_outdated():
     assert (holds, seen) == (False, "Ready is about generation 0, and the object has 2")
 
 
-def test_an_object_is_the_runs_only_if_one_of_its_pods_was_seen_to_create_it():
+def test_a_write_without_a_uid_leaves_its_object_unexplained():
     ours, users = database("ours"), database("users")
     creators = {"state": "ours-0", "of-a-deleted-pod": "ours-1", "theirs": "users-0"}
     made = [obj("ConfigMap", name) for name in creators]
@@ -109,8 +109,8 @@ def test_an_object_is_the_runs_only_if_one_of_its_pods_was_seen_to_create_it():
     ]
     creations.append(creations[0]._replace(t=t - 9, end=t - 8, name="default/recreated"))
     footprint = Footprint(inventory(*users), True, ours[:1], creations=creations)
-    assert footprint.objects_in(inventory(*ours, *users, *made, *unseen)) == [*ours, *made[:2]]
-    assert footprint.unexplained(inventory(*users, made[2], *unseen)) == unseen
+    assert footprint.objects_in(inventory(*ours, *users, *made, *unseen)) == ours
+    assert footprint.unexplained(inventory(*ours, *users, *made, *unseen)) == [*made, *unseen]
 
 
 def test_no_object_is_taken_for_new_if_its_kind_could_not_be_listed_before():

@@ -158,6 +158,8 @@ async def create_object(call: Call, obj: Obj, *, applied: bool = False) -> Obj:
     if version.isdecimal() and version.strip("0") and not is_dry_run(call):  # kubeadm sends "0"
         raise plain_internal("resourceVersion should not be set on objects to be created")
     settle(kind, obj)
+    if context.before_create and not is_dry_run(call):
+        context.before_create(call.user, obj)
     for attempt in range(NAME_ATTEMPTS_MAX if generated else 1):
         if attempt:
             metadata["name"] = new_name(metadata["generateName"], context.host.rng)

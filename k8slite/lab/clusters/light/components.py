@@ -18,7 +18,7 @@ from k8slite.apiserver.pipeline import Pipeline
 from k8slite.apiserver.server import Apiserver
 from k8slite.apiserver.store.memory import MemoryStore
 from k8slite.client.client import ClientConfig
-from k8slite.cluster import control_plane, tuning
+from k8slite.cluster import control_plane, creation_log, tuning
 from k8slite.cluster.context import Context, Running
 from k8slite.cluster.nodes import kubelet as parts
 from k8slite.cluster.nodes import machines
@@ -125,6 +125,7 @@ async def serve_components(
         open_background() as nursery,
     ):
         server.core.connections.has_timeouts = False
+        server.core.before_create = creation_log.recorder(context.layout)
         nursery.start_soon(_accept, server, listener, nursery)
         yield server
 

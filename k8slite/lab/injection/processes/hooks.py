@@ -95,10 +95,12 @@ class _FaultHooks(Hooks):
         self._net.set_links(faults.links)
 
     def api_interceptor(self) -> Intercept:
+        from k8slite.cluster import creation_log
         from k8slite.lab.injection.api.hook import FaultHook, intercept
 
         def attach(core: Core, pipeline: Pipeline) -> FaultHook:
             self._api = core
+            core.before_create = creation_log.recorder(self._context.layout)
             self._review_audit()
             return intercept(core, pipeline)
 

@@ -10,16 +10,21 @@ import socket
 import sys
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import trio
 
+from k8slite.api import meta
+from k8slite.api.meta import Obj
 from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.cluster import control, tuning
 from k8slite.cluster.distribution import distribution_of
+from k8slite.cluster.launcher.allocate import SLOTS
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.requests import Status
+from k8slite.kubelet.paths import Paths
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import run_command
 from k8slite.lab.faults.injection import Injection
@@ -58,6 +63,8 @@ __all__ = ["ProcessWorld", "open_process_world"]
 T = TypeVar("T")
 
 CLIENT_NODES_MAX: Final = 8
+RUN_CREDENTIALS: Final = ContextVar[Mapping[Path, Path]]("run_credentials")
+"""Maps a cluster's directory to the directory with a run's certificate, key and kubeconfig."""
 
 
 class ProcessWorld:
@@ -72,6 +79,7 @@ class ProcessWorld:
         self.command_times: list[tuple[float, float]] = []
         """When each command began and ended, in seconds since 1970."""
         self._stack = stack
+        self._credentials = RUN_CREDENTIALS.get({}).get(layout.root)
         self._faults = RemoteFaults(layout.socket, owned=True)
         stack.callback(self._faults.close)
         self._timings = self.spec.timings
@@ -80,17 +88,20 @@ class ProcessWorld:
         self._node_sockets: tuple[list[str], NodeSockets] | None = None
         self._services: dict[tuple[str, str, str], Connect] = {}
 
-    def _tls(self, authority: str, identity: str) -> Tls:
-        ca, own = (str(self.layout.pki / name) for name in (authority, identity))
+    def _tls(self, authority: str, identity: str, directory: Path | None = None) -> Tls:
+        ca = self.layout.pki / authority
+        own = (directory or self.layout.pki) / identity
         return load_tls(ca=f"{ca}.crt", certificate=f"{own}.crt", key=f"{own}.key")
 
     def open_api(self, connections: int = 32) -> AbstractAsyncContextManager[Client]:
         """An administrator's client of all API servers. Each new client prefers another one."""
         count = self.spec.control_planes
         turn = next(self._clients)
+        servers = tuple(self.place.apiserver((turn + n) % count + 1) for n in range(count))
+        is_light = self.place.slot == SLOTS  # its only real address is the shared one
         config = ClientConfig(
-            endpoints=tuple(self.place.apiserver((turn + n) % count + 1) for n in range(count)),
-            tls=self._tls("ca", "admin").client,
+            endpoints=(self.place.api,) if is_light else servers,
+            tls=self._tls("ca", "admin", self._credentials).client,
             user_agent="k8slite-chaos",
             connections_max=connections,
         )
@@ -108,6 +119,11 @@ class ProcessWorld:
             silence_seconds=self._timings.store_silence,
             connect_seconds=self._timings.store_connect,
         )
+
+    def is_on_node(self, pod: Obj) -> bool:
+        """Whether a node still has containers or volumes of a pod."""
+        node = pod["spec"].get("nodeName")
+        return bool(node) and Paths(self.layout.node(node)).pod(meta.uid(pod)).exists()
 
     def reports(self) -> AbstractContextManager[Callable[[], list[Report]]]:
         return file_reports(self.layout.logs)
@@ -161,9 +177,10 @@ class ProcessWorld:
         return [each.injection for each in listing.injections]
 
     def _environment(self) -> dict[str, str]:
+        own = self._credentials and self._credentials / "kubeconfig"
         return {
             **os.environ,
-            "KUBECONFIG": str(self.layout.kubeconfig),
+            "KUBECONFIG": str(own or self.layout.kubeconfig),
             "K8SLITE_CLUSTER": self.spec.name,
             # k8slite and kubectl may be in a virtual environment that is not active.
             "PATH": f"{os.environ.get('PATH', os.defpath)}:{Path(sys.executable).parent}",

@@ -1,0 +1,199 @@
+"""Deletes a run's objects from a cluster that others use too, and describes what stays."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from typing import Final
+
+import attrs
+import trio
+
+from k8slite.api import meta
+from k8slite.api.meta import Obj
+from k8slite.api.status import CONFLICT, NOT_FOUND, ignoring
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.objects.cleanup_plan import (
+    CLAIM,
+    DEFINITION,
+    RECLAIM_POLICY,
+    Kept,
+    Plan,
+    Reason,
+    plan_cleanup,
+)
+from k8slite.lab.objects.ownership import Inventory, ref_of
+from k8slite.lab.objects.provenance import BINDINGS, Provenance, owner_uids
+from k8slite.lab.objects.removal import (
+    FINALIZE_SECONDS,
+    POLL_SECONDS,
+    PROVISIONED_BY,
+    RETRY_SECONDS,
+    Remover,
+    due_for_deletion,
+    mounts_any,
+)
+from k8slite.lab.objects.requests import label_of
+from k8slite.lab.objects.templates import REPLICATED, of_kind
+
+RETENTION: Final = "persistentVolumeClaimRetentionPolicy"
+ADOPTING: Final = (*REPLICATED, "DaemonSet", "Job")
+"""The kinds whose controllers adopt an orphan again, unless they are being deleted."""
+REASONS: Final = {
+    Reason.REPLACEMENT: "the run replaced an older object of that name",
+    Reason.RETAINED: "the reclaim policy is Retain",
+    Reason.UNLISTED: "some of the contents cannot be listed",
+    Reason.UNPROVEN: "creator unknown",
+    Reason.FOREIGN: "created by another client",
+}
+NAMED_MAX: Final = 3
+
+
+@attrs.define(kw_only=True)
+class Cleaner(Remover):
+    """Deletes only the objects that a run provably created. Callers must set a timeout."""
+
+    _provenance: Provenance
+    _new_records: Callable[[], Iterable[bytes]]
+    _keeps_retained: bool = False
+    _has_collector: bool = True
+    """Whether the garbage collector runs. Without it nothing cascades, and orphaning never ends."""
+    plan: Plan | None = None
+    """The latest plan, which tells what is left after a timeout."""
+
+    async def look(self) -> tuple[Inventory, Plan]:
+        """List all objects, and plan their cleanup."""
+        if self.unlisted:
+            self.unlisted.clear()
+        now = await self.inventory()
+        self._provenance.read(self._new_records())
+        self._provenance.identify(now, self._kinds)
+        self.plan = plan_cleanup(
+            self._provenance, now, keeps_retained=self._keeps_retained, unlisted=self.unlisted or ()
+        )
+        return now, self.plan
+
+    async def clean(self, now: Inventory, plan: Plan) -> None:
+        """Start from the result of `look`, and return when containers and volumes are gone too."""
+        pods: dict[str, Obj] = {}
+        patient_until = trio.current_time() + FINALIZE_SECONDS
+        while True:
+            ours = [obj for obj in plan.delete if self._has_controllers or not meta.deleting(obj)]
+            staying = {meta.uid(entry.obj) for entry in plan.kept}
+            pods |= {meta.uid(pod): pod for pod in of_kind(ours, "Pod")}
+            pods = {u: pod for u, pod in pods.items() if u not in staying and self._is_on_node(pod)}
+            if not (ours or pods):
+                return
+            self.problem = f"{label_of([*pods.values(), *ours][0])} is still there"
+            is_patient = trio.current_time() < patient_until
+            try:
+                if await self._disarm(ours, plan, is_patient):
+                    for obj in due_for_deletion(ours, bool(pods), is_patient):
+                        with ignoring(NOT_FOUND, CONFLICT):
+                            await self._release_dependents(obj, now, plan)
+                            await self._delete_alone(obj, plan)
+            except REQUEST_ERRORS as error:
+                self.problem += f" ({error})"
+                await trio.sleep(RETRY_SECONDS)
+            await trio.sleep(POLL_SECONDS)
+            now, plan = await self.look()  # others may have begun to use an object meanwhile
+
+    async def _disarm(self, ours: Sequence[Obj], plan: Plan, is_patient: bool) -> bool:
+        """Switch off the policies that may delete older data. Returns whether that is complete."""
+        is_complete = True
+        for obj in ours:
+            if spec := _retaining_spec(obj, plan):
+                await self._patch(obj, {}, spec=spec)
+                is_complete = False
+            elif of_kind([obj], "StatefulSet") and self._has_controllers and is_patient:
+                seen = obj.get("status", {}).get("observedGeneration")
+                is_complete &= meta.deleting(obj) or seen == obj["metadata"]["generation"]
+        return is_complete
+
+    async def _release_dependents(self, owner: Obj, now: Inventory, plan: Plan) -> None:
+        """Orphan the dependents that stay, since the garbage collector may not know their kind."""
+        if of_kind([owner], *ADOPTING) and self._has_collector:
+            now = {ref: obj for ref, obj in now.items() if not of_kind([obj], obj["kind"])}
+        for obj in now.values():
+            if meta.uid(owner) in owner_uids(obj) and obj not in plan.delete:
+                references = obj["metadata"]["ownerReferences"]
+                others = [other for other in references if other["uid"] != meta.uid(owner)]
+                await self._patch(obj, {"ownerReferences": others or None})
+
+    async def _patch(self, obj: Obj, metadata: Obj, **fields: Obj) -> None:
+        """Patch an object, unless it has changed or was replaced since it was listed."""
+        ref = ref_of(obj)
+        metadata = {**metadata, "resourceVersion": obj["metadata"]["resourceVersion"]}
+        patch = {"metadata": metadata, **fields}
+        kind = self._kinds[ref.group, ref.kind]
+        await self._client.patch(kind, ref.name, ref.namespace or None, patch)
+
+    async def _delete_alone(self, obj: Obj, plan: Plan) -> None:
+        ref = ref_of(obj)
+        if meta.uid(obj) in plan.provisioned and PROVISIONED_BY in meta.annotations(obj):
+            # Only its provisioner can delete the data, and does so once the volume is released.
+            is_released = obj.get("status", {}).get("phase") == "Released"
+            if is_released and obj["spec"].get(RECLAIM_POLICY) != "Delete":
+                await self._patch(obj, {}, spec={RECLAIM_POLICY: "Delete"})
+            return
+        graces: Sequence[int | None] = () if meta.deleting(obj) else (None,)
+        if of_kind([obj], "Pod") and not mounts_any(obj, set(map(meta.key, plan.written_claims))):
+            graces = 1, 0  # a kubelet kills at once only if a deletion that it has seen is forced
+        orphans = self._has_collector and not of_kind([obj], "Namespace", DEFINITION)
+        # A claim or a volume may have been bound to somebody else's since it was listed.
+        may_bind = of_kind([obj], CLAIM, "PersistentVolume")
+        for grace in graces:
+            await self._client.delete(
+                self._kinds[ref.group, ref.kind],
+                ref.name,
+                ref.namespace or None,
+                grace_period_seconds=grace,
+                propagation="Orphan" if orphans else "Background",
+                uid=meta.uid(obj),
+                resource_version=obj["metadata"]["resourceVersion"] if may_bind else None,
+            )
+
+
+def _retaining_spec(obj: Obj, plan: Plan) -> Obj | None:
+    """Return the patch that keeps an object's deletion from reaching data, if it needs one."""
+    ref = ref_of(obj)
+    if of_kind([obj], "StatefulSet") and "Delete" in obj["spec"].get(RETENTION, {}).values():
+        return {RETENTION: {"whenDeleted": "Retain", "whenScaled": "Retain"}}
+    if (ref.group, ref.kind) in BINDINGS and meta.uid(obj) not in plan.provisioned:
+        field = "deletionPolicy" if ref.group else RECLAIM_POLICY
+        if obj["spec"].get(field) != "Retain":
+            return {field: "Retain"}
+    return None
+
+
+def describe_leftovers(plan: Plan, older: Inventory, kubeconfig: str) -> Iterator[str]:
+    """List the new objects that are left, with the reason and the command that deletes them."""
+    staying = [*older.values(), *(entry.obj for entry in plan.kept)]
+    owners = set(map(meta.uid, staying))
+    left = [
+        (entry.obj, _why(entry))
+        for entry in plan.kept
+        if owners.isdisjoint(owner_uids(entry.obj)) and not meta.deleting(entry.obj)
+    ]
+    left += [(obj, "the cleanup did not finish") for obj in plan.delete]
+    groups: dict[tuple[str, str], list[Obj]] = {}
+    for obj, why in left:
+        groups.setdefault((why, meta.namespace(obj)), []).append(obj)
+    for (why, namespace), objects in groups.items():
+        names = ", ".join(map(label_of, objects[:NAMED_MAX]))
+        if objects[NAMED_MAX:]:
+            names += f" and {len(objects) - NAMED_MAX} more"
+        command = ["kubectl", "delete", *map(_qualified_name, objects)]
+        if namespace:
+            command += "-n", namespace
+        command += "--kubeconfig", kubeconfig
+        yield f"kept {names} ({why}). To delete: {shlex.join(command)}"
+
+
+def _why(kept: Kept) -> str:
+    return f"needed by {label_of(kept.needed_by)}" if kept.needed_by else REASONS[kept.reason]
+
+
+def _qualified_name(obj: Obj) -> str:
+    ref = ref_of(obj)
+    return f"{ref.kind.lower()}{ref.group and '.'}{ref.group}/{ref.name}"
