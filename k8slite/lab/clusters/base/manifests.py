@@ -146,7 +146,18 @@ def _parse(text: str, name: str) -> ManifestFile:
     except BadFile as error:
         return ManifestFile(name, error=error, is_template="{{" in text)
     warnings = [f"{key} is given twice, and the last one counts" for key in repeated]
+    documents = [attrs.evolve(document, data=_as_sent(document.data)) for document in documents]
     return ManifestFile(name, documents, warnings=warnings)
+
+
+def _as_sent(value: Any) -> Any:
+    """Turn numbers such as `replicas: 2.0` into integers, as kubectl's JSON encoder does."""
+    if isinstance(value, dict):
+        return {key: _as_sent(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return list(map(_as_sent, value))
+    is_whole = isinstance(value, float) and value.is_integer() and abs(value) < 2**53
+    return int(value) if is_whole else value
 
 
 def _documents_of(file: ManifestFile) -> list[Document]:

@@ -34,6 +34,7 @@ TEXTS = {
     "redefined anchor": MAP + "data: {a: &x p, b: *x, c: &x q, d: *x}\n",
     "merge key": MAP + "data: {<<: {a: p, b: q}, b: r}\n",
     "repeated key": MAP + "data: {a: p, a: q}\n",
+    "whole float": MAP.replace("name: m", "name: m, generation: 2.0"),
     "dates": MAP + "data: {a: 2024-01-01, b: 1:30, 80: http}\n",
     "empty documents": f"---\n# nothing\n--- # comment\n{MAP}...\n---\n",
     "Windows": "\ufeff" + MAP.replace("\n", "\r\n"),
