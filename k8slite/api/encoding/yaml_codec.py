@@ -129,7 +129,7 @@ def _loader_for(text: bytes | str, events_max: float = EVENTS_MAX) -> Any:
                 raise YamlError(TOO_DEEP)
         elif isinstance(event, yaml.CollectionEndEvent):
             depth -= 1
-        if getattr(event, "anchor", None) and not isinstance(event, yaml.AliasEvent):
+        if isinstance(event, (yaml.ScalarEvent, yaml.CollectionStartEvent)) and event.anchor:
             anchors.append(event.anchor)
     return _loader() if len(set(anchors)) == len(anchors) else _redefining_loader()
 

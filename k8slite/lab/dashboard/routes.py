@@ -15,9 +15,11 @@ from k8slite.lab.dashboard.feed import Feed
 from k8slite.lab.dashboard.recording import Episode, steps_of
 from k8slite.lab.faults import vocabulary
 from k8slite.lab.faults.scripted import StandIn
+from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.journal.verdict import Check
 from k8slite.lab.runner.nemesis import Nemesis
-from k8slite.lab.scenario.format import yaml_of
+from k8slite.lab.scenario.format import mapping_of
+from k8slite.lab.scenario.passwords import documents_of, saved_text
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.world import CannotInject, WorldError
 from raftkv.base.http.server import Answer, Request
@@ -58,6 +60,8 @@ class Routes:
     """What a saved scenario has besides its steps."""
     check: Callable[[], Awaitable[list[Check]]] | None = None
     """Judges the data of the template's applications."""
+    passwords: Passwords = attrs.Factory(Passwords)
+    """What to hide in a saved scenario, besides the template's own passwords."""
 
     async def handle(self, request: Request) -> Answer:
         return attrs.evolve(await self._answer(request), headers=HEADERS)
@@ -141,5 +145,8 @@ class Routes:
         steps = steps_of(episodes, self.now())
         if not steps:
             return _text(409, "There is nothing to save yet: inject a fault first.")
-        text = yaml_of(attrs.evolve(self.template, steps=steps))
+        scenario = attrs.evolve(self.template, steps=steps)
+        self.passwords.learn(*documents_of(scenario))
+        text, messages = saved_text(mapping_of(scenario), self.passwords, "this file")
+        text += "".join(f"# {message}\n" for message in messages)
         return Answer(body=text.encode(), content_type="application/yaml; charset=utf-8")

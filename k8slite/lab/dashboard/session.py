@@ -98,6 +98,7 @@ async def open_dashboard(
                 now=journal.now,
                 template=template,
                 check=loading.check,
+                passwords=journal.passwords,
             )
             nursery.start_soon(server.serve, listener, routes.handle)
             nursery.start_soon(_fail_when_stopped, layout, world.spec.name)

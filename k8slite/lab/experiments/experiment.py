@@ -36,6 +36,7 @@ from k8slite.lab.checkers.verdicts import MACHINE_LIMIT
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.journal import Journal, JournalWriter, Note, Record, read_journal
+from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.journal.verdict import Result, Verdict
 from k8slite.lab.report.directory import JOURNAL, RESULTS, check_report
 from k8slite.lab.report.results import write_results
@@ -85,6 +86,8 @@ class Outcome:
     """The path of report.html, if a report was asked for."""
     cluster: str = ""
     """The name of the cluster, if it is still running."""
+    passwords: Passwords = attrs.field(factory=Passwords, kw_only=True, eq=False)
+    """What the journal of a real cluster hides, for other files that are saved from the run."""
 
     def __bool__(self) -> bool:
         return self.verdict.result is Result.PASS
@@ -137,22 +140,29 @@ class Experiment:
             with Series(is_single=True) as single:
                 return self.run(report, listeners, single)
         with _open_journal(report, self.scenario) as file, extended(self.scenario.extensions):
+            passwords = Passwords()
             if self.spec is None:
                 from k8slite.lab.worlds.simulation import simulate
 
                 simulate(self.scenario, self.seed, file, self.command, listeners)
             else:
-                self._run_on_processes(self.spec, series, file, listeners)
+                self._run_on_processes(self.spec, series, file, listeners, passwords)
             file.seek(0)
             journal = read_journal(file)
             verdict = judge(journal)
         if report is not None:
             write_results(journal, verdict, report)
         running = self.spec.name if self.spec and (self.keep or not self.is_new) else ""
-        return Outcome(verdict, journal, report and report / RESULTS[0], running)
+        page = report and report / RESULTS[0]
+        return Outcome(verdict, journal, page, running, passwords=passwords)
 
     def _run_on_processes(
-        self, spec: ClusterSpec, series: Series, file: IO[bytes], listeners: Sequence[Listener]
+        self,
+        spec: ClusterSpec,
+        series: Series,
+        file: IO[bytes],
+        listeners: Sequence[Listener],
+        passwords: Passwords,
     ) -> None:
         def tell(text: str) -> None:
             for listener in listeners:
@@ -160,6 +170,7 @@ class Experiment:
 
         async def main(world: ProcessWorld) -> None:
             journal = JournalWriter(file, trio.current_time)
+            journal.passwords = passwords
             journal.listeners += listeners
             async with open_background() as nursery:
                 if ending_signals():

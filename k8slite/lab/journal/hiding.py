@@ -13,18 +13,28 @@ import base64
 import json
 import re
 from bisect import bisect_left, insort
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import Any, Final
 from urllib.parse import quote, quote_plus, unquote
 
 from k8slite.lab.journal import records as r
+from k8slite.lab.journal import redaction
 from k8slite.lab.journal.application_records import HistoryDoubted
-from k8slite.lab.journal.passwords import names_in, replace_in_data, replace_in_text
+from k8slite.lab.journal.literals import Reading, reading_of
+from k8slite.lab.journal.passwords import (
+    HIDDEN,
+    Place,
+    Spares,
+    names_in,
+    replace_in_data,
+    replace_in_text,
+)
 from k8slite.lab.journal.replies import ErrorText, Failure, error_text
 
 __all__ = ["HIDDEN", "Passwords"]
 
-HIDDEN: Final = "[hidden]"
+DOUBTFUL: Final = "[hidden?]"
+"""Marks a hidden value that may have been code or a name, until its line has been noted."""
 WORD_LENGTH_MIN: Final = 3
 """From this length on, a password is hidden wherever it stands as a word."""
 PART_LENGTH_MIN: Final = 8
@@ -35,6 +45,7 @@ FEW: Final = 100
 PEM_LINE: Final = re.compile(r"(?m)^[A-Za-z0-9+/]{64,76}$")
 """Keys consist of such lines, which need no escaping and contain no further password."""
 QUANTITY: Final = re.compile(r"\d{1,3}|[\d.]+(?:[mu]?s|[mhd%])")
+SWITCHES: Final = frozenset(("true", "false", "True", "False", "yes", "off", "none", "None"))
 PROSE: Final = frozenset(
     ("text", "error", "detail", "details", "seen", "problem", "problems", "command", "repeat")
 )
@@ -71,7 +82,7 @@ class _Index:
         width, heads = self._width, self._lengths
         return [at for at in range(len(text) if heads else 0) if text[at : at + width] in heads]
 
-    def hide(self, text: str, names: str, *, only_words: bool = False) -> str:
+    def hide(self, text: str, names: Container[str], *, only_words: bool = False) -> str:
         """Hide the longest spelling at each position, unless its password is part of `names`."""
         kept, done = [], 0
         for start in self.starts(text):
@@ -97,12 +108,35 @@ class Passwords:
         """The long passwords in order, to find those that begin with a text."""
         self._parts = _Index(PART_LENGTH_MIN)
         self._words = _Index(WORD_LENGTH_MIN)
+        self._secret_names: set[str] = set()
+        self._settings: set[str] = set()
+        """The values of Secrets that are no credentials, such as host names."""
+        self._credentials: set[str] = set()
+        """The other values of Secrets."""
+        self._doubtful: set[str] = set()
         self.learn(*documents)
+
+    @property
+    def _spares(self) -> Spares | None:
+        return self._is_spared
+
+    def _is_spared(self, place: Place) -> bool:
+        reading = reading_of(place, self._secret_names)
+        if reading is Reading.DOUBTFUL:
+            self._doubtful.add(place.value)
+        return reading in (Reading.CODE, Reading.REFERENCE)
+
+    def _learn_secrets(self, documents: Any) -> None:
+        self._secret_names.update(redaction.secret_names_in(documents))
+        for key, value in redaction.secret_entries_in(documents):
+            (self._settings if redaction.is_setting(key, value) else self._credentials).add(value)
+            self._note(value)
 
     def learn(self, *documents: Any) -> None:
         """Collect more passwords to hide from these scenarios, objects, variables or strings."""
+        self._learn_secrets(documents)
         for document in documents:
-            replace_in_data(document, self._note)
+            replace_in_data(document, self._note, spares=self._spares)
             for name in names_in(document):
                 if name not in self._names:
                     self._names += f"{name}\0"
@@ -114,20 +148,23 @@ class Passwords:
             for each in (password, password.strip(), unquote(password), *lines):
                 self._add(each)
             if len(password) <= LENGTH_MAX:
-                replace_in_text(PEM_LINE.sub("", password), self._note)
+                replace_in_text(PEM_LINE.sub("", password), self._note, spares=self._spares)
         return password
 
     def _add(self, password: str) -> None:
         if password in self._known or len(password) > LENGTH_MAX:
             return
         self._known.add(password)
-        if len(password.strip()) < WORD_LENGTH_MIN or QUANTITY.fullmatch(password):
+        if not _is_searchable(password):
             return
         if len(password) < PART_LENGTH_MIN:
             self._words.add(password, _spellings(password))
         else:
             insort(self._long, password)
-            self._parts.add(password, (*_spellings(password), *_within_base64(password)))
+            self._parts.add(password, self._long_spellings(password))
+
+    def _long_spellings(self, password: str) -> Iterable[str]:
+        return (*_spellings(password), *_within_base64(password), *_rarer_spellings(password))
 
     def hide(self, text: str) -> str:
         """The text without these passwords."""
@@ -153,7 +190,50 @@ class Passwords:
 
     def hide_document(self, document: Any) -> Any:
         """A copy of a scenario, or of a part of one, without any password."""
-        return _map_texts(replace_in_data(document, lambda _: HIDDEN), self.hide)
+        return self._redact(document, self._ambiguous(), ())
+
+    def hide_in_file(self, document: Any) -> Any:
+        """Like `hide_document`, for a file that is to run again, with `DOUBTFUL` marks.
+
+        Other objects keep the settings that a Secret also has, such as a host name.
+        """
+        spared = self._ambiguous() | (self._settings - self._credentials)
+        return self._redact(document, spared, self._doubtful)
+
+    def secret_values_in(self, text: str) -> list[int]:
+        """Return the offset of the first occurrence of each Secret value that a text still has."""
+        values = {value.strip() for value in self._settings | self._credentials}
+        matches = (
+            re.search(rf"(?<![\w-]){re.escape(value)}(?![\w-]|:\s)", text)
+            for value in values - SWITCHES
+            if value in text and _is_searchable(value)
+        )
+        return sorted(match.start() for match in matches if match)
+
+    def _ambiguous(self) -> set[str]:
+        """Return the passwords that are also names or switches, which objects need to work."""
+        names = {word for word in self._known if word.strip() in self._names}
+        return {name for name in names if not redaction.looks_random(name)} | SWITCHES
+
+    def _redact(self, document: Any, spared: set[str], doubtful: Container[str]) -> Any:
+        ordinary = set(filter(redaction.is_ordinary, self._known))
+        # If a doubtful value is in fact a variable, its other uses must survive.
+        unsure = (self._doubtful & self._known) - self._credentials
+        ordinary.update(word for word in unsure if re.fullmatch(r"[A-Za-z_.]+", word))
+        indistinct = spared | ordinary
+
+        def hide_distinctive(text: str) -> str:
+            text = self._parts.hide(text, indistinct)
+            return self._words.hide(text, indistinct, only_words=True)
+
+        def mark(password: str) -> str:
+            is_doubtful = password in doubtful and password not in self._credentials
+            return password and (DOUBTFUL if is_doubtful else HIDDEN)
+
+        words = filter(_is_searchable, ordinary - spared)
+        spellings = frozenset(form for word in words for form in _spellings(word))
+        hidden = replace_in_data(document, mark, spares=self._spares)
+        return redaction.Redactor(hide_distinctive, spellings).redact(hidden)
 
     def hide_data(self, value: Any) -> Any:
         """A copy without the long passwords, which cannot be taken for anything else in it."""
@@ -178,6 +258,30 @@ class Passwords:
         return record._replace(**changed)
 
 
+class HashedPasswords(Passwords):
+    """Hides passwords for the hash that identifies a saved search, which must never change.
+
+    Unlike `Passwords`, it also hides code and references that look like passwords.
+    """
+
+    @property
+    def _spares(self) -> None:
+        return None
+
+    def _learn_secrets(self, documents: Any) -> None:
+        return
+
+    def _long_spellings(self, password: str) -> Iterable[str]:
+        return (*_spellings(password), *_within_base64(password))
+
+    def hide_document(self, document: Any) -> Any:
+        return _map_texts(replace_in_data(document, lambda _: HIDDEN), self.hide)
+
+
+def _is_searchable(password: str) -> bool:
+    return len(password.strip()) >= WORD_LENGTH_MIN and not QUANTITY.fullmatch(password)
+
+
 def _map_texts(value: Any, change: Callable[[str], str]) -> Any:
     if isinstance(value, str):
         return change(value)
@@ -200,6 +304,17 @@ def _spellings(password: str) -> Iterator[str]:
     yield from (password, quote(data), quote(data, safe=""), quote_plus(data))
     yield from (json.dumps(password)[1:-1], json.dumps(password, ensure_ascii=False)[1:-1])
     yield from (repr(password)[1:-1], repr(data)[2:-1], password.replace("'", "'\"'\"'"))
+
+
+def _rarer_spellings(password: str) -> Iterator[str]:
+    """Yield a one-line password in hexadecimal, in URL-safe base64, and in Go's JSON."""
+    if "\n" in password or PEM_LINE.fullmatch(password):
+        return
+    digits = password.encode(errors="replace").hex()
+    yield from (digits, digits.upper())
+    yield from (text.replace("+", "-").replace("/", "_") for text in _within_base64(password))
+    quoted = json.dumps(password, ensure_ascii=False)[1:-1]
+    yield re.sub("[&<>]", lambda found: f"\\u{ord(found[0]):04x}", quoted)
 
 
 def _within_base64(password: str) -> Iterator[str]:

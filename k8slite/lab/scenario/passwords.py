@@ -9,8 +9,9 @@ from typing import Any
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.table import EXPECTATION
-from k8slite.lab.journal.hiding import Passwords
-from k8slite.lab.scenario.format import mapping_of
+from k8slite.lab.journal.hiding import DOUBTFUL, HIDDEN, Passwords
+from k8slite.lab.journal.redaction import HIDDEN_BASE64
+from k8slite.lab.scenario.format import dump, mapping_of
 from k8slite.lab.scenario.values import Scenario
 
 __all__ = ["documents_of", "passwords_of", "shown_expectation", "shown_parameters"]
@@ -24,6 +25,30 @@ def documents_of(scenario: Scenario) -> list[Any]:
 def passwords_of(*scenarios: Scenario) -> Passwords:
     """The passwords that any of these scenarios has."""
     return Passwords(*(document for each in scenarios for document in documents_of(each)))
+
+
+def saved_text(
+    document: Mapping[str, Any], passwords: Passwords, file: str
+) -> tuple[str, list[str]]:
+    """Return the YAML of a file without passwords, and messages about the lines to look at."""
+    passwords.learn(document)
+    marked = dump(passwords.hide_in_file(document))
+    text = marked.replace(DOUBTFUL, HIDDEN)
+
+    def lines_with(text: str, word: str) -> list[str]:
+        return [str(number) for number, line in enumerate(text.split("\n"), 1) if word in line]
+
+    messages = []
+    for word, what in ((HIDDEN, "credentials"), (HIDDEN_BASE64, "base64-encoded credentials")):
+        if lines := lines_with(text, word):
+            messages.append(f"note: put your {what} in place of {word} in {file}:{','.join(lines)}")
+    for line in lines_with(marked, DOUBTFUL):
+        advice = "a possible password was hidden; restore it if it is code or a name"
+        messages.append(f"warning: {file}:{line}: {advice}")
+    for number in dict.fromkeys(text.count("\n", 0, at) for at in passwords.secret_values_in(text)):
+        advice = "a name or setting equals a value of a Secret; change it if it is confidential"
+        messages.append(f"warning: {file}:{number + 1}: {advice}")
+    return text, messages
 
 
 def shown_parameters(scenario: Scenario) -> list[tuple[str, str]]:

@@ -22,6 +22,7 @@ from k8slite.lab.injection.processes.pods.mechanism import API_SECONDS
 from k8slite.lab.injection.processes.pods.requests import CopyVolumes
 from k8slite.lab.injection.processes.pods.volume_copies import Copies, copies_of, copy_data
 from k8slite.lab.journal import AppState, FaultStarted, Journal, PodEvent, Record, Run
+from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.report.directory import report_files
 from k8slite.lab.search.planned_fault import Stage
 from k8slite.lab.search.results import LOGS, VOLUMES, Finding
@@ -68,12 +69,12 @@ class Collector:
     def discard(self) -> None:
         shutil.rmtree(self._directory, ignore_errors=True)
 
-    def move_to(self, place: Path, journal: Journal) -> None:
+    def move_to(self, place: Path, journal: Journal, passwords: Passwords) -> None:
         pods = {*journal.hit_pods, *(pod for each in journal.of(AppState) for pod in each.pods)}
         self._link_logs()
         with contextlib.suppress(OSError, control.NotRunning, control.Refused):
             for pod in pods:
-                self._write_logs(pod, place / LOGS)
+                self._write_logs(pod, place / LOGS, passwords)
             crashes = (self._directory / str(span.fault.id) for span in journal.faults)
             copies = {f"crash-{n}": e for n, e in enumerate(filter(Path.exists, crashes), 1)}
             if not copies:
@@ -100,14 +101,20 @@ class Collector:
                         place.mkdir(parents=True, exist_ok=True)
                         os.link(log, place / str(log.stat().st_ino))
 
-    def _write_logs(self, pod: str, place: Path) -> None:
+    def _write_logs(self, pod: str, place: Path, passwords: Passwords) -> None:
         """Write one file for each container of a pod, with the logs of all its starts."""
         prefix = pod.replace("/", "_")
         logs = sorted((self._directory / LOGS).glob(f"{prefix}_*/*/*"), key=os.path.getmtime)
         for container in {log.parent.name for log in logs}:
             starts = (_plain_text(e) for e in logs if e.parent.name == container)
             place.mkdir(parents=True, exist_ok=True)
-            (place / f"{prefix}_{container}.log").write_bytes(b"\n".join(starts)[-LOG_BYTES_MAX:])
+            text = _without(passwords, b"\n".join(starts)[-LOG_BYTES_MAX:])
+            (place / f"{prefix}_{container}.log").write_bytes(text)
+
+
+def _without(passwords: Passwords, log: bytes) -> bytes:
+    lines = log.decode(errors="surrogateescape").split("\n")
+    return "\n".join(map(passwords.hide, lines)).encode(errors="surrogateescape")
 
 
 def _plain_text(log: Path) -> bytes:

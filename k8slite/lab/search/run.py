@@ -17,11 +17,12 @@ from k8slite.grammar.documents import BadFile
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.table import extended
 from k8slite.lab.experiments.experiment import directory_names, plan
+from k8slite.lab.journal.hiding import HashedPasswords
 from k8slite.lab.report.directory import check_report, report_files
 from k8slite.lab.scenario.files import find_file, read_scenarios, shipped
 from k8slite.lab.scenario.format import mapping_of
 from k8slite.lab.scenario.parameters import text_of
-from k8slite.lab.scenario.passwords import passwords_of
+from k8slite.lab.scenario.passwords import documents_of
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.search.directory import FILE, RUN, STATE, read_part
 from k8slite.lab.search.failure_file import secret_parameters
@@ -48,9 +49,8 @@ OWN_STEPS: Final = (
 def identity_of(scenario: Scenario, *flags: object) -> str:
     """Hash the scenario and flags, leaving out passwords and the scenario's location."""
     document = mapping_of(attrs.evolve(scenario, plugins=(), seed=None))
-    text = json.dumps(
-        [passwords_of(scenario).hide_document(document), flags], sort_keys=True, default=str
-    )
+    hidden = HashedPasswords(*documents_of(scenario)).hide_document(document)
+    text = json.dumps([hidden, flags], sort_keys=True, default=str)
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 

@@ -60,7 +60,8 @@ def run_trial(
         if is_short and any(kind.is_about_recovery for kind in trial.kinds):
             trial = attrs.evolve(trial, result=Result.INCONCLUSIVE)
         if collector and trial.result is Result.FAIL:
-            collector.move_to(directory_of(journal.getvalue(), scratch), outcome.journal)
+            place = directory_of(journal.getvalue(), scratch)
+            collector.move_to(place, outcome.journal, outcome.passwords)
     finally:
         if collector:
             collector.discard()

@@ -32,7 +32,8 @@ from k8slite.lab.report.directory import check_report, report_files
 from k8slite.lab.report.results import write_junit
 from k8slite.lab.report.results.summary import printable
 from k8slite.lab.scenario.files import scenario_in
-from k8slite.lab.scenario.format import API_VERSION, KIND, dump
+from k8slite.lab.scenario.format import API_VERSION, KIND
+from k8slite.lab.scenario.passwords import saved_text
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.service_tests.deployment import Deployment, this_machine
 from k8slite.lab.service_tests.results import Results, Row
@@ -297,12 +298,11 @@ class BaseSuite(ABC):
         return 0 if files else Result.INCONCLUSIVE.exit_code
 
     def _write(self, path: Path, document: Mapping[str, Any]) -> None:
-        # A Secret's harmless values, such as a host name, must stay where other objects have them.
-        passwords = Passwords(*self._sensitive, *self.commands)
-        if (hidden := passwords.hide_document(document)) != document:
-            say(f"note: put your credentials in place of [hidden] in {path}")
+        text, messages = saved_text(document, self.passwords, str(path))
+        for message in messages:
+            say(message)
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(dump(hidden), encoding="utf-8")
+        path.write_text(text, encoding="utf-8")
 
 
 def _document(name: str, spec: Mapping[str, Any]) -> dict[str, Any]:

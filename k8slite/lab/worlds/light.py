@@ -24,6 +24,8 @@ from k8slite.lab.clusters.light.cluster import LightCluster, open_light
 from k8slite.lab.faults.api_faults import ApiFault, user_name
 from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.faults.values import Fault
+from k8slite.lab.journal.hiding import Passwords
+from k8slite.lab.journal.redaction import is_secret_copy
 from k8slite.lab.worlds.processes.world import ProcessWorld
 
 __all__ = ["LightWorld", "open_light_world"]
@@ -223,10 +225,16 @@ class LightWorld(ProcessWorld):
 
 
 def _hide_values(secret: Obj) -> None:
-    """Replace a Secret's values with digests, including kubectl's and kopf's annotation copies."""
+    """Replace a Secret's values with digests, including the copies in its annotations."""
     data = secret.get("data", {})
     notes = secret["metadata"].get("annotations", {})
-    for values, keys in ((data, data), (notes, [k for k in notes if k.endswith("-configuration")])):
+    hide = Passwords({"kind": "Secret", "data": data}).hide_document
+    copies = [
+        key
+        for key, text in notes.items()
+        if key.endswith("-configuration") or is_secret_copy(text) or hide(text) != text
+    ]
+    for values, keys in ((data, data), (notes, copies)):
         for key in keys:
             values[key] = f"sha256:{hashlib.sha256(values[key].encode()).hexdigest()[:12]}"
 
