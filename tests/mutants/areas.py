@@ -161,6 +161,12 @@ AREAS = {
         within("tests/k8slite/lab/checkers", "test_*histor* transactions/test_*"),
         ignored="shown when *describe* call_text _remarks _violation _absence",
     ),
+    "leaders": Area(
+        within("k8slite/lab/journal", "leases lease_updates elections work")
+        + within("k8slite/lab/checkers", "application/excuses"),
+        within("tests/safety", "test_lease_terms test_late_work"),
+        within("tests/k8slite/lab", "checkers/test_leader_work runner/test_lease_holders"),
+    ),
     "diagnoses": Area(
         within("k8slite/lab/checkers/diagnosis", "*"),
         within("tests/safety", "test_diagnoses*"),

@@ -85,7 +85,8 @@ def _was_delivered_late(late: LateWork, work: Work) -> bool:
     if late.own_term is None or _lines(late) or late.seconds > work.duration_of(late.own_term):
         return False
     delays = Trait.DISTURBS_API | Trait.ONLY_SLOWS | Trait.LOSES_PACKETS
-    return any(span.has(delays) for span in _faults_on(late, work))
+    spans = (span for span in _faults_on(late, work) if not span.has(Trait.SKEWS_CLOCK))
+    return any(span.has(delays) for span in spans)
 
 
 def _has_no_deadline(late: LateWork, work: Work) -> bool:

@@ -5,6 +5,8 @@ import pytest
 
 from k8slite.cli.chaos_leader import TESTS
 from k8slite.cli.main import main
+from k8slite.lab.journal.verdict import Check, Measurement, Result, Verdict
+from k8slite.lab.leader_tests.results import LeaderRow
 from k8slite.lab.leader_tests.scenarios import QUESTIONS, Controller, Options, plan_tests
 from k8slite.lab.service_tests.base import scenario_of
 from k8slite.lab.service_tests.scenarios import Backends
@@ -63,3 +65,42 @@ def test_only_the_partition_is_skipped_where_pods_are_plain_processes():
     plain = attrs.evolve(CONTROLLER, runtime="process")
     tests = plan_tests(plain, Options(), ["partition", "rollout"])
     assert [test.name for test in tests if test.skipped] == ["partition"]
+
+
+def test_the_lease_may_be_left_out(monkeypatch):
+    suites = []
+    monkeypatch.setattr("k8slite.cli.chaos_suites.run_suite", suites.append)
+    main(["chaos", "leader", "--name", "a", "-n", "x", "--work-log", "sent"])
+    main(suites[0].words[1:])
+    assert [(suite.lease, suite.namespace) for suite in suites] == [("", "x")] * 2
+
+
+def test_a_leader_with_host_network_is_cut_off_together_with_its_node():
+    def partition(*nodes):
+        pods = [PodInfo("x", "a", node=node, obj={"spec": {"hostNetwork": True}}) for node in nodes]
+        controller = attrs.evolve(CONTROLLER, replicas=attrs.evolve(REPLICAS, pods=pods))
+        return next(plan_tests(controller, Options(), ["partition"]))
+
+    assert partition("n1", "n2").spec["steps"][1]["partition"]["target"] == "leader-node:controller"
+    assert "hostNetwork" in partition("n1", "n1").skipped
+
+
+@pytest.mark.parametrize("kind", ["freeze", "partition", "renewal"])
+def test_a_fault_lasts_until_the_longest_lease_can_change_hands(kind):
+    controller = attrs.evolve(CONTROLLER, other_leases={"x/other": 20})
+    assert next(plan_tests(controller, Options(), [kind])).spec["steps"][2] == {"wait": "40s"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "measured", "words"),
+    [
+        ("partition", [], "visible only with --work-log"),
+        ("partition", ["log lines"], "no late work was seen"),
+        ("renewal", [], "no late work was seen"),
+        ("renewal", ["late actions"], "had an excuse"),
+    ],
+)
+def test_a_finding_states_only_what_could_be_seen(kind, measured, words):
+    check = Check("work/controller", Result.PASS, "", [Measurement(name, 3) for name in measured])
+    test = next(plan_tests(CONTROLLER, Options(), [kind]))
+    assert words in LeaderRow(test, Verdict(kind, [check]), Result.PASS).finding
