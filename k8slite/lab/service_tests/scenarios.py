@@ -52,7 +52,7 @@ class Backends:
     selector: str = ""
     pods: Sequence[PodInfo] = ()
     has_ended_pods: bool = False
-    """Whether the selector also matches pods that have ended, such as those of a Job."""
+    """Whether the selector also matches pods that have ended, such as evicted ones."""
 
     @property
     def namespace(self) -> str:
@@ -80,6 +80,8 @@ class Deployed:
     """The PodDisruptionBudgets of the Service's namespace."""
     lone_node: str = ""
     """The node that the `node` test would kill, if the `zone` test would kill only that node."""
+    job_problem: str = ""
+    """Names a Job that would take requests during a real upgrade. The tests never rerun a Job."""
     keeps_data: bool = False
     """Whether the cluster is the user's, so that the data in its pods may matter."""
 
@@ -210,7 +212,7 @@ class _Planner:
         per_pod = waits.grace_seconds(pods) + waits.start_seconds(pods)
         per_pod += min_ready_seconds(self.deployed.workloads)
         task = {"task": "rolling-restart", "mustFinish": True}
-        caveat = ""
+        caveat = self.deployed.job_problem
         if kind == "drain":
             task = {"task": "drain", "allNodes": True, "appOnly": True}
             caveat = unenforced_budget(pods, self.deployed.budgets)

@@ -20,7 +20,7 @@ from k8slite.grammar.fields import Invalid, duration_text, unknown
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.verdict import Cause
-from k8slite.lab.objects.replacement import delete_pods
+from k8slite.lab.objects.replacement import delete_pods, without_jobs
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.routes import Route
 from k8slite.lab.objects.startup import WORKLOADS, list_all
@@ -28,6 +28,7 @@ from k8slite.lab.objects.templates import REPLICATED, Template, startup_seconds,
 from k8slite.lab.preflight.policies import blocking, opening
 from k8slite.lab.preflight.references import as_flag
 from k8slite.lab.runner.observers.availability import ZONE
+from k8slite.lab.service_tests.jobs import NO_JOBS, job_behind
 from k8slite.lab.service_tests.request import complete_request, read_load
 from k8slite.lab.service_tests.rollback import Rollback
 from k8slite.lab.service_tests.scenarios import Backends, Deployed, why_not_deleted
@@ -74,6 +75,7 @@ class Survey:
     _workloads: Sequence[Template] = ()
     _rejections: list[float] = attrs.Factory(list)
     _has_served: bool = False
+    _job_problem: str = ""
     options: Mapping[str, Any] = attrs.field(factory=dict, init=False)
     """The options of `load`, including those that follow from the manifests."""
     load: HttpLoad = attrs.field(init=False)
@@ -120,6 +122,7 @@ class Survey:
             for template in templates_in(await list_all(client, WORKLOADS))
             if any(template.is_behind(services[found.service]) for found in backends)
         ]
+        self._job_problem = job_behind(services[self._service], self._workloads)
         self.waiter.startup = startup_seconds(self._workloads)
         if problem := _why_unready(*backends) or _why_too_few(self._workloads):
             raise NotReady(problem)
@@ -168,6 +171,7 @@ class Survey:
         if error.reply.blames_request:
             self._reject(problem, "set --path, --header or --status")
         doubt = port_doubt(services[self._entry], self.load.entry[2], self._workloads)
+        doubt = doubt or self._job_problem
         is_relevant = doubt and error.reply.failure is not Failure.STATUS
         raise NotReady(f"{problem} ({doubt})" if is_relevant else problem)
 
@@ -232,6 +236,9 @@ class Survey:
             namespace = meta.namespace(services[key])
             pods = (await client.list(PODS, namespace, labels=selector)).items if selector else []
             real = PodInfo.of(e for e in pods if not meta.deleting(e) and not why_no_target(e))
+            if (served := without_jobs(real)) != real:
+                real = served
+                selector += f",{NO_JOBS}"
             alive = [pod for pod in real if not pod.has_ended]
             found.append(Backends(key, selector, alive, alive != real))
         return found
@@ -248,6 +255,7 @@ class Survey:
                     zones={meta.name(each): meta.labels(each).get(ZONE, "") for each in nodes},
                     timings=self.timings,
                     keeps_data=self.keeps_data,
+                    job_problem=self._job_problem,
                     why_no_rollout=await self.rollback.remember(own, client),
                     rolled={
                         other.service: await self._why_not_rolled(other, client)
