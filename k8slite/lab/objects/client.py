@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from typing import Final
 
 import attrs
@@ -75,7 +75,20 @@ class ObjectClient:
         """Delete the objects that exist, without waiting for them. Raises ManifestRefused."""
         for obj in reversed(list(objects)):
             if obj["metadata"].get("name"):
-                await self._send(obj, _delete)
+                await self._send(obj, _delete, tolerated=(404,))
+
+    async def current(self, stored: Obj) -> Obj | None:
+        """Return the latest state of a stored object, or None if it is gone."""
+        status, found = await self._send(stored, _get, tolerated=(404,))
+        return found if status != 404 and meta.uid(found) == meta.uid(stored) else None
+
+    async def discard(self, stored: Obj) -> None:
+        """Delete an object if `apply` has created it, and wait until it is gone."""
+        if meta.uid(stored) in map(meta.uid, self.created):
+            await self._send(stored, _delete_by_uid, tolerated=(404, 409))
+            while await self.current(stored):
+                await trio.sleep(RETRY_SECONDS)
+            self.created = [obj for obj in self.created if meta.uid(obj) != meta.uid(stored)]
 
     async def delete_created(self) -> None:
         """Delete the objects that `apply` created, along with their StatefulSets' claims.
@@ -132,7 +145,10 @@ class ObjectClient:
         return ""
 
     async def _send(
-        self, obj: Obj, make: Callable[[r.Resource, str, Obj], r.Request]
+        self,
+        obj: Obj,
+        make: Callable[[r.Resource, str, Obj], r.Request],
+        tolerated: Container[int] = (),
     ) -> tuple[int, Obj]:
         """The status and the answer of the request that `make` makes for an object."""
         settled_at = trio.current_time() + SETTLE_SECONDS
@@ -147,7 +163,7 @@ class ObjectClient:
                 return answer
             except (ApiError, r.UnknownResource) as raised:
                 error = raised if isinstance(raised, ApiError) else ApiError(404, "", str(raised))
-                if make is _delete and error.code == 404:
+                if error.code in tolerated:
                     return error.code, obj
                 may_settle = error.code in (403, 404, 409) and trio.current_time() < settled_at
                 if not r.is_transient(error) and not may_settle:
@@ -173,6 +189,11 @@ def _create(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
 
 def _delete(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
     return resource.delete(namespace, obj["metadata"]["name"])
+
+
+def _delete_by_uid(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
+    options = {"propagationPolicy": "Background", "preconditions": {"uid": meta.uid(obj)}}
+    return r.Request("DELETE", resource.path(namespace, meta.name(obj)), options)
 
 
 def _get(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:

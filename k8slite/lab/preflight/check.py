@@ -10,10 +10,12 @@ from typing import Any, Final
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import unknown
+from k8slite.lab.objects.hooks import events_of, is_installed
 from k8slite.lab.objects.routes import bypass_warning, routes_to
 from k8slite.lab.objects.templates import REPLICATED, Template, creators_of, of_kind, templates_in
 from k8slite.lab.preflight import custom_kinds as custom
 from k8slite.lab.preflight.findings import Findings, Manifest, Obstacle, title_of
+from k8slite.lab.preflight.jobs import selected_jobs
 from k8slite.lab.preflight.nodes import Hardware, Nodes, plan_nodes
 from k8slite.lab.preflight.policies import passes_for
 from k8slite.lab.preflight.references import unmet_needs
@@ -54,7 +56,9 @@ class Check:
         self._port = services[0].partition(":")[2] if services else ""
         self._is_early = existing is None
         self._existing = existing or ()
-        self._manifests = [manifest for source in sources for manifest in source.manifests]
+        manifests = [manifest for source in sources for manifest in source.manifests]
+        self._manifests = [manifest for manifest in manifests if is_installed(manifest.obj)]
+        self._other_hooks = [manifest for manifest in manifests if not is_installed(manifest.obj)]
         self._fragments = [fragment for source in sources for fragment in source.fragments]
         # As with kubectl, the last definition of an object wins.
         self._last = {_identity(manifest.obj): manifest for manifest in self._manifests}
@@ -102,7 +106,7 @@ class Check:
         return Findings(
             obstacles,
             supplied,
-            self._skipped,
+            [*self._skipped, *self._other_hooks],
             warnings,
             expected,
             bypasses_routes=bool(self._bypassed),
@@ -242,11 +246,12 @@ class Check:
                 yield f"port {port['port']}: {NO_WEBSOCKETS}"
         if self._loaded and self._loaded["spec"].get("clusterIP") == "None":
             yield "the Service is headless: clients that cache DNS answers may see more errors"
+        yield from selected_jobs([*self._objects, *(hook.obj for hook in self._other_hooks)])
         for source in self._sources:
             yield from source.warnings
         for manifest in self._manifests:
             last = self._last[_identity(manifest.obj)]
-            if last.obj != manifest.obj:
+            if last.obj != manifest.obj and events_of(last.obj) == events_of(manifest.obj):
                 yield f"{title_of(last.obj)} in {last.place} replaces that in {manifest.place}"
 
 

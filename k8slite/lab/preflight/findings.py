@@ -9,6 +9,7 @@ import attrs
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
+from k8slite.lab.objects.hooks import is_installed
 
 
 @attrs.frozen
@@ -70,7 +71,9 @@ class Findings:
     def lines(self) -> Iterator[str]:
         """Describe all except the obstacles."""
         yield from (f"supplied: {supply}" for supply in self.supplied)
-        yield from (f"skipped: {title_of(m.obj)} ({m.place})" for m in self.skipped)
+        for manifest in self.skipped:
+            why = "" if is_installed(manifest.obj) else ", a hook that `helm install` does not run"
+            yield f"skipped: {title_of(manifest.obj)} ({manifest.place}){why}"
         yield from (f"warning: {warning}" for warning in self.warnings)
         yield from (f"left to --setup or an operator: {item.problem}" for item in self.expected)
 

@@ -18,6 +18,7 @@ from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.journal import JournalWriter, Note
 from k8slite.lab.journal.cluster_records import JobRunning
 from k8slite.lab.journal.verdict import Cause
+from k8slite.lab.objects import hooks
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.startup import HOPELESS, Startup
@@ -36,6 +37,9 @@ REAL_POLL_SECONDS: Final = 0.05
 """The pause between the first polls on real time, which is shorter as the user waits too."""
 ONLY_WAITS: Final = re.compile(r"helm\s[^;&|\n]*--(wait|atomic)\b[^;&|\n]*")
 """A command that will not create what its pods lack. Any other command still might."""
+PRE_INSTALL_REMARK: Final = (
+    ". As with `helm install`, it runs before the chart's other objects exist"
+)
 PROMPT_SECONDS: Final = 10.0
 """A command that fails so soon has a mistake, for which a busy machine is no excuse."""
 
@@ -74,8 +78,7 @@ class Setup:
                 self._known_jobs = set(map(meta.uid, await self._objects.running_jobs()))
             for self._index, entry in enumerate(entries):
                 if isinstance(entry, Manifests):
-                    self._problem = "the API: it has not accepted the manifests"
-                    self._applied += await self._apply(entry)
+                    await self._install(hooks.installation_of(entry.objects))
                     continue
                 if isinstance(entry, Run):
                     await self._until_ready()
@@ -106,12 +109,50 @@ class Setup:
             setting = "--setup-timeout" if self._is_for_suite else "setupTimeout"
             raise NotReady(f"{await self._why()}, after {duration_text(seconds)} ({setting})")
 
-    async def _apply(self, entry: Manifests) -> list[Obj]:
-        if not self._is_for_suite:
-            return await self._objects.apply(entry.objects)
-        async with open_background() as nursery:  # a webhook that is down can hold it up
-            nursery.start_soon(self._follow, None)
-            return await self._objects.apply(entry.objects)
+    async def _install(self, release: hooks.Installation) -> None:
+        """Apply manifests. As without Helm's --wait, post-install hooks do not await the pods."""
+        for hook in release.skipped:
+            text = f"skipped {label_of(hook)}, a hook that `helm install` does not run"
+            self._journal.write(Note(self._journal.now(), text))
+        await self._apply(release.definitions)
+        await self._run_hooks(hooks.PRE_INSTALL, release.pre_install)
+        await self._apply(release.resources)
+        await self._run_hooks(hooks.POST_INSTALL, release.post_install)
+
+    async def _apply(self, objects: Sequence[Obj]) -> list[Obj]:
+        self._problem = "the API: it has not accepted the manifests"
+        if self._is_for_suite and objects:
+            async with open_background() as nursery:  # a webhook that is down can hold it up
+                nursery.start_soon(self._follow, None)
+                stored = await self._objects.apply(objects)
+        else:
+            stored = await self._objects.apply(objects)
+        self._applied += stored
+        return stored
+
+    async def _run_hooks(self, event: str, manifests: Sequence[Obj]) -> None:
+        applied = []
+        for manifest in manifests:
+            (hook,) = await self._apply([manifest])
+            applied.append(hook)
+            if hooks.is_task(hook):
+                await self._until_succeeded(event, hook)
+        for hook in reversed(applied):
+            is_deleted = hooks.is_deleted_after(event, hook)
+            if is_deleted:
+                self._problem = f"the deletion of the {event} hook {label_of(hook)}"
+                await self._objects.discard(hook)
+            if is_deleted or hooks.is_task(hook):
+                self._applied = [obj for obj in self._applied if meta.uid(obj) != meta.uid(hook)]
+
+    async def _until_succeeded(self, event: str, hook: Obj) -> None:
+        self._problem = f"the {event} hook {label_of(hook)}"
+        # A Job with `ttlSecondsAfterFinished: 0` vanishes as soon as it ends.
+        while (task := await self._objects.current(hook)) and not hooks.has_succeeded(task):
+            if hooks.has_failed(task) or await self._is_hopeless():
+                remark = PRE_INSTALL_REMARK if event == hooks.PRE_INSTALL else ""
+                raise NotReady(f"{await self._why()}, {HOPELESS}{remark}")
+            await trio.sleep(POLL_SECONDS)
 
     async def _run(self, entry: Run) -> str:
         before = await self._running_jobs()

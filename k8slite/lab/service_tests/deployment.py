@@ -13,6 +13,7 @@ import attrs
 import trio
 
 from k8slite.api import meta
+from k8slite.api.meta import Obj
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.kubelet.images.archive import architecture
@@ -23,12 +24,14 @@ from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal import JournalWriter, Note, Record
 from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.objects.client import ObjectClient
+from k8slite.lab.objects.hooks import is_installed
 from k8slite.lab.objects.startup import RBAC, WORKLOADS, list_all
-from k8slite.lab.objects.templates import startup_seconds, templates_in
+from k8slite.lab.objects.templates import of_kind, startup_seconds, templates_in
 from k8slite.lab.preflight.check import Check
 from k8slite.lab.preflight.findings import Findings, Manifest, Obstructed
 from k8slite.lab.preflight.nodes import Hardware
 from k8slite.lab.preflight.references import RESOURCES
+from k8slite.lab.preflight.releases import in_stages
 from k8slite.lab.preflight.sources import Source
 from k8slite.lab.preflight.supplies import namespaces_for
 from k8slite.lab.runner.setup import Setup
@@ -44,7 +47,8 @@ INVENTORY: Final = (
     *WORKLOADS, *RBAC, *RESOURCES.values(), "namespaces", "services", "serviceaccounts",
     "persistentvolumes", "storageclasses.storage.k8s.io", "priorityclasses.scheduling.k8s.io",
     "networkpolicies.networking.k8s.io", "apiservices.apiregistration.k8s.io",
-    "customresourcedefinitions.apiextensions.k8s.io",
+    "customresourcedefinitions.apiextensions.k8s.io", "cronjobs.batch",
+    "poddisruptionbudgets.policy",
 )  # fmt: skip
 HELM_HINT: Final = (
     "To have k8slite supply or skip what a chart assumes, pipe `helm template` to -f -"
@@ -105,8 +109,25 @@ class Deployment:
 
     @property
     def manifests(self) -> Manifests:
+        return Manifests(tuple(obj for stage in self.stages for obj in stage.objects))
+
+    @property
+    def stages(self) -> list[Manifests]:
+        """The setup entries that apply the supplied objects and the files."""
+        stages = [self._objects_of(sources) for sources in in_stages(self._sources)]
+        stages[0][:0] = self._prerequisites
+        return [Manifests(tuple(objects)) for objects in stages if objects]
+
+    def _objects_of(self, sources: Sequence[Source]) -> list[Obj]:
+        manifests = (manifest for source in sources for manifest in source.manifests)
+        return [manifest.written for manifest in manifests if manifest not in self.findings.skipped]
+
+    @property
+    def _prerequisites(self) -> list[Obj]:
+        """What the first stage needs: the supplied objects, and the namespaces of later stages."""
+        later = [source for stage in in_stages(self._sources)[1:] for source in stage]
         supplied = (supply.obj for supply in self.findings.supplied if supply.obj)
-        return Manifests((*supplied, *(manifest.written for manifest in self._applied)))
+        return [*supplied, *of_kind(self._objects_of(later), "Namespace")]
 
     async def deploy(self, passwords: Passwords, awaits_pods: bool, world: World) -> None:
         """Run the commands, and apply the manifests. Raises NotReady, Obstructed and Invalid."""
@@ -136,7 +157,7 @@ class Deployment:
                     raise WorldError(f"the cluster cannot be read: {error}") from error
                 passwords.learn([obj for obj in existing if obj["kind"] == "Secret"])
                 self._check_again(existing)
-            setup = setup_of(self.manifests)
+            setup = setup_of(*self.stages)
             await setup.carry_out()
             if awaits_pods:
                 await setup.finish()
@@ -168,17 +189,26 @@ class Deployment:
                 {"run": {"command": from_directory(directory, command), "timeout": seconds}}
             )
         # Within one entry, Namespaces and CRDs are applied first, whichever file has them.
-        together: list[Any] = [supply.obj for supply in self.findings.supplied if supply.obj]
-        for number, source in enumerate(self._sources, 1):
-            path = _copy_name(number) if source.needs_copy else _path_from(directory, source)
-            skipped = (m.written for m in source.manifests if m in self.findings.skipped)
-            options = {"namespace": source.namespace, "skip": sorted(set(map(skip_name, skipped)))}
-            given = {key: value for key, value in options.items() if value}
-            if source.manifests:
-                together.append({"file": path, **given} if given else path)
-        setup += [together] if together[1:] else together
+        stages = [
+            [self._reference(directory, source) for source in sources if source.manifests]
+            for sources in in_stages(self._sources)
+        ]
+        stages[0][:0] = self._prerequisites
+        setup += [entries if entries[1:] else entries[0] for entries in stages if entries]
         total = self._seconds * (len(self._commands) + 1)
         return {"setup": setup, "setupTimeout": duration_text(total)}
+
+    def _reference(self, directory: Path, source: Source) -> Any:
+        """Return the setup entry for a source."""
+        copy = _copy_name(self._sources.index(source) + 1)
+        path = copy if source.needs_copy else _path_from(directory, source)
+        # The setup itself skips a hook that has the same name as an installed object.
+        kept = set(map(skip_name, self._objects_of([source])))
+        skipped = (m.written for m in source.manifests if m in self.findings.skipped)
+        names = {skip_name(o) for o in skipped if is_installed(o) or skip_name(o) not in kept}
+        options = {"namespace": source.namespace, "skip": sorted(names)}
+        given = {key: value for key, value in options.items() if value}
+        return {"file": path, **given} if given else path
 
 
 def _unobstructed(findings: Findings) -> Findings:
