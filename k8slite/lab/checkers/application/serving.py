@@ -57,7 +57,8 @@ class Serving(Checker):
             ops = Scope(journal, load.load, ()).ops
             if ops:  # the check of the run's load tells of one that sent nothing
                 check = self._check_load(journal, load, ops)
-                if load.options.get(TRACKS_PODS) and not any(op.pod for op in ops):
+                expects_pods = load.options.get(TRACKS_PODS) and "via" not in load.options
+                if expects_pods and not any(op.pod for op in ops):
                     is_relevant = journal.hit_pods or any(op.outcome != "ok" for op in ops)
                     check = evolve(check, caveat=PODS_UNKNOWN) if is_relevant else check
                 errors = errors_text(ops)

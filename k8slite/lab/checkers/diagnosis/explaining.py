@@ -21,6 +21,7 @@ from k8slite.lab.checkers.diagnosis.outages import outages
 from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
 from k8slite.lab.checkers.diagnosis.rules import Traffic
 from k8slite.lab.checkers.diagnosis.tasks import of_drain, of_rollout
+from k8slite.lab.checkers.diagnosis.upstreams import Upstreams
 from k8slite.lab.checkers.fatal_errors import fatal_error
 from k8slite.lab.journal import Journal, LoadStarted, LogLine, Op, Step
 from k8slite.lab.journal.diagnosis import Diagnosis
@@ -124,11 +125,13 @@ def _of_requests(
     service = journal.derived(services_of).get(key, ServiceHistory(key, ()))
     ops = journal.ops.get(name, offending)
     traffic = Traffic(journal, service, ops, blames_others=blames_others and load is not None)
+    via = load.options.get("via", "") if load else ""
+    upstreams = Upstreams(traffic, via, blames_others=blames_others and load is not None)
     first = dict[str, Diagnosis]()
     counts = Counter[str]()
     unexplained = 0
     for op in offending:
-        causes = traffic.causes(op)
+        causes = upstreams.causes(op)
         unexplained += not causes
         for diagnosis in causes:
             first.setdefault(diagnosis.cause, diagnosis)

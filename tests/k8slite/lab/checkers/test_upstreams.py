@@ -1,0 +1,73 @@
+"""A pod behind a proxy, or a dependency's pod, is blamed only for errors that begin at its stop."""
+
+import pytest
+
+from k8slite.lab.checkers.diagnosis.episodes import services_of
+from k8slite.lab.checkers.diagnosis.rules import Traffic
+from k8slite.lab.checkers.diagnosis.upstreams import Upstreams
+from k8slite.lab.journal import FaultStarted, Journal, Op
+from k8slite.lab.journal.replies import Failure, Reply, error_text
+from k8slite.lab.journal.service_records import ContainerStopping, PodTerminating, ServiceEndpoints
+
+
+def endpoints(t, name, *numbers):
+    pods = [f"default/{name}-{number}" for number in numbers]
+    return ServiceEndpoints(t, f"default/{name}", len(pods), pods)
+
+
+def rollout(name, sleep):
+    """The Service's first pod is deleted at 10 s, and exits right after its sleep."""
+    pod = f"default/{name}-1"
+    step = {"maintenance": {"task": "rolling-restart", "propagationDelay": "2s"}}
+    return [
+        FaultStarted(4, 1, "maintenance", "", [pod], step=step),
+        endpoints(10, name, 2),
+        PodTerminating(10, pod),
+        *([ContainerStopping(10, pod, "c", "sleep")] if sleep else []),
+        ContainerStopping(10 + sleep, pod, "c", "signal", grace=30),
+        ContainerStopping(10.2 + sleep, pod, "c", "exit"),
+    ]
+
+
+def causes(records, times, status=502, via="default/proxy", latency=0.01):
+    error = error_text("failed", Reply(Failure.STATUS, status))
+    ops = [Op(t, t, t + latency, "http", "request", "fail", error=error) for t in times]
+    ops = [op.delivered_to(None if via else "default/web-1", reused=True) for op in ops]
+    journal = Journal([*(endpoints(0, name, 1) for name in ("web", "db", "proxy")), *records, *ops])
+    traffic = Traffic(journal, services_of(journal)["default/web"], ops, blames_others=True)
+    upstreams = Upstreams(traffic, via, blames_others=True)
+    return {diagnosis.cause for op in ops for diagnosis in upstreams.causes(op)}
+
+
+@pytest.mark.parametrize(
+    ("sleep", "times", "latency", "expected"),
+    [
+        (0, [10.1, 11], 0.01, {"terminatingPod"}),
+        (5, [15.1, 17, 19], 0.01, {"terminatingPod"}),
+        (5, [9], 6.1, {"droppedRequests"}),
+        (5, range(16, 40), 0.01, {"staleUpstream"}),
+        (5, [25, 26], 0.01, set()),
+        (5, range(6, 40), 0.01, set()),
+    ],
+)
+def test_a_gateway_error_is_explained_by_the_pod_that_stopped(sleep, times, latency, expected):
+    assert causes(rollout("web", sleep), times, latency=latency) == expected
+
+
+def test_an_outage_of_the_proxy_is_not_blamed_on_the_service():
+    down = [endpoints(9, "proxy"), endpoints(13, "proxy", 1)]
+    assert causes([*rollout("web", 0), *down], [10.1, 11]) == {"noEndpoints"}
+
+
+@pytest.mark.parametrize(
+    ("sleep", "times", "expected"),
+    [
+        (0, [10.1, 11], {"terminatingPod"}),
+        (5, [15.1], {"staleConnection"}),
+        (5, range(16, 40), {"noReconnect"}),
+        (5, [11], set()),
+        (0, [1, 10.1], set()),
+    ],
+)
+def test_an_error_during_a_dependencys_rollout_is_explained_by_its_pod(sleep, times, expected):
+    assert causes(rollout("db", sleep), times, 500, via="") == expected
