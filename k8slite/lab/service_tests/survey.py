@@ -119,7 +119,7 @@ class Survey:
         services = {meta.key(obj): obj for obj in (await client.list(SERVICES)).items}
         self._workloads = [
             template
-            for template in templates_in(await list_all(client, WORKLOADS))
+            for template in templates_in(await list_all(client, [*WORKLOADS, "cronjobs.batch"]))
             if any(template.is_behind(services[found.service]) for found in backends)
         ]
         self._job_problem = job_behind(services[self._service], self._workloads)
