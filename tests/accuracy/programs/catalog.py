@@ -34,9 +34,12 @@ class Program(NamedTuple):
 
 
 FIXES = {
-    "WATCHDOG": ("stopsLate", "timer"),
+    "WATCHDOG": ("stopsLate", "exit from a timer when no renewal has succeeded"),
     "CAMPAIGN": ("standbyIdle", "retry the election every few seconds"),
-    "STOP_FIRST": ("releasesEarly", "wait for the workers to stop"),
+    "STOP_FIRST": (
+        "releasesEarly",
+        "wait for the workers to stop, and only then release the Lease",
+    ),
 }
 
 
@@ -51,9 +54,11 @@ RELEASING = CLIENT_GO._replace(
     name="client-go-release",
     switches=("RELEASE",),
     tests=USUAL_TESTS,
-    fixed_by="client-go",
+    fixed_by="client-go-fixed",
     advice=(("stopsLate", "turn off ReleaseOnCancel"),),
 )
+# It keeps the quick rollouts of ReleaseOnCancel by following the fix for `leaseNotReleased`.
+HANDOVER = CLIENT_GO._replace(name="client-go-fixed", switches=("HANDOVER",), tests=USUAL_TESTS)
 ARGOCD = Program(
     "argocd",
     packages.ARGOCD,
@@ -76,6 +81,7 @@ PROGRAMS = {
     for program in (
         CLIENT_GO,
         RELEASING,
+        HANDOVER,
         ARGOCD,
         *with_fixed_variant(FABRIC8, "WATCHDOG"),
         *with_fixed_variant(THREADS, "WATCHDOG"),

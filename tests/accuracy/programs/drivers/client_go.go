@@ -62,6 +62,16 @@ func work(ctx context.Context, maps core.ConfigMapInterface) {
 	maps.Patch(ctx, "work", types.MergePatchType, patch, meta.PatchOptions{})
 }
 
+// release clears the Lease after SIGTERM, if this pod still holds it.
+func release(lock resourcelock.Interface) {
+	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
+	defer cancel()
+	if lease, _, err := lock.Get(ctx); err == nil && lease.HolderIdentity == pod {
+		lease.HolderIdentity = ""
+		lock.Update(ctx, *lease)
+	}
+}
+
 func main() {
 	record("started")
 	config, err := rest.InClusterConfig()
@@ -78,12 +88,13 @@ func main() {
 		working.Lock() // ReleaseOnCancel requires that the work ends first.
 		cancel()
 	}()
+	lock := recordingLock{&resourcelock.LeaseLock{
+		LeaseMeta:  meta.ObjectMeta{Namespace: "default", Name: "controller"},
+		Client:     coordination.NewForConfigOrDie(config),
+		LockConfig: resourcelock.ResourceLockConfig{Identity: pod},
+	}}
 	leaderelection.RunOrDie(ctx, leaderelection.LeaderElectionConfig{
-		Lock: recordingLock{&resourcelock.LeaseLock{
-			LeaseMeta:  meta.ObjectMeta{Namespace: "default", Name: "controller"},
-			Client:     coordination.NewForConfigOrDie(config),
-			LockConfig: resourcelock.ResourceLockConfig{Identity: pod},
-		}},
+		Lock:            lock,
 		ReleaseOnCancel: os.Getenv("RELEASE") != "",
 		LeaseDuration:   seconds("LEASE"),
 		RenewDeadline:   seconds("DEADLINE"),
@@ -98,6 +109,9 @@ func main() {
 				}
 			},
 			OnStoppedLeading: func() {
+				if ctx.Err() != nil && os.Getenv("HANDOVER") != "" {
+					release(lock)
+				}
 				record("lost")
 				os.Exit(0)
 			},
