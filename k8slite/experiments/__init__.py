@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from k8slite.lab.explorer import Bug, Exploration, explore_operator
     from k8slite.lab.faults.scripted import FaultContext, ScriptedFault
     from k8slite.lab.journal import Call, Journal, Observation, Op, read_journal
+    from k8slite.lab.journal.traits import Trait
     from k8slite.lab.journal.verdict import (
         Cause,
         Check,
@@ -62,7 +63,8 @@ __all__ = [
     "Checker", "Client", "DURATION", "Driver", "Exploration", "Failed", "FaultContext",
     "HistoryChecker", "Invalid", "Journal", "LoadClient", "LoadContext", "Measurement", "Nonsense",
     "NotSent", "Observation", "Op", "Operation", "Outcome", "PERCENT", "Result", "ScriptedFault",
-    "SearchResult", "Subject", "TARGET", "TEXT", "Target", "Verdict", "Violation", "Workload",
-    "WorldError", "choice", "explore_operator", "integer", "judge", "number", "number_or_null",
-    "option", "option_of", "proof", "read_journal", "run_scenario", "search_scenario",
+    "SearchResult", "Subject", "TARGET", "TEXT", "Target", "Trait", "Verdict", "Violation",
+    "Workload", "WorldError", "choice", "explore_operator", "integer", "judge", "number",
+    "number_or_null", "option", "option_of", "proof", "read_journal", "run_scenario",
+    "search_scenario",
 ]  # fmt: skip

@@ -170,7 +170,7 @@ AREAS = {
     "diagnoses": Area(
         within("k8slite/lab/checkers/diagnosis", "*"),
         within("tests/safety", "test_diagnoses*"),
-        within("tests/k8slite/lab/checkers", "test_diagnoses test_outage_causes"),
+        within("tests/k8slite/lab/checkers", "test_diagnoses test_notes test_outage_causes"),
         ignored="text who who_was short",
     ),
 }

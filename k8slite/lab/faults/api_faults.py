@@ -27,9 +27,7 @@ from k8slite.lab.faults.api_requests import WRITES, ApiRequest
 from k8slite.lab.faults.effects import ApiDisturbance
 from k8slite.lab.faults.options import bounded_duration, options_of
 from k8slite.lab.faults.values import Fault
-from k8slite.lab.journal.traits import (
-    Trait,
-)
+from k8slite.lab.journal.traits import Trait
 
 __all__ = ["FOREIGN", "PERTURBATIONS", "ApiFault", "user_name"]
 

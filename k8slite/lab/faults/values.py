@@ -18,10 +18,7 @@ from k8slite.grammar.fields import option, record
 from k8slite.lab.faults.effects import Effect
 from k8slite.lab.faults.options import LIFETIME, Option, options_of
 from k8slite.lab.faults.search_profile import SearchProfile
-from k8slite.lab.journal.traits import (
-    UNDECLARED,
-    Trait,
-)
+from k8slite.lab.journal.traits import UNDECLARED, Trait
 from k8slite.lab.targets.notation import (
     TARGET,
     Host,

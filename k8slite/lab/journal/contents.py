@@ -22,10 +22,7 @@ from k8slite.lab.journal.records import (
     Record,
     Run,
 )
-from k8slite.lab.journal.traits import (
-    FaultTraits,
-    Trait,
-)
+from k8slite.lab.journal.traits import FaultTraits, Trait
 
 __all__ = ["Damage", "FaultSpan", "Journal", "without_collector"]
 

@@ -39,10 +39,7 @@ from k8slite.lab.journal.component_records import (
     LeaseWrite,
     RoleChanged,
 )
-from k8slite.lab.journal.fault_records import (
-    MAINTENANCE,
-    FaultRecord,
-)
+from k8slite.lab.journal.fault_records import MAINTENANCE, FaultRecord
 from k8slite.lab.journal.operator_records import (
     Checkpoint,
     ObjectChanged,
@@ -62,9 +59,7 @@ from k8slite.lab.journal.service_records import (
     UNROUTED,
     ServiceRecord,
 )
-from k8slite.lab.journal.traits import (
-    FaultTraits,
-)
+from k8slite.lab.journal.traits import FaultTraits
 from k8slite.lab.journal.work_records import (
     InFlight,
     LeaseUpdated,

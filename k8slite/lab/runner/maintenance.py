@@ -20,10 +20,7 @@ from k8slite.grammar.fields import duration_text
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, LogLine
 from k8slite.lab.journal.fault_records import MAINTENANCE, EmptyDirLost, TaskFailed
 from k8slite.lab.journal.service_records import RolloutSharedNode
-from k8slite.lab.journal.traits import (
-    FaultTraits,
-    Trait,
-)
+from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.apps import pods_of
 from k8slite.lab.objects.draining import drain, drain_in_turn, is_drained

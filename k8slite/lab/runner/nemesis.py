@@ -26,9 +26,7 @@ from k8slite.lab.faults.vocabulary import command_of, write_step
 from k8slite.lab.faults.world import FaultWorld, InjectorError
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, Note
 from k8slite.lab.journal.fault_records import CallsTraced, FaultArmed, InjectorFailed
-from k8slite.lab.journal.traits import (
-    FaultTraits,
-)
+from k8slite.lab.journal.traits import FaultTraits
 from k8slite.lab.runner.aiming import Aimed, aimed, questions
 from k8slite.lab.runner.scripts import Script
 from k8slite.lab.targets.apps import AppPods

@@ -25,9 +25,7 @@ from k8slite.lab.checkers.diagnosis.upstreams import Upstreams
 from k8slite.lab.checkers.fatal_errors import fatal_error
 from k8slite.lab.journal import Journal, LoadStarted, LogLine, Op, Step
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.service_records import (
-    Unschedulable,
-)
+from k8slite.lab.journal.service_records import Unschedulable
 from k8slite.lab.journal.verdict import Check, Subject, Violation
 
 SHARE_MIN: Final = 0.2

@@ -20,11 +20,7 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     was_ready_between,
 )
 from k8slite.lab.checkers.diagnosis.fixes import mechanism_of, replicate, spread
-from k8slite.lab.checkers.diagnosis.restarts import (
-    SLOW_PROBE,
-    causes_of,
-    unrequested_restarts,
-)
+from k8slite.lab.checkers.diagnosis.restarts import SLOW_PROBE, causes_of, unrequested_restarts
 from k8slite.lab.checkers.windows import Interval, merged
 from k8slite.lab.journal import FaultSpan, Journal, Op, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis

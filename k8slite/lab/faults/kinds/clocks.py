@@ -12,9 +12,7 @@ from k8slite.lab.faults.effects import ClockOffset
 from k8slite.lab.faults.options import OFFSET
 from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.values import EvidenceWords, Platform, TargetedFault
-from k8slite.lab.journal.traits import (
-    SKEWS,
-)
+from k8slite.lab.journal.traits import SKEWS
 from k8slite.lab.targets.pods import Pods
 
 __all__ = ["Skew"]

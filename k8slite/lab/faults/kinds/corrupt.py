@@ -15,9 +15,7 @@ from k8slite.lab.faults.file_changes import FileChange, PodFiles
 from k8slite.lab.faults.kinds.disks import NO_VOLUMES
 from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.values import Platform, TargetedFault
-from k8slite.lab.journal.traits import (
-    KILLS,
-)
+from k8slite.lab.journal.traits import KILLS
 
 __all__ = ["Corrupt"]
 

@@ -12,11 +12,7 @@ from k8slite.lab.faults.effects import DiskLoss, DiskPreparation, DiskState
 from k8slite.lab.faults.options import DELAY
 from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 from k8slite.lab.faults.values import EvidenceWords, Platform, Resolved, TargetedFault
-from k8slite.lab.journal.traits import (
-    KILLS,
-    RESTARTS,
-    Trait,
-)
+from k8slite.lab.journal.traits import KILLS, RESTARTS, Trait
 from k8slite.lab.targets.notation import Host, Named, Role
 from k8slite.lab.targets.resolution import Hit, NoTarget, Resolver
 

@@ -10,9 +10,7 @@ import attrs
 from k8slite.grammar.fields import TEXT, Invalid, choice, list_of, option
 from k8slite.lab.faults.effects import DnsFailure
 from k8slite.lab.faults.values import Resolved, TargetedFault
-from k8slite.lab.journal.traits import (
-    Trait,
-)
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.targets.notation import LeaseHolder, Pods
 from k8slite.lab.targets.resolution import NoTarget, Resolver
 

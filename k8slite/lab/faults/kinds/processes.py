@@ -13,12 +13,7 @@ from k8slite.lab.faults.kinds.disks import NO_VOLUMES
 from k8slite.lab.faults.points import StoppedAtPoint
 from k8slite.lab.faults.search_profile import SearchProfile
 from k8slite.lab.faults.values import EvidenceWords, Platform, TargetedFault
-from k8slite.lab.journal.traits import (
-    KILLS,
-    PAUSES,
-    RESTARTS,
-    Trait,
-)
+from k8slite.lab.journal.traits import KILLS, PAUSES, RESTARTS, Trait
 from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import LeaseHolder, Named, Pods, Role, Zone
 

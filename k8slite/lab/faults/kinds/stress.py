@@ -11,9 +11,7 @@ import attrs
 from k8slite.grammar.fields import PERCENT, TEXT, Invalid, Type, integer, option, shown
 from k8slite.lab.faults.pod_faults import Pressure
 from k8slite.lab.faults.values import Platform, TargetedFault
-from k8slite.lab.journal.traits import (
-    Trait,
-)
+from k8slite.lab.journal.traits import Trait
 
 __all__ = ["NO_PROGRAMS", "SIZE", "WORKERS", "Stress", "memory_of"]
 

@@ -8,29 +8,14 @@ from typing import Any, Final, Self
 
 import attrs
 
-from k8slite.grammar.fields import (
-    TEXT,
-    Invalid,
-    Type,
-    at,
-    mapping,
-    option,
-    shown,
-    unknown,
-)
+from k8slite.grammar.fields import TEXT, Invalid, Type, at, mapping, option, shown, unknown
 from k8slite.lab.faults.effect_values import ClockOffset, Deleted, DnsFailure, Killed, KilledOnce
 from k8slite.lab.faults.mesh.kinds import KINDS, Spec
 from k8slite.lab.faults.options import Option
 from k8slite.lab.faults.pod_faults import CORRELATION_MAX, PodFault, Pressure, Shaping
 from k8slite.lab.faults.points import FailingCalls, Traced
 from k8slite.lab.faults.values import Fault, Platform
-from k8slite.lab.journal.traits import (
-    KILLS,
-    RESTARTS,
-    SKEWS,
-    UNDECLARED,
-    Trait,
-)
+from k8slite.lab.journal.traits import KILLS, RESTARTS, SKEWS, UNDECLARED, Trait
 
 __all__ = ["API_VERSION", "MESH", "ChaosMesh", "Manifest"]
 
