@@ -18,6 +18,8 @@ from k8slite.lab.objects.cleanup_plan import ACCOUNT_NAME, RECLAIM_POLICY, Reaso
 from k8slite.lab.objects.ownership import ref_of
 from k8slite.lab.objects.provenance import POD_UID, SNAPSHOTS, Provenance
 from k8slite.lab.objects.removal import PROVISIONED_BY
+from k8slite.lab.objects.replacement import RESTARTED_AT
+from k8slite.lab.service_tests.rollback import is_restart_of
 
 RUN = {"username": "admin", "groups": ["run"]}
 USER = {"username": "admin", "groups": ["another-run"]}
@@ -342,3 +344,12 @@ async def test_the_runs_retained_volume_is_reclaimed_only_once_released(cluster,
         volume["status"] = {"phase": phase}
         assert not await cluster.clean()
         assert volume["spec"][RECLAIM_POLICY] == policy
+
+
+def test_a_rollback_spares_the_revisions_of_the_users_edits(cluster):
+    web = cluster.add(OLDER, "deploy/web", template={"metadata": {}, "spec": {"image": 1}})
+    metadata = {"annotations": {RESTARTED_AT: "now"}, "labels": {"pod-template-hash": "a"}}
+    for image, is_restart in ((1, True), (2, False)):
+        template = {"metadata": metadata, "spec": {"image": image}}
+        revision = cluster.add(CONTROLLER, "rs/web", web, template=template)
+        assert is_restart_of(revision, web) == is_restart

@@ -40,6 +40,10 @@ class LeaderSuite(BaseSuite):
     def _sensitive(self) -> Sequence[str]:
         return [self.options.work]
 
+    @property
+    def _creates_objects(self) -> bool:
+        return bool(self.options.work) and not self.save
+
     def _plan(self, layout: Layout) -> tuple[Survey, list[ServiceTest]]:
         objects = self._deployment.manifests.objects if self._deployment else ()
         deployed = {

@@ -43,6 +43,7 @@ from k8slite.lab.service_tests.waiting import Waiter
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import World, WorldError
 from k8slite.lab.worlds.processes import clusters
+from k8slite.lab.worlds.processes.tracking import cleaning_up
 from k8slite.lab.worlds.processes.world import open_process_world
 
 T = TypeVar("T")
@@ -105,6 +106,11 @@ class BaseSuite(ABC):
     def _proxy(self) -> str:
         """The Service through which the load goes, as NAMESPACE/NAME:PORT, if there is one."""
         return ""
+
+    @property
+    def _creates_objects(self) -> bool:
+        """Whether the tests run commands, whose objects must not stay in a user's cluster."""
+        return False
 
     @property
     def _loads(self) -> list[Any]:
@@ -182,7 +188,9 @@ class BaseSuite(ABC):
         spec = plan(base, name=self.name or None).spec
         assert spec is not None
         if self.name:
-            yield clusters.find_running(self.name)
+            layout = clusters.find_running(self.name)
+            with cleaning_up(layout, say) if self._creates_objects else contextlib.nullcontext():
+                yield layout
             return
         kind = "an upstream" if spec.upstream else "a realistic"
         say(f"starting {kind} cluster (nodes: {spec.nodes}, zones: {spec.zones})")
@@ -237,7 +245,8 @@ class BaseSuite(ABC):
         try:
             in_world(layout, subject.wait_until_serving)
             experiment = plan(scenario_of(test.name, test.spec), name=layout.read()[0].name)
-            experiment = attrs.evolve(experiment, command=self._command([test.kind]))
+            # Deleting objects between tests would disturb the software, so the suite does it last.
+            experiment = attrs.evolve(experiment, command=self._command([test.kind]), keep=True)
             outcome = run_with_progress(experiment, self.report and self.report / test.name)
         except (NotReady, Invalid):
             raise

@@ -13,6 +13,7 @@ from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.objects.provenance import owner_uids
 from k8slite.lab.objects.replacement import REPLICA_SETS, RESTARTED_AT, NotReplaceable, Replacer
 from k8slite.lab.objects.states import why_not_ready
 from k8slite.lab.service_tests.scenarios import APP, Backends
@@ -74,12 +75,26 @@ class Rollback:
         status = now.get("status", {})
         if why_not_ready(now) or status.get("updatedReplicas") != status.get("replicas"):
             return False
-        for each in (await client.list(REPLICA_SETS, place[1])).items:
-            owners = [owner["uid"] for owner in each["metadata"].get("ownerReferences", ())]
-            is_new = meta.uid(first) in owners and meta.uid(each) not in self._replica_sets
-            if is_new and _stamp(each) != _stamp(first):
-                await client.delete(REPLICA_SETS, meta.name(each), place[1])
+        for revision in (await client.list(REPLICA_SETS, place[1])).items:
+            uid = meta.uid(revision)
+            if uid not in self._replica_sets and is_restart_of(revision, first):
+                name = meta.name(revision)
+                await client.delete(REPLICA_SETS, name, place[1], uid=uid, propagation="Orphan")
+                return False
         return True
+
+
+def is_restart_of(replica_set: Obj, workload: Obj) -> bool:
+    """Whether a revision of the workload differs only by a restart, and so records no edit."""
+    is_revision = meta.uid(workload) in owner_uids(replica_set)
+    is_restarted = is_revision and _stamp(replica_set) != _stamp(workload)
+    return is_restarted and _unstamped(replica_set) == _unstamped(workload)
+
+
+def _unstamped(workload: Obj) -> list[Obj]:
+    template = workload["spec"]["template"]
+    labels = {**meta.labels(template), "pod-template-hash": ""}
+    return [template["spec"], labels, {**meta.annotations(template), RESTARTED_AT: ""}]
 
 
 def _stamp(workload: Obj) -> str | None:

@@ -18,7 +18,6 @@ from k8slite.api.meta import Obj
 from k8slite.cluster import control, creation_log, pod_audit
 from k8slite.cluster.layout import Layout, NoSuchCluster, write_file
 from k8slite.cluster.requests import Restart
-from k8slite.cluster.spec import ClusterSpec
 from k8slite.lab.base.user_code import first_error
 from k8slite.lab.injection.processes.inspection.requests import ObservePods
 from k8slite.lab.injection.processes.remote import ASK_SECONDS
@@ -33,6 +32,7 @@ from k8slite.lab.worlds.processes.world import RUN_CREDENTIALS, ProcessWorld, op
 from raftkv.base.starvation import stretched
 
 REMOVE_SECONDS: Final = 30.0
+RESTART_SECONDS: Final = 60.0
 SECONDS_PER_OBJECT: Final = 0.2
 """kube-controller-manager limits the request rate of its garbage collector."""
 DISCOVERY_SECONDS: Final = 30.0
@@ -72,7 +72,7 @@ class TrackedRun:
         """
         with contextlib.ExitStack() as stack, open_process_world(self._layout) as world:
             try:
-                self._records = self._open_records(stack, world.spec)
+                self._records = self._open_records(stack, world)
                 self._credentials = self._write_credentials(stack)
             except (control.NotRunning, control.Refused, OSError, ValueError) as error:
                 raise WorldError(f"the run's objects cannot be tracked: {error}") from error
@@ -85,16 +85,17 @@ class TrackedRun:
             self._tell(f"note: the scenario's changes to existing objects will stay: {names}")
 
     def _open_records(
-        self, stack: contextlib.ExitStack, spec: ClusterSpec
+        self, stack: contextlib.ExitStack, world: ProcessWorld
     ) -> Callable[[], list[bytes]]:
         layout = self._layout
-        if spec.upstream:
+        if world.spec.upstream:
             line = control.Line(layout.socket, ObservePods())
-            stack.callback(line.close)
+            stack.enter_context(contextlib.closing(line))
             for server in line.answer.unaudited:
                 self._tell(f"restarting {server} once, so that it records who creates each object")
                 control.ask(layout.socket, Restart(server), seconds=ASK_SECONDS)
-            directory = pod_audit.directory_of(layout, spec)
+                trio.run(_wait_until_healthy, world)
+            directory = pod_audit.directory_of(layout, world.spec)
             tails = Tails(directory, f"*{pod_audit.SUFFIX}", from_end=True)
         else:
             log = stack.enter_context(
@@ -193,6 +194,15 @@ class TrackedRun:
             kubeconfig = str(self._layout.kubeconfig)
             for text in describe_leftovers(cleaner.plan, self.provenance.before, kubeconfig):
                 self._tell(f"note: {text}")
+
+
+async def _wait_until_healthy(world: ProcessWorld) -> None:
+    """Wait out a restart, so that its effects do not count against the run."""
+    with trio.move_on_after(stretched(RESTART_SECONDS)):
+        while True:
+            if not (await world.status())["reasons"]:
+                return
+            await trio.sleep(0.2)
 
 
 def _embedded(directory: Path) -> dict[str, str]:
