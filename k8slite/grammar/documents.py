@@ -111,6 +111,8 @@ def read_text(file: IO[bytes], name: str) -> str:
     data = file.read(FILE_BYTES_MAX + 1)
     if len(data) > FILE_BYTES_MAX:
         raise BadFile(f"{name}: the file is larger than {FILE_BYTES_MAX >> 20} MiB")
+    if data.startswith(b"\0GITCRYPT"):
+        raise BadFile(f"{name}: the file is encrypted: run `git-crypt unlock`, or leave it out")
     try:
         return decode_text(data, name)
     except ValueError as error:

@@ -21,6 +21,9 @@ ACCESS_MODES: Final = {
 }
 """Access modes by their CSI numbers."""
 
+STAND_IN = "k8slite.io/empty-volumes"
+"""If a CSIDriver has this annotation, its inline volumes are empty and need no plugin."""
+
 
 @attrs.frozen
 class Source:

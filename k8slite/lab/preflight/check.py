@@ -21,7 +21,7 @@ from k8slite.lab.preflight.policies import passes_for
 from k8slite.lab.preflight.references import unmet_needs
 from k8slite.lab.preflight.sources import RENDER, Source
 from k8slite.lab.preflight.supplies import lacks_provisioner, supplies_for
-from k8slite.lab.preflight.volumes import is_remote, local_claim, unmountable
+from k8slite.lab.preflight.volumes import is_remote, local_claim, stand_in_drivers, unmountable
 from k8slite.lab.workloads.http import NO_WEBSOCKETS
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.services import port_doubt
@@ -68,11 +68,12 @@ class Check:
         clouds = [m for m in self._manifests if lacks_provisioner(m.obj, everything)]
         remote = [m for m in self._manifests if is_remote(m.obj, everything)]
         claims = of_kind((manifest.obj for manifest in remote), "PersistentVolumeClaim")
-        self._local_claims = list(dict.fromkeys(map(local_claim, claims)))
+        self._stand_ins = list(dict.fromkeys(map(local_claim, claims)))
+        self._stand_ins += stand_in_drivers(everything)
         self._skipped = [*self._unknown, *clouds, *remote]
         left_out = {_identity(manifest.obj) for manifest in self._skipped}
         self._applied = [m.obj for key, m in self._last.items() if key not in left_out]
-        self._applied += [supply.obj for supply in self._local_claims if supply.obj]
+        self._applied += [supply.obj for supply in self._stand_ins if supply.obj]
         self._objects = [*self._existing, *self._applied]
         self._known = {meta.key(obj): obj for obj in of_kind(self._objects, "Service")}
         invalid = (key for source in sources for key in source.rejected_keys("Service"))
@@ -93,7 +94,7 @@ class Check:
         for obstacle, may_come in missing:
             (expected if may_come or self._is_early else obstacles).append(obstacle)
         supplied = [*supplies_for(self._applied, self._existing), *nodes.supplied]
-        supplied += self._local_claims
+        supplied += self._stand_ins
         doubt = ""
         if entry := self._known.get(self._proxy) if self._proxy else self._loaded:
             supplied += passes_for(entry, self._objects)

@@ -44,6 +44,7 @@ CONTROLLERS: Final = {
     "cert-manager.io": ("cert-manager", ""),
     "ManagedCertificate.networking.gke.io": ("GKE", ""),
     "external-secrets.io": ("the External Secrets operator", ""),
+    "secrets-store.csi.x-k8s.io": ("the Secrets Store CSI driver", ""),
     "SealedSecret.bitnami.com": ("the Sealed Secrets controller", ""),
 }
 """By the end of KIND.GROUP: the controller, and what a test lacks without it."""

@@ -8,11 +8,13 @@ from typing import Final
 from k8slite.api import meta
 from k8slite.api.helpers.pod_references import used_volumes
 from k8slite.api.meta import Obj
-from k8slite.lab.objects.templates import Template, creators_of, of_kind
+from k8slite.kubelet.volumes.csi_source import STAND_IN
+from k8slite.lab.objects.templates import Template, creators_of, of_kind, templates_in
 from k8slite.lab.preflight.findings import Supply
 from k8slite.lab.preflight.supplies import class_of
 
 LOCAL_CLASS: Final = "k8slite-local"
+SECRETS_STORE: Final = "secrets-store.csi.k8s.io"
 MOUNTABLE: Final = (
     "emptyDir", "hostPath", "image", "persistentVolumeClaim", "ephemeral", "csi", "configMap",
     "secret", "downwardAPI", "projected",
@@ -47,6 +49,21 @@ def local_claim(claim: Obj) -> Supply:
         "spec": {**spec, "storageClassName": LOCAL_CLASS},
     }
     return Supply.of(local, "an empty local volume in place of the production volume")
+
+
+def stand_in_drivers(objects: Sequence[Obj]) -> list[Supply]:
+    """Return a stand-in for the Secrets Store CSI driver, if pods need it and it is missing."""
+    volumes = (volume for pod in templates_in(objects) for volume in used_volumes(pod.spec))
+    needed = {volume["csi"]["driver"] for volume in volumes if "csi" in volume}
+    if SECRETS_STORE not in needed - set(map(meta.name, of_kind(objects, "CSIDriver"))):
+        return []
+    driver = {
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "CSIDriver",
+        "metadata": {"name": SECRETS_STORE, "annotations": {STAND_IN: "true"}},
+        "spec": {"attachRequired": False, "volumeLifecycleModes": ["Ephemeral"]},
+    }
+    return [Supply.of(driver, "empty volumes; if a pod reads their files, mount a Secret instead")]
 
 
 def unmountable(pod: Template, has_path: Callable[[str], bool]) -> Iterator[tuple[str, str]]:

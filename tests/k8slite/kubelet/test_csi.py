@@ -16,8 +16,14 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.cleanup import cleanup, leftovers
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.volumes.csi.node import with_driver
-from k8slite.kubelet.volumes.csi.volumes import mounted_claims
-from k8slite.kubelet.volumes.csi_source import Source, attachment_name, inline_source, source_of
+from k8slite.kubelet.volumes.csi.volumes import CsiVolumes, mounted_claims
+from k8slite.kubelet.volumes.csi_source import (
+    STAND_IN,
+    Source,
+    attachment_name,
+    inline_source,
+    source_of,
+)
 from tests.k8slite.kubelet.drivers import Start, starting
 from tests.k8slite.kubelet.test_kubelet_real import log_of, open_real
 from tests.k8slite.kubelet.world import NODE, KubeletApi, container, pod
@@ -209,3 +215,13 @@ async def test_two_pods_share_a_volume(directory: Path, start: Start) -> None:
         "expand:2147483648": 1,
     }
     assert (directory / "data/mine/who").read_text() == "p\nq\n", "what is in it stays"
+
+
+async def test_a_stand_in_driver_mounts_an_empty_directory_without_a_plugin(tmp_path: Path) -> None:
+    api = KubeletApi()
+    metadata = {"name": DRIVER, "annotations": {STAND_IN: "true"}}
+    api.add(KIND["csidrivers.storage.k8s.io"], {"metadata": metadata, "spec": {}})
+    user = pod()
+    source = inline_source(user, {"name": "v", "csi": {"driver": DRIVER}})
+    path = await CsiVolumes(api, None, Paths(tmp_path), NODE).mount(user, source, None)
+    assert not [name for name in os.listdir(path) if not name.startswith("..")]

@@ -20,6 +20,7 @@ from typing import Any, Final
 import attrs
 import trio
 
+from k8slite.api import meta
 from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS, SECRETS
 from k8slite.api.meta import Obj
 from k8slite.api.status import NOT_FOUND, ignoring
@@ -29,10 +30,10 @@ from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.plugins.registry import Plugin, PluginRegistry, ask
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.runtime.local.records import read_json, write_json
-from k8slite.kubelet.volumes.csi_source import Source, attachment_name, pod_context
+from k8slite.kubelet.volumes.csi_source import STAND_IN, Source, attachment_name, pod_context
 from k8slite.kubelet.volumes.objects import create_token
-from k8slite.kubelet.volumes.volume_files import give_to_group, mount_points
-from k8slite.kubelet.volumes.volumes import TokenRequest
+from k8slite.kubelet.volumes.volume_files import give_to_group, mount_points, set_up_volume
+from k8slite.kubelet.volumes.volumes import Files, TokenRequest
 
 __all__ = ["CSI_PLUGIN", "CsiVolumes", "mounted_claims"]
 
@@ -92,6 +93,9 @@ class CsiVolumes:
         if source.block:
             target = self._devices / "publish" / source.name / uid
         driver = await self._find(DRIVERS, source.driver)
+        if driver and STAND_IN in meta.annotations(driver) and not source.persistent:
+            volumes = self.paths.volumes(uid)
+            return await trio.to_thread.run_sync(set_up_volume, volumes, source.name, Files({}))
         wishes: Obj = (driver or {}).get("spec") or {}
         record = await trio.to_thread.run_sync(read_json, directory / RECORD)
         done = record and record["published"] and not wishes.get("requiresRepublish")

@@ -325,3 +325,12 @@ def test_missing_generator_files_are_listed_with_the_keys_that_pods_read(dry_run
 def test_a_kustomization_that_includes_itself_keeps_the_error_of_kubectl(dry_run, generators):
     write({"resources": ["."], "secretGenerator": generators}, name="prod/kustomization.yaml")
     assert "` fails: " in dry_run("prod")["obstacles"][-1]["problem"]
+
+
+@pytest.mark.parametrize("is_installed", [False, True])
+def test_a_missing_secrets_store_driver_gets_a_stand_in(dry_run, is_installed):
+    name = "secrets-store.csi.k8s.io"
+    drivers = [named("storage.k8s.io/v1", "CSIDriver", name, spec={})] if is_installed else []
+    setup = dry_run(write(SERVICE, mounting(csi={"driver": name}), *drivers))
+    assert setup["obstacles"] == []
+    assert [supply["name"] for supply in setup["supplied"]] == ([] if is_installed else [name])

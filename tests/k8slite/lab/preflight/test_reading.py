@@ -131,3 +131,8 @@ def test_random_json_streams_keep_their_data_and_lines():
         assert [document.data for document in documents] == objects
         lines = [number for number, line in enumerate(text.split("\n"), 1) if "last" in line]
         assert [document.line_of(("last",)) for document in documents] == lines
+
+
+def test_a_git_crypt_file_is_reported_as_encrypted():
+    (obstacle,) = Source(write("secret.yaml", "\0GITCRYPT\0abc")).read().obstacles
+    assert "git-crypt unlock" in obstacle.problem
