@@ -163,7 +163,7 @@ AREAS = {
     ),
     "leaders": Area(
         within("k8slite/lab/journal", "leases lease_updates elections work")
-        + within("k8slite/lab/checkers", "application/excuses"),
+        + within("k8slite/lab/checkers", "excuses"),
         within("tests/safety", "test_lease_terms test_late_work"),
         within("tests/k8slite/lab", "checkers/test_leader_work runner/test_lease_holders"),
     ),

@@ -83,11 +83,6 @@ def was_starved(journal: Journal) -> bool:
     return _notable(journal, 0.0, journal.duration) is not None
 
 
-def starved_share(journal: Journal, start: float, stop: float) -> float:
-    """Return the share of a time span in which the run lacked CPUs."""
-    return _starvation(journal, start, stop).share
-
-
 def _fails_at_any_speed(check: Check, violation: Violation) -> bool:
     """Whether a cause that has nothing to do with speed is enough to fail the check."""
     counts = [each.requests for each in violation.diagnoses if not each.depends_on_speed]

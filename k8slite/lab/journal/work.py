@@ -238,7 +238,7 @@ class Work:
 
     @cached_property
     def late_work(self) -> list[LateWork]:
-        """All work without leadership. `checkers/application/excuses.py` says what is allowed."""
+        """All work without leadership. `checkers/excuses.py` says what is allowed."""
         if self.shared_identity or not self.terms:  # nothing says which pod should have stopped
             return []
         found = (late for pod in sorted(self.pods) for late in self._late_work_of(pod))

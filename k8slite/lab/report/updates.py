@@ -7,7 +7,7 @@ from operator import itemgetter
 from typing import Any, Final
 
 from k8slite.lab import journal as records
-from k8slite.lab.checkers.application.excuses import real_late_work
+from k8slite.lab.checkers.excuses import real_late_work
 from k8slite.lab.journal import Journal, LogLine, Member, Record
 from k8slite.lab.journal.causes import up_to_date
 from k8slite.lab.journal.component_records import LeaseExpiry

@@ -10,7 +10,6 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
-from k8slite.lab.checkers.application.excuses import excuse_of, real_late_work
 from k8slite.lab.checkers.application.work_notes import (
     contested_objects,
     kinds_text,
@@ -18,6 +17,7 @@ from k8slite.lab.checkers.application.work_notes import (
 )
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.leases import EARLY_SECONDS
+from k8slite.lab.checkers.excuses import excuse_of, real_late_work
 from k8slite.lab.checkers.leader_causes import (
     count_text,
     diagnosis,

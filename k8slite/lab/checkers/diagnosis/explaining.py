@@ -23,6 +23,7 @@ from k8slite.lab.checkers.diagnosis.rules import Traffic
 from k8slite.lab.checkers.diagnosis.tasks import of_drain, of_rollout
 from k8slite.lab.checkers.diagnosis.upstreams import Upstreams
 from k8slite.lab.checkers.fatal_errors import fatal_error
+from k8slite.lab.checkers.leader_causes import exited_without_lease
 from k8slite.lab.journal import Journal, LoadStarted, LogLine, Op, Step
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import Unschedulable
@@ -75,7 +76,11 @@ def _of_workload(journal: Journal, pods: Sequence[str]) -> list[Diagnosis]:
     states = [state_at(journal, pod, journal.duration) for pod in pods]
     down = [e.name for e in states if e.state == "unready"]
     suspects = down or [e.name for e in states if e.state == "ready"]  # they may be flapping
-    restarts = (each for each in journal.derived(unrequested_restarts) if each.pod in suspects)
+    restarts = (
+        restart
+        for restart in journal.derived(unrequested_restarts)
+        if restart.pod in suspects and not exited_without_lease(journal, restart.pod, restart.t)
+    )
     return [*unschedulable(journal, pods, journal.duration), *causes_of(restarts)]
 
 

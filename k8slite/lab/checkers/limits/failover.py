@@ -10,9 +10,8 @@ from attrs import evolve, frozen
 
 from k8slite.grammar.fields import POSITIVE_DURATION, TEXT, option
 from k8slite.lab.checkers.leader_causes import why_no_leader
-from k8slite.lab.checkers.starvation import starved_share
 from k8slite.lab.checkers.windows import Expectation, Interval, intervals, window_text, without
-from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, RoleChanged
+from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, ProcessorTime, RoleChanged
 from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.journal.failovers import failovers, isolates
 from k8slite.lab.journal.leaders import (
@@ -38,8 +37,8 @@ LEASES: Final = {
     "scheduler": "kube-system/kube-scheduler",
     "controller-manager": "kube-system/kube-controller-manager",
 }
-STARVED_SHARE_MAX: Final = 1 / 3
-"""If less of a vacancy was starved, a candidate had enough CPU time to take the Lease."""
+CALM_SHARE_MIN: Final = 2 / 3
+"""If so much of a vacancy was not starved, a candidate had enough CPU time to take the Lease."""
 
 
 class _Late(NamedTuple):
@@ -117,7 +116,9 @@ class FailoverTime(Expectation):
         names = {found.cause for found in causes}
         is_hopeless = bool(names & {"noStandby", "sameNode"})
         if names & {"standbyIdle", "leftElection"}:
-            is_hopeless = starved_share(journal, late.start, late.end) < STARVED_SHARE_MAX
+            starved = (Interval(s.t, s.end) for s in journal.of(ProcessorTime) if s.starved)
+            calm = sum(b - a for a, b in without([Interval(late.start, late.end)], starved))
+            is_hopeless = calm > CALM_SHARE_MIN * (late.end - late.start)
         cause = Cause.BROKEN if is_hopeless else None  # so that a busy machine is no excuse
         return Violation(late.start + self.longest, late.text, cause=cause, diagnoses=causes)
 

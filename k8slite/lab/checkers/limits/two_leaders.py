@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from attrs import frozen
 
 from k8slite.grammar.fields import DURATION, NAME, option
-from k8slite.lab.checkers.application.excuses import real_late_work
+from k8slite.lab.checkers.excuses import real_late_work
 from k8slite.lab.checkers.leader_causes import violation_of
 from k8slite.lab.checkers.windows import (
     Expectation,
