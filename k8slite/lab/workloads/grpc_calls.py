@@ -2,7 +2,7 @@
 
 Each kept connection stands for one client's channel, and behaves as grpcio's does. Calls share it
 until the server sends GOAWAY, and the open calls then finish on it. A call that the server declares
-unprocessed is sent once more, on a new connection. No other call is retried.
+unprocessed is sent once more, on a new connection. See also `_has_crossed_goaway`.
 
 Unlike grpcio by default, the load abandons a connection on which a call has timed out, as
 keepalives would. Otherwise every service would fail after a node loss, for a client's mistake.
@@ -10,7 +10,6 @@ keepalives would. Otherwise every service would fail after a node loss, for a cl
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
@@ -31,6 +30,7 @@ from raftkv.base.grpc.connection import Connection
 from raftkv.base.grpc.protocol import GrpcError, Lost, Method, NotSent, Status, decode
 
 MESSAGE_LENGTH_MAX: Final = 100
+CROSSING_SECONDS: Final = 0.2
 
 
 class _Channel(NamedTuple):
@@ -86,8 +86,14 @@ class GrpcCaller:
 
     async def _call(self, path: str, request: bytes, delivery: Delivery) -> bytes:
         channel = self._reuse(delivery) or await self._open(delivery)
-        with contextlib.suppress(NotSent):
+        sent = trio.current_time()
+        try:
             return await self._call_on(channel, path, request)
+        except NotSent:
+            pass
+        except GrpcError as error:
+            if not (delivery.reused and await _has_crossed_goaway(channel.connection, error, sent)):
+                raise
         return await self._call_on(await self._open(delivery), path, request)
 
     def _reuse(self, delivery: Delivery) -> _Channel | None:
@@ -132,6 +138,20 @@ class GrpcCaller:
         if len(responses) != 1:
             raise GrpcError(Status.UNIMPLEMENTED, f"a unary call got {len(responses)} responses")
         return responses[0]
+
+
+async def _has_crossed_goaway(connection: Connection, error: GrpcError, sent: float) -> bool:
+    """Whether a call was cancelled at once by a server that was sending GOAWAY.
+
+    Even in a graceful stop, grpcio's server cancels the calls that are still on their way to a
+    handler. No shutdown code can prevent that, so counting them would fail servers at random.
+    """
+    deadline = sent + CROSSING_SECONDS
+    if error.status is not Status.CANCELLED or trio.current_time() > deadline:
+        return False
+    if not connection.retired:
+        await trio.sleep_until(deadline)
+    return connection.retired
 
 
 def _failed(status: Status, message: str) -> Failed:

@@ -228,7 +228,12 @@ class Scripted(Server):
             async for data in stream:
                 ended = [e.stream_id for e in h2.receive_data(data) if isinstance(e, StreamEnded)]
                 word = next(self.script) if ended else "silent"
-                if word == "goaway":
+                if word.startswith("cancel"):
+                    await trio.sleep(1 if "late" in word else 0)
+                    h2.send_headers(ended[0], [(":status", "200"), ("grpc-status", "1")], True)
+                    if "leave" in word:
+                        h2.close_connection()
+                elif word == "goaway":
                     h2.close_connection(last_stream_id=max(0, ended[0] - 2))
                 elif word == "200":
                     h2.send_headers(ended[0], [(":status", word), ("grpc-status", "0")])
@@ -248,11 +253,14 @@ class Scripted(Server):
         (["goaway", "200"], OK, 2),
         (["goaway", "goaway", "200"], Reply(Failure.LOST), 2),
         (["close", "200"], Reply(Failure.LOST), 1),
+        (["cancel and leave", "200"], OK, 2),
+        (["cancel late and leave", "200"], Reply(Failure.STATUS, grpc_status=1), 1),
+        (["cancel", "200"], Reply(Failure.STATUS, grpc_status=1), 1),
         (["502", "200"], Reply(Failure.STATUS, grpc_status=14), 1),
     ],
 )
 async def test_only_an_unprocessed_call_is_retried_and_only_once(
-    script, reply, connections, nursery
+    script, reply, connections, nursery, autojump_clock
 ):
     server = Scripted(nursery, ["200", *script])
     assert (await replies(server, 2), server.connections) == ([OK, reply], connections)
