@@ -137,7 +137,7 @@ AREAS = {
     "attacher": Area(
         within("k8slite", "controllers/storage/local_attacher kubelet/volumes/attached"),
         within("tests/safety", "test_volumes_attacher"),
-        within("tests/k8slite/controllers", "test_attachments"),
+        within("tests/k8slite", "controllers/test_local_attacher kubelet/test_attached_volumes"),
     ),
     "cleanup": Area(
         within("k8slite/lab/objects", "cleanup cleanup_plan ownership provenance removal")

@@ -17,7 +17,7 @@ from k8slite.lab.objects.cleanup import RETENTION, Cleaner, describe_leftovers
 from k8slite.lab.objects.cleanup_plan import ACCOUNT_NAME, RECLAIM_POLICY, Reason, plan_cleanup
 from k8slite.lab.objects.ownership import ref_of
 from k8slite.lab.objects.provenance import POD_UID, SNAPSHOTS, Provenance
-from k8slite.lab.objects.removal import PROVISIONED_BY
+from k8slite.lab.objects.removal import PROVISIONED_BY, Remover
 from k8slite.lab.objects.replacement import RESTARTED_AT
 from k8slite.lab.service_tests.rollback import is_restart_of
 
@@ -274,6 +274,9 @@ def test_the_creation_log_omits_contents_and_ends_with_its_test(cluster, tmp_pat
     (tmp_path / f"killed{creation_log.SUFFIX}").touch()
     with creation_log.open_log(tmp_path, "run") as log:
         creation_log.record(tmp_path, User("admin", groups=("run",)), secret)
+        (tmp_path / "not-yet-locked").touch()
+        creation_log.record(tmp_path, User("admin"), cluster.add(UNKNOWN, "cm/b"))
+        (tmp_path / "not-yet-locked").unlink()
         text = log.read_bytes()
     cluster.provenance.read(text.splitlines())
     assert (cluster.doomed(), b"sesame" in text, list(tmp_path.iterdir())) == ("a", False, [])
@@ -353,3 +356,29 @@ def test_a_rollback_spares_the_revisions_of_the_users_edits(cluster):
         template = {"metadata": metadata, "spec": {"image": image}}
         revision = cluster.add(CONTROLLER, "rs/web", web, template=template)
         assert is_restart_of(revision, web) == is_restart
+
+
+async def test_only_the_collector_releases_a_pod_that_would_be_adopted_again(
+    cluster, autojump_clock
+):
+    cluster.add(USER, "pod/adopted", cluster.add(RUN, "rs/web"))
+    cluster.add(USER, "cm/released", cluster.add(RUN, "ns/empty"))
+    assert await cluster.clean()
+    assert [request.name for request in cluster.requests if request.patch] == ["released"]
+
+
+async def test_the_inventory_has_every_kind_that_can_be_listed_and_deleted():
+    async def discover(*_, **__):
+        verbs = {"Toy": ["list", "delete"], "Metric": ["list"], "Event": ["list", "delete"]}
+        resources = [
+            {"resource": k, "responseKind": {"kind": k}, "scope": "Cluster", "verbs": verbs[k]}
+            for k in verbs
+        ]
+        group = {"metadata": {}, "versions": [{"version": "v1", "resources": resources}]}
+        return SimpleNamespace(status=200, body=json.dumps({"items": [group]}))
+
+    async def list_one(kind):
+        return SimpleNamespace(items=[{"apiVersion": "v1", "kind": kind.kind, "metadata": {}}])
+
+    remover = Remover(SimpleNamespace(raw=discover, list=list_one), lambda pod: False)
+    assert [ref.kind for ref in await remover.inventory()] == ["Toy"]

@@ -9,6 +9,7 @@ from k8slite.api.helpers.volume_match import ATTACHED_TO
 from k8slite.api.kinds import NODES, PODS
 from k8slite.controllers.storage.local_attacher import run_local_attacher
 from k8slite.controllers.storage.volume_attachments import FORCE_SECONDS, OUT_OF_SERVICE
+from k8slite.kubelet.volumes.attached import AttachedVolumes
 from tests.safety.test_volumes import BOUND, VOLUMES, user, volume
 from tests.safety.test_volumes_data import OURS
 
@@ -82,3 +83,24 @@ async def test_the_six_minutes_restart_when_the_node_gets_another_pod(api, autoj
 async def test_other_volumes_are_shared(api, options, autojump_clock):
     await contend(api, **options)
     assert (await holder(api), api.reasons()) == (None, set())
+
+
+async def test_a_default_cluster_detaches_a_restored_volume(api, autojump_clock):
+    api.add(VOLUMES, volume(notes={**OURS, ATTACHED_TO: "a"}, claimRef=BOUND))
+    await api.start(run_local_attacher)
+    assert await holder(api) is None
+
+
+async def test_time_in_use_does_not_count_towards_the_six_minutes(api, autojump_clock):
+    await contend(api, ready="Unknown")
+    await trio.sleep(FORCE_SECONDS / 2)
+    api.remove(PODS, "n/old")
+    await trio.sleep(FORCE_SECONDS * 3 / 4)
+    assert await holder(api) == "a"
+
+
+async def test_a_kubelet_records_volumes_before_it_has_read_its_node(tmp_path):
+    volumes = AttachedVolumes(tmp_path)
+    for name in "ab":
+        await volumes.hold("pod", {name})
+    assert (volumes.reported(), AttachedVolumes(tmp_path).in_use()) == (set(), ["a", "b"])

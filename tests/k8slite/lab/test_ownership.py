@@ -140,3 +140,12 @@ async def test_the_removal_harms_no_data_that_is_older_than_the_run(autojump_clo
     remover = Cluster(SimpleNamespace(delete=delete), lambda pod: False, kinds=defaultdict(str))
     await remover.remove(footprint, inventory(*objects))
     assert graces == {"db-0": None, "saved": None, "other": 0}
+
+
+def test_a_shared_footprint_follows_owners_but_not_namespaces_or_retained_volumes():
+    top, pod, claim, volume = database("db", "new")
+    volume["spec"]["persistentVolumeReclaimPolicy"] = "Retain"
+    namespace = obj("Namespace", "new", "")
+    footprint = Footprint((), True, [namespace, top], keeps_retained=True)
+    now = inventory(volume, claim, pod, top, namespace, obj("Secret", "theirs", "new"))
+    assert footprint.objects_in(now) == [claim, pod, top, namespace]
