@@ -382,3 +382,16 @@ async def test_the_inventory_has_every_kind_that_can_be_listed_and_deleted():
 
     remover = Remover(SimpleNamespace(raw=discover, list=list_one), lambda pod: False)
     assert [ref.kind for ref in await remover.inventory()] == ["Toy"]
+
+
+def test_a_snapshot_content_belongs_to_whoever_created_its_snapshot(cluster):
+    for creator, name in ((RUN, "ours"), (USER, "theirs")):
+        snapshot = cluster.add(creator, f"snapshot/{name}", source={})
+        cluster.add(CONTROLLER, f"content/of-{name}", volumeSnapshotRef=snapshot["metadata"])
+    assert cluster.doomed() == "ours of-ours"
+
+
+async def test_a_kind_that_can_be_listed_again_protects_no_namespace(cluster, autojump_clock):
+    cluster.add(RUN, "ns/empty")
+    assert await cluster.clean(unlisted={("example.com", "Toy")})
+    assert cluster.now == {}

@@ -104,3 +104,11 @@ async def test_a_kubelet_records_volumes_before_it_has_read_its_node(tmp_path):
     for name in "ab":
         await volumes.hold("pod", {name})
     assert (volumes.reported(), AttachedVolumes(tmp_path).in_use()) == (set(), ["a", "b"])
+
+
+async def test_the_volume_of_another_provisioner_is_left_alone(api, autojump_clock):
+    api.context = attrs.evolve(api.context, zonal_volumes=True)
+    api.add(VOLUMES, volume(claimRef=BOUND, accessModes=["ReadWriteOnce"]))
+    api.add(PODS, user("old", node="a"))
+    await api.start(run_local_attacher)
+    assert await holder(api) is None

@@ -149,3 +149,8 @@ def test_a_shared_footprint_follows_owners_but_not_namespaces_or_retained_volume
     footprint = Footprint((), True, [namespace, top], keeps_retained=True)
     now = inventory(volume, claim, pod, top, namespace, obj("Secret", "theirs", "new"))
     assert footprint.objects_in(now) == [claim, pod, top, namespace]
+
+
+def test_a_dependent_of_an_older_object_is_not_the_runs_after_its_owner_is_gone():
+    top, pod, *_ = database("db")
+    assert Footprint(inventory(top)).objects_in(inventory(pod)) == []
