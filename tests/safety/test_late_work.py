@@ -27,6 +27,7 @@ from k8slite.lab.journal.work_records import (
     LeaseUpdated,
     PodProcess,
     PodWrite,
+    ServesWebhooks,
     UnattributedWrite,
     WorkLogged,
     WorkWatched,
@@ -255,6 +256,23 @@ def test_ignored_writes_are_listed_whether_the_check_passes_or_fails(records, wo
     assert outcome(SUCCESSOR, records) == "pass"
     assert words in notes(SUCCESSOR, records)
     assert words in notes(SUCCESSOR, records, work(A, 10, 25))
+
+
+@pytest.mark.parametrize(
+    ("reports", "cause"),
+    [
+        (work(A, 0, END, "reports"), "stopsLate"),
+        ([*work(A, 0, 10, "reports"), *work(C, 12, END, "reports")], "workWithoutLease"),
+    ],
+)
+def test_the_writes_of_an_admission_webhook_need_no_lease(reports, cause):
+    webhook = [ServesWebhooks(0, "ctl"), *reports]
+    assert outcome(SUCCESSOR, reports) == cause
+    assert outcome(SUCCESSOR, webhook) == "pass"
+    assert "admission webhook were ignored (create reports x/*)" in notes(SUCCESSOR, webhook)
+    assert outcome(SUCCESSOR, webhook, work(A, 10, 25)) == "stopsLate"
+    assert outcome(SUCCESSOR, webhook, work(A, 10, 25), work(C, 50, 51)) == "stopsLate"
+    assert outcome(leading(A, 40), webhook, work(A, 10, 25)) == "stopsLate"
 
 
 def test_an_object_that_one_leader_after_another_writes_gets_no_warning():

@@ -65,6 +65,7 @@ from k8slite.lab.journal.work_records import (
     LeaseUpdated,
     PodProcess,
     PodWrite,
+    ServesWebhooks,
     UnattributedWrite,
     WorkLogged,
     WorkWatched,
@@ -490,6 +491,7 @@ Record = (
     | LeaseExpiry
     | PodWrite
     | UnattributedWrite
+    | ServesWebhooks
     | LeaseUpdated
     | WorkLogged
     | PodProcess

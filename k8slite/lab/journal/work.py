@@ -38,19 +38,22 @@ from k8slite.lab.journal.work_records import (
     LeaseUpdated,
     PodProcess,
     PodWrite,
+    ServesWebhooks,
     WorkLogged,
     WorkWatched,
 )
 
 RECORDS: Final = (
     AppState, FaultEnded, FaultStarted, FaultTraits, InFlight, LeaseHeld, LeaseUpdated, Phase,
-    PodProcess, PodTerminating, PodWrite, ProcessorTime, Readiness, Step, WorkLogged, WorkWatched,
+    PodProcess, PodTerminating, PodWrite, ProcessorTime, Readiness, ServesWebhooks, Step,
+    WorkLogged, WorkWatched,
 )  # fmt: skip
 """The records from which the work is judged."""
 BURST_SECONDS: Final = 0.2
 """Acts within this time count as one, such as the requests of a connection that has recovered."""
 OWN_OBJECTS_MAX: Final = 3
 """If more objects of one resource have a pod's name, they are the results of its work."""
+START_UP_BURSTS_MAX: Final = 3
 CONFLICT: Final = 409
 LOGGED: Final = "log line"
 NEVER_WORK: Final = re.compile(
@@ -131,6 +134,7 @@ class Work:
             key: lease.terms for key, lease in self.leases.items() if not is_heartbeat(lease)
         }
         """The terms of each Lease for which the pods compete. Any of them makes a pod a leader."""
+        self.serves_webhooks = any(record.app == self.app for record in journal.of(ServesWebhooks))
         self.was_inspected = bool(journal.of(PodProcess))
         self.changes = [
             step for step in journal.of(Step) if step.kind in ("run", "apply", "delete")
@@ -222,13 +226,37 @@ class Work:
         }
 
     @cached_property
+    def webhook_kinds(self) -> set[str]:
+        """The kinds of write that follow a webhook's calls instead of the Lease.
+
+        An API server keeps calling the same pod, so a standby may get no call before the fault.
+        A kind counts if a process repeats it before it leads, or if no successor takes it over.
+        """
+        if not self.serves_webhooks:
+            return set()
+        found = set()
+        before_leading = defaultdict(list)
+        authors = {(act.pod, act.kind) for act in self.writes}
+        for act in (act for act in self.writes if not self.is_by_leader(act)):
+            if (term := self._own_term(act)) is None:
+                before_leading[act.kind].append(act)
+                continue
+            later = (new for new in self.elections[term.lease] if new.start > term.start)
+            successors = {new.pod for new in later} - {act.pod}
+            if successors and not any((pod, act.kind) in authors for pod in successors):
+                found.add(act.kind)
+        for kind, acts in before_leading.items():
+            if len(bursts_of(acts)) > START_UP_BURSTS_MAX:
+                found.add(kind)
+        return found - self.standby_kinds
+
+    @cached_property
     def acts(self) -> list[Act]:
         """The work that only a leader may do, in order."""
         lines = (line for line in self.journal.of(WorkLogged) if line.app == self.app)
         logged = [Act(line.t, line.pod, LOGGED) for line in lines]
-        return sorted(
-            [*logged, *(act for act in self.writes if act.kind not in self.standby_kinds)]
-        )
+        ignored = self.standby_kinds | self.webhook_kinds
+        return sorted([*logged, *(act for act in self.writes if act.kind not in ignored)])
 
     @cached_property
     def was_seen(self) -> bool:
@@ -256,24 +284,27 @@ class Work:
 
     def _late_work_of(self, pod: str) -> Iterator[LateWork]:
         events = [event for event in self.journal.of(PodProcess) if event.pod == pod]
-        starts = [event.t for event in events if event.event == "started"]
-        own_terms = self.terms_of(pod)
         # Late work ends when the pod leads again, restarts or freezes.
-        freezes = (event.t for event in events if event.event == "frozen")
-        breaks = sorted([*starts, *freezes, *(term.start for term in own_terms)])
+        breaks = [event.t for event in events if event.event in ("started", "frozen")]
+        breaks = sorted([*breaks, *(term.start for term in self.terms_of(pod))])
         late = self._acts_without_lease(pod)
         for _, group in groupby(late, key=lambda act: bisect_right(breaks, act.t)):
             acts = list(group)
-            started = max((t for t in starts if 0 < t <= acts[0].t), default=-math.inf)
-            led = [
-                term for term in own_terms if term.start <= acts[0].t and term.renewed >= started
-            ]
-            if led:
-                yield self._after_term(max(led, key=lambda term: term.end), acts, events)
+            if term := self._own_term(acts[0]):
+                yield self._after_term(term, acts, events)
                 continue
             for chain in _chains(acts, self.lease_seconds):
                 leader = _other_leader(self.terms, chain[0].t, chain)
                 yield LateWork(pod, chain[0].t, chain, leader, None, was_frozen=False)
+
+    def _own_term(self, act: Act) -> Term | None:
+        """Return the last term of the process that did an act, if it had led by then."""
+        events = (event for event in self.journal.of(PodProcess) if event.pod == act.pod)
+        starts = (event.t for event in events if event.event == "started" and 0 < event.t <= act.t)
+        started = max(starts, default=-math.inf)
+        begun = (term for term in self.terms_of(act.pod) if term.start <= act.t)
+        led = (term for term in begun if term.renewed >= started)
+        return max(led, key=lambda term: term.end, default=None)
 
     def _after_term(self, term: Term, acts: list[Act], events: list[PodProcess]) -> LateWork:
         start = min(term.end, acts[0].t)

@@ -82,6 +82,13 @@ class InFlight(NamedTuple):
     connections: int
 
 
+class ServesWebhooks(NamedTuple):
+    """An application's pods are behind the Service of an admission webhook."""
+
+    t: float
+    app: str
+
+
 class WorkWatched(NamedTuple):
     """The work of an application's pods is being recorded, or its Lease has a new duration."""
 

@@ -194,7 +194,7 @@ def _contest_after_takeover(work: Work) -> str:
     """Describe an object that holders of different Leases began to share only after a fault."""
     for name, acts in contested_objects(work).items():
         before = {act.pod for act in acts if act.t < work.calm_until}
-        if len(before) == 1 and not any(act.kind in work.standby_kinds for act in acts):
+        if len(before) == 1 and set(acts).issubset(work.acts):
             pods = " and ".join(sorted({name_of(act.pod) for act in acts}))
             return f"{pods} held different Leases, and it is unknown which of them covers {name}"
     return ""

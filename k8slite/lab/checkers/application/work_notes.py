@@ -22,6 +22,11 @@ def unjudged_writes(work: Work) -> Iterator[str]:
         yield f"writes that standbys make too were ignored ({kinds_text(work.standby_kinds)})"
     if own := {act.kind for act in work.own_writes}:
         yield f"writes to objects that are named after their pod were ignored ({kinds_text(own)})"
+    if work.webhook_kinds:
+        listed = kinds_text(work.webhook_kinds)
+        yield f"writes that may come from the pods' admission webhook were ignored ({listed})"
+    if work.serves_webhooks and len(work.pods) < 2 and work.late_work:
+        yield "with one replica, the writes of its admission webhook look like the leader's work"
     yield from _unattributed(work)
     if kinds := _kinds_without_one_lease(work):
         yield (

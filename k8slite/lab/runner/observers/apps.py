@@ -33,12 +33,18 @@ from k8slite.lab.journal.leases import Lease
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.journal.work import work_of
-from k8slite.lab.journal.work_records import InFlight, PodProcess, PodWrite, WorkWatched
+from k8slite.lab.journal.work_records import (
+    InFlight,
+    PodProcess,
+    PodWrite,
+    ServesWebhooks,
+    WorkWatched,
+)
 from k8slite.lab.runner.observers.leadership import Answer, Questioner
 from k8slite.lab.runner.observers.lease_holders import LeaseHolders
 from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.runner.observers.service import ServiceObserver
-from k8slite.lab.runner.observers.work import WorkObserver
+from k8slite.lab.runner.observers.work import WorkObserver, serve_webhooks
 from k8slite.lab.targets.apps import RANKED, App, AppPods, LeaderRule
 from k8slite.lab.targets.notation import Target, parse_target
 from k8slite.lab.targets.pods import PodInfo, Pods
@@ -399,6 +405,9 @@ class AppObserver:
         if problem := await self.settle(seconds if self._members else 0):
             raise NotReady(problem, cause=None if self._members else Cause.BROKEN)
         self._deposed = next(iter(self._leaders()), None)
+        pods = [member.pod for member in self._members.values()]
+        if self._work and self._watched and await serve_webhooks(pods, self._client):
+            self._journal.write(ServesWebhooks(self._journal.now(), self.app.name))
 
     async def recover(self, seconds: float) -> None:
         """Wait until the healed application has no `problem`, and record its state."""
