@@ -228,6 +228,11 @@ def test_a_dependent_of_unknown_origin_keeps_its_owner_which_is_listed(cluster):
     ]
 
 
+def test_the_new_volume_of_an_older_claim_is_not_offered_for_deletion(cluster):
+    cluster.volume(CONTROLLER, cluster.add(OLDER, "pvc/a"), "Delete")
+    assert list(describe_leftovers(cluster.plan(), cluster.provenance.before, "")) == []
+
+
 def audited(user=RUN, second=5, code=201, uri="/", **target):
     return {
         "user": user,

@@ -23,7 +23,7 @@ from k8slite.lab.objects.cleanup_plan import (
     plan_cleanup,
 )
 from k8slite.lab.objects.ownership import Inventory, ref_of
-from k8slite.lab.objects.provenance import BINDINGS, Provenance, owner_uids
+from k8slite.lab.objects.provenance import BINDINGS, Provenance, claim_reference, owner_uids
 from k8slite.lab.objects.removal import (
     FINALIZE_SECONDS,
     POLL_SECONDS,
@@ -168,12 +168,13 @@ def _retaining_spec(obj: Obj, plan: Plan) -> Obj | None:
 
 def describe_leftovers(plan: Plan, older: Inventory, kubeconfig: str) -> Iterator[str]:
     """List the new objects that are left, with the reason and the command that deletes them."""
-    staying = [*older.values(), *(entry.obj for entry in plan.kept)]
-    owners = set(map(meta.uid, staying))
+    older_uids = set(map(meta.uid, older.values()))
+    owners = older_uids | {meta.uid(entry.obj) for entry in plan.kept}
     left = [
         (entry.obj, _why(entry))
         for entry in plan.kept
         if owners.isdisjoint(owner_uids(entry.obj)) and not meta.deleting(entry.obj)
+        if claim_reference(entry.obj).get("uid") not in older_uids
     ]
     left += [(obj, "the cleanup did not finish") for obj in plan.delete]
     groups: dict[tuple[str, str], list[Obj]] = {}
