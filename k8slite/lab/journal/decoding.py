@@ -16,7 +16,7 @@ ENCODED: Final = re.compile(
     re.ASCII,
 )
 """Matches base64, which may be wrapped or URL-safe, and hexadecimal digits."""
-ESCAPED: Final = re.compile(r"""(?:\\+.|[^\s"'\\<>=,])+""")
+ESCAPED: Final = re.compile(r"""(?:\\{1,8}+.|[^\s"'\\<>=,])+""")
 """Matches a word that may have the escapes of JSON, URLs or XML."""
 DEPTH_MAX: Final = 3
 INFLATED_BYTES_MAX: Final = 1 << 20
@@ -32,8 +32,8 @@ def decodings(text: str, depth: int = DEPTH_MAX) -> Iterator[str]:
 
 
 def unescaped(text: str) -> str:
-    text = re.sub(r"\\+u([0-9a-fA-F]{4})", lambda found: chr(int(found[1], 16)), text)
-    return html.unescape(unquote(re.sub(r"""\\+(["'/\\])""", r"\1", text)))
+    text = re.sub(r"\\{1,8}u([0-9a-fA-F]{4})", lambda found: chr(int(found[1], 16)), text)
+    return html.unescape(unquote(re.sub(r"""\\{1,8}(["'/\\])""", r"\1", text)))
 
 
 def _decoded(part: str) -> Iterator[bytes]:

@@ -20,6 +20,7 @@ from urllib.parse import quote, quote_plus, unquote
 from k8slite.lab.journal import records as r
 from k8slite.lab.journal import redaction
 from k8slite.lab.journal.application_records import HistoryDoubted
+from k8slite.lab.journal.decoding import ENCODED
 from k8slite.lab.journal.literals import Reading, reading_of
 from k8slite.lab.journal.passwords import (
     HIDDEN,
@@ -131,6 +132,13 @@ class Passwords:
         for key, value in redaction.secret_entries_in(documents):
             (self._settings if redaction.is_setting(key, value) else self._credentials).add(value)
             self._note(value)
+            if (
+                len(value) <= LENGTH_MAX
+                and not PEM_LINE.search(value)
+                and not ENCODED.fullmatch(value)
+            ):
+                for word in redaction.keys_within(value):
+                    self._add(word)
 
     def learn(self, *documents: Any) -> None:
         """Collect more passwords to hide from these scenarios, objects, variables or strings."""
@@ -307,8 +315,11 @@ def _spellings(password: str) -> Iterator[str]:
 
 
 def _rarer_spellings(password: str) -> Iterator[str]:
-    """Yield a one-line password in hexadecimal, in URL-safe base64, and in Go's JSON."""
-    if "\n" in password or PEM_LINE.fullmatch(password):
+    """Yield a password indented, or in hexadecimal, in URL-safe base64 and in Go's JSON."""
+    if PEM_LINE.search(password):
+        return
+    if "\n" in password.strip():
+        yield from (password.replace("\n", "\n" + " " * indent) for indent in (2, 4, 6, 8))
         return
     digits = password.encode(errors="replace").hex()
     yield from (digits, digits.upper())

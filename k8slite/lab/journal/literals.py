@@ -30,16 +30,17 @@ NOT_CODE: Final = re.compile(
 """Matches the strings, here-documents and comments of common languages."""
 PROSE: Final = re.compile(r"(?i)(?:an?|any|the|and|or|your|please|not|no|must|optional) +[a-z]")
 PLACEHOLDER: Final = re.compile(
-    r"\{\{.*|[#%]?\{[\w.\[\]'\"]*\}?|%(?:\(\w+\))?[svq](?:\\n)?|%env\(.*|<[%?].*|<[a-zA-Z_-]+>"
+    r"\{\{.*|[#%]?\{[A-Za-z_.\[\]']*\}|%(?:\(\w+\))?[svq](?:\\n)?|%env\(.*|<[%?].*|<[a-zA-Z_-]+>"
     r"|__[A-Z_]+__|\$\d|\$[A-Z]+_\w+|\$_.*|`[a-z]+|\\n?|\W{1,2}|null|None|nil|undefined|True|False"
-    r"|(?:vault:|ref\+\w+:|arn:aws:|file:/|env:|os\.environ/).+|!(?:secret|env|ENV)\w*"
+    r"|(?:vault:|ref\+\w+:|arn:aws:|file:/|env:|os\.environ/).+|!(?:secret|env|env_var|ENV)"
 )
 EXPRESSION: Final = re.compile(
     r"""[(!]*(?:await |new )?(?:[A-Za-z_$]\w*(?:(?:\??\.|->|::?)[A-Za-z_]\w*)+[(\[].*[)\]]"""
     r"""|[A-Za-z_$]\w*[(\[](?:["'].*["'].*[)\]]|\)(?![^\s;,.]))"""
-    r"""|(?:self|this|process|os|settings|config|cfg|args|request|req|ngx|var|env)\.[A-Za-z_])"""
+    r"""|(?:process\.env|ngx\.var)\.|[a-z]+(?:_[a-z]+|[A-Z][a-z]+)+\([\w, .=]*\)(?![^\s;,.])"""
+    r"""|(?:self|this|settings|config|cfg|args|var|env)\.[\w.]*(?i:password|token|secret|key)\b)"""
 )
-"""Matches code in any text: a method call, a call with a string or no argument, an attribute."""
+"""Matches code in any text: calls and attributes that nobody would choose as a password."""
 KEYWORDS: Final = frozenset((
     "str", "string", "String", "bytes", "int", "bool", "any", "await", "async", "new", "not",
     "return", "raise", "break", "continue", "lambda", "function", "None", "True", "False", "null",
@@ -52,7 +53,7 @@ VOCABULARY: Final = re.compile(
 OBJECT_NAME: Final = re.compile(r"[a-z0-9][a-z0-9.-]*(?:/[a-z0-9][a-z0-9.-]*)?")
 REFERENCE_KEY: Final = re.compile(
     r"(?i).*existing.*secret.*|.*(?:pull|tls|ssl|cert|certificate|from|env(?:vars)?)[-_.]?secret"
-    r"|(?:.*[-_.])?ca[-_]?secret|checksum/.*|.*ingress.*/.*secret"
+    r"|(?:.*[-_.])?ca[-_]?secret|.*(?:password|credentials)[-_]?secret|checksum/.*|.*ingress.*/.*secret"
 )
 REFERENCE_VALUE: Final = re.compile(r".+-(?:credentials|creds|tls|certs?)")
 
@@ -89,18 +90,21 @@ def reading_of(place: Place, secret_names: Container[str]) -> Reading:
         return Reading.CODE
     if not place.is_whole and (reading := _reading_in_text(place)) is not Reading.LITERAL:
         return reading
-    return Reading.DOUBTFUL if may_name_secret and OBJECT_NAME.fullmatch(value) else Reading.LITERAL
+    may_be_name = may_name_secret or key.lower().endswith("secretkey")
+    return Reading.DOUBTFUL if may_be_name and OBJECT_NAME.fullmatch(value) else Reading.LITERAL
 
 
 def _reading_in_text(place: Place) -> Reading:
     value = place.value
     if variable := re.fullmatch(r"\$([A-Za-z_]\w*)\)*", value):
-        is_variable = "_" in value or _is_variable(variable[1], place.text)
+        is_variable = re.fullmatch(r"[a-z]+(_[a-z]+)+", variable[1]) or _is_variable(
+            variable[1], place.text
+        )
         return Reading.CODE if is_variable else Reading.DOUBTFUL
     is_in_string = bool(re.search("[\"']", STRING.sub("", place.before)))
     if place.before.endswith(("'", '"')):
         # In "password=" + word + "!", the supposed value lies between two strings.
-        is_between = not is_in_string and re.match(r"\s*[+,).%;]|\s", value)
+        is_between = not is_in_string and re.match(r"\s*[+,).%;]|\s+(?:in|if|else|and|or) ", value)
         return Reading.CODE if is_between else Reading.LITERAL
     if EXPRESSION.match(place.rest) or re.match(r"""["'] *[+.]|[bfr]["']""", place.rest):
         return Reading.CODE
@@ -109,7 +113,7 @@ def _reading_in_text(place: Place) -> Reading:
             return Reading.CODE if _is_operand(place) else Reading.DOUBTFUL
         is_prose = PROSE.match(place.rest) or re.match(r"\s*:(?:param|type) ", place.before)
         return Reading.CODE if is_prose else Reading.DOUBTFUL
-    if re.match(r"[A-Za-z]+ [a-z]+\b", place.rest):
+    if re.match(r"[A-Za-z]+ [a-z]+\b|[A-Za-z]+(_[A-Za-z]+)+$", place.rest):
         return Reading.DOUBTFUL
     return Reading.DOUBTFUL if re.match(r"[A-Za-z_]\w*[.(\[]|\*\w", value) else Reading.LITERAL
 

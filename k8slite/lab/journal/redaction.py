@@ -76,6 +76,13 @@ def secret_entries_in(document: Any) -> Iterator[tuple[str, str]]:
                 yield str(key), secret_text("".join(text.split())) if field == "data" else text
 
 
+def keys_within(value: str) -> Iterator[str]:
+    """Yield the random-looking words of a Secret's value, which may be a whole .env file."""
+    for word in re.findall(r"[\w+-]{12,}", value):
+        if looks_random(word) or all(re.search(kind, word) for kind in ("[a-z]", "[A-Z]", "[0-9]")):
+            yield word
+
+
 def is_setting(key: str, value: str) -> bool:
     """Whether an entry of a Secret is no credential, such as a host name or a port."""
     return bool(SETTING_KEY.search(key) and SETTING.fullmatch(value))
@@ -114,9 +121,7 @@ class Redactor:
         """Hide the distinctive passwords, also if they are escaped, encoded or compressed."""
 
         def hide_encoded(found: re.Match[str]) -> str:
-            inner = decodings(found[0])
-            is_leak = any(self._has_password(f"{part}\n{unescaped(part)}") for part in inner)
-            return HIDDEN if is_leak else found[0]
+            return HIDDEN if any(map(self._is_leak, decodings(found[0]))) else found[0]
 
         def hide_escaped(found: re.Match[str]) -> str:
             return HIDDEN if self._has_password(unescaped(found[0])) else found[0]
@@ -126,6 +131,11 @@ class Redactor:
             return text
         text = ESCAPED.sub(hide_escaped, text)
         return re.sub(r".+", hide_escaped, text)  # for a password with spaces or quotes
+
+    def _is_leak(self, decoded: str) -> bool:
+        # A whole encoded file may have an ordinary word by chance, but `user:word` does not.
+        is_word = not self._ordinary.isdisjoint([decoded, decoded.strip().rpartition(":")[2]])
+        return is_word or self._has_password(f"{decoded}\n{unescaped(decoded)}")
 
     def _has_password(self, text: str) -> bool:
         return self._hide_distinctive(text) != text

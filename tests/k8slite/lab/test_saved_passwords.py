@@ -224,3 +224,20 @@ def test_the_pod_logs_of_a_search_have_no_secret_value(tmp_path, monkeypatch):
 def test_a_search_keeps_the_identity_that_release_1_5_gave_it():
     setup = [secret(any="admin"), config("a.py", 'token = headers.get("X")  # /admin')]
     assert identity_of(scenario_of("a", {"setup": setup})) == "1656ab3729e0e18f"
+
+
+@pytest.mark.parametrize(
+    ("value", "copy"),
+    [
+        ("swordfish", b64("admin:swordfish")),
+        ("STRIPE=live_4eC39HqLyjWD\nMODE=a\n", "live_4eC39HqLyjWD"),
+        ("first line\nsecond line\n", "first line\n  second line"),
+    ],
+)
+def test_a_partial_or_reformatted_copy_is_hidden(value, copy):
+    assert saved(secret(any=value), config("a", copy))[1] == config("a", "[hidden]")
+
+
+@pytest.mark.parametrize("value", ["!envy5", "self.destruct9", "$ecret_99", '"{abc123}"'])
+def test_a_password_that_resembles_code_is_hidden(value):
+    assert "[hidden]" in saved(config("a.conf", f"password: {value}"))[0]["data"]["a.conf"]
