@@ -53,7 +53,8 @@ def _vacancies(events, lease_seconds, test, end):
     All programs exit when they lose the Lease, so the cause is never `leftElection`.
     """
     limit = lease_seconds + max(lease_seconds, 10)
-    times = [0.0, *(event.t for event in events if event.kind == "renewed" and event.t > 0), end]
+    # A test first waits for a leader, which is no takeover: its pods may have just been replaced.
+    times = [*(event.t for event in events if event.kind == "renewed" and event.t > 0), end]
     # Nobody can lead while the control plane is down, so only the end of that test counts.
     for renewed, following in pairwise(times[-2:] if test == "control-plane" else times):
         yield following, "standbyIdle", following - renewed - limit
