@@ -30,7 +30,7 @@ from raftkv.base.grpc.connection import Connection
 from raftkv.base.grpc.protocol import GrpcError, Lost, Method, NotSent, Status, decode
 
 MESSAGE_LENGTH_MAX: Final = 100
-CROSSING_SECONDS: Final = 0.2
+CROSSING_SECONDS: Final = 0.3
 
 
 class _Channel(NamedTuple):

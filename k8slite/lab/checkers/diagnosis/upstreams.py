@@ -135,8 +135,15 @@ class Upstreams:
         """The pod at whose stop the request's burst of errors began."""
         if not departures or op not in self._bursts:
             return None
-        met = (departure for departure in departures if departure.meets(self._bursts[op][0]))
-        return min(met, key=lambda departure: abs(departure.signal - op.end), default=None)
+        first = self._bursts[op][0]
+        met = [departure for departure in departures if departure.meets(first)]
+        if not met:
+            return None
+        # A connection to a vanished pod takes seconds to fail, by when the next pod has stopped.
+        if stopped := [departure for departure in met if departure.start <= first.sent]:
+            return stopped[-1]
+        met += [departure for departure in departures if departure.meets(op)]
+        return min(met, key=lambda departure: abs(departure.signal - op.end))
 
     def _persists(self, op: Op, departures: Sequence[_Departure]) -> bool:
         """Whether the request's burst went on long after the pods had gone."""

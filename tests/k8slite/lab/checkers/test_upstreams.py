@@ -54,6 +54,15 @@ def test_a_gateway_error_is_explained_by_the_pod_that_stopped(sleep, times, late
     assert causes(rollout("web", sleep), times, latency=latency) == expected
 
 
+@pytest.mark.parametrize(
+    ("times", "latency", "cause"),
+    [([10.3], 3, "terminatingPod"), ([9.7, 12.6], 0.4, "droppedRequests")],
+)
+def test_the_stops_of_two_pods_are_told_apart(times, latency, cause):
+    second = [r._replace(t=r.t + 2.9, pod="default/web-2") for r in rollout("web", 0)[2:]]
+    assert causes([*rollout("web", 0), *second], times, latency=latency) == {cause}
+
+
 def test_an_outage_of_the_proxy_is_not_blamed_on_the_service():
     down = [endpoints(9, "proxy"), endpoints(13, "proxy", 1)]
     assert causes([*rollout("web", 0), *down], [10.1, 11]) == {"noEndpoints"}
