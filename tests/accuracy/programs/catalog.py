@@ -70,7 +70,7 @@ ARGOCD = Program(
     work_log="apps from generator",
 )
 JAVA = "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp /package:/package/flink.jar"
-PYTHON = f"env PYTHONPATH=/package {packages.PYTHON.runtime}"
+PYTHON = f"env PYTHONPATH=/package LD_LIBRARY_PATH=/package {packages.PYTHON.runtime}"
 FABRIC8 = Program("fabric8", packages.FABRIC8, f"{JAVA} Fabric8")
 THREADS = Program("python", packages.PYTHON, f"{PYTHON} /drivers/python_threads.py")
 ASYNCIO = Program("asyncio", packages.PYTHON, f"{PYTHON} /drivers/python_asyncio.py")

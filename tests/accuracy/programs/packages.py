@@ -1,6 +1,7 @@
 """Installs the pinned third-party packages, and compiles the drivers that use them."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -28,6 +29,10 @@ def call(*words, **variables):
 
 def _python(directory):
     call(*PIP, "install", "--target", directory, "kubernetes==37.0.3", "kubernetes_asyncio==37.3.0")
+    # The image has only the interpreter, and so lacks the libraries that these modules link to.
+    linked = subprocess.check_output(["ldd", *directory.rglob("*.so")], text=True)
+    for library in set(re.findall(r"=> (/\S+)", linked)):
+        shutil.copy(library, directory)
 
 
 def _node(directory):

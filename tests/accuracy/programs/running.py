@@ -39,13 +39,11 @@ def _manifest(program, package, logs):
     return template.substitute({name: json.dumps(value) for name, value in values.items()})
 
 
-def _image_command(k8slite, package, directory):
+def _image_command(k8slite, package):
     words = ["build-rootfs", "runtime:1", "--program", package.runtime]
     if package is PYTHON:
         script = str(DRIVERS / "recording.py")
         words = ["build-python", "runtime:1", script, "--python", package.runtime]
-        # The libraries are mounted, so the builder cannot see what this one links to.
-        words += ["--program", str(next(directory.glob("pydantic_core/*.so")))]
     return f"{shlex.join([k8slite, 'image', *words])} --name $K8SLITE_CLUSTER"
 
 
@@ -59,7 +57,7 @@ def run_batch(program, tests, package, output, k8slite, flags):
     if (objects := DRIVERS / f"{program.package.name}.yaml").exists():
         words += ["-f", objects]
     if program.package.runtime:
-        build = _image_command(k8slite, program.package, package)
+        build = _image_command(k8slite, program.package)
         words += ["--setup", build, "--setup-timeout", "5m"]
     if program.work:
         words += ["--work", program.work]
