@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
-from itertools import pairwise
+from itertools import accumulate, pairwise
 from typing import Final
 
 from k8slite.lab.checkers.diagnosis.episodes import (
@@ -27,7 +27,8 @@ from k8slite.lab.checkers.diagnosis.turnover import (
 from k8slite.lab.checkers.loads import common_errors
 from k8slite.lab.journal import Journal, LoadStarted, Op
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.service_records import RolloutSharedNode
+from k8slite.lab.journal.replies import Failure
+from k8slite.lab.journal.service_records import PodTerminating, RolloutSharedNode
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import seconds
 from k8slite.lab.targets.tasks import DELETE_PODS, RESCHEDULE
@@ -35,6 +36,8 @@ from k8slite.lab.targets.tasks import DELETE_PODS, RESCHEDULE
 STOPPED_CODES: Final = (0, 130, 131, KILLED, 143)
 """Exit codes that show no error. A JVM, for example, reports the signal after a clean shutdown."""
 NAMED_MAX: Final = 3
+STRAY_COUNT_MAX: Final = 3
+STRAY_SHARE_MAX: Final = 0.1
 
 
 def shutdown_notes(journal: Journal, told: Collection[str]) -> Iterator[str]:
@@ -145,7 +148,9 @@ def _errors_after_return(
             if not any(s.start <= outage.stop and outage.start <= s.end for s in own_faults):
                 starts = [span.start for span in journal.faults if span.end > outage.stop]
                 starts += [later.start for later in outages if later.start > outage.stop]
-                late += _late_errors(other, outage, min(starts, default=math.inf), ops)
+                requests = list(_after_return(other, outage, min(starts, default=math.inf), ops))
+                deleted = {d.pod for d in journal.of(PodTerminating) if d.t <= outage.stop}
+                late += _avoidable(requests, was_replaced=bool(deleted & other.pods))
         if late:
             count = "1 request" if len(late) == 1 else f"{len(late):,} requests"
             errors = common_errors([op for _, op in late])
@@ -156,10 +161,25 @@ def _errors_after_return(
             )
 
 
-def _late_errors(
+def _avoidable(
+    requests: Sequence[tuple[float, Op]], *, was_replaced: bool
+) -> list[tuple[float, Op]]:
+    """Select the failed requests, unless they are so few that a correct service has them too.
+
+    Conntrack sends a few new connections to a replaced pod, and a busy machine causes timeouts.
+    """
+    failed = [(delay, op) for delay, op in requests if op.outcome != "ok"]
+    if not was_replaced and any(op.failure is not Failure.TIMEOUT for _, op in failed):
+        return failed
+    counts = accumulate(int(op.outcome != "ok") for _, op in requests)
+    limits = (max(STRAY_COUNT_MAX, STRAY_SHARE_MAX * (n + 1)) for n in range(len(requests)))
+    return failed if any(count > limit for count, limit in zip(counts, limits, strict=True)) else []
+
+
+def _after_return(
     dependency: ServiceHistory, outage: Outage, until: float, ops: Sequence[Op]
 ) -> Iterator[tuple[float, Op]]:
-    """Yield the avoidable failures between an outage and `until`, each with its delay."""
+    """Yield the requests before `until` that could reach the dependency, each with its delay."""
     joins = (new.t for old, new in pairwise(dependency.states) if {*new.pods} - {*old.pods})
     back = max([outage.stop, *(t for t in joins if t < until)])
     endpoints = dependency.at(back)
@@ -167,8 +187,7 @@ def _late_errors(
     certain = back + (RECONNECT_SECONDS if endpoints.unprobed else ROUTED_SECONDS)
     reached: dict[str | None, float] = {}
     for op in (op for op in ops if back < op.t and op.end < until):
-        if op.outcome != "ok":
-            if op.t > reached.get(op.pod, certain):
-                yield op.t - back, op
-        elif op.pod and len(endpoints.unprobed) <= 1:  # this pod has reached the dependency
+        if op.t > reached.get(op.pod, certain):
+            yield op.t - back, op
+        elif op.outcome == "ok" and op.pod and len(endpoints.unprobed) <= 1:
             reached.setdefault(op.pod, min(op.end, certain))

@@ -107,6 +107,8 @@ DB_KILLED = [*DB_DOWN, *fault("kill", DB, start=2.9, stop=5.5)]
         (range(3, 9), [], ""),
         (range(3, 12), [], "2 requests"),
         ([3, 4, 5, 8], [], "1 request"),
+        ([3, 4, 5, 8, 15], [r.PodTerminating(4, DB)], ""),
+        (range(3, 15), [r.PodTerminating(4, DB)], "5 requests"),
         ([1, 3, 4, 5, 12], [], ""),
         ([3, 4, 5, 12], fault("drop", B, start=11, stop=13, id_=8), ""),
         (range(3, 12), [endpoints(6, DB, service="default/db", probed=False)], ""),
