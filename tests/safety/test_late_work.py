@@ -18,6 +18,7 @@ from k8slite.lab.journal import (
     Readiness,
 )
 from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.service_records import PodTerminating
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.journal.verdict import Cause, Check, Result, Violation
 from k8slite.lab.journal.work import work_of
@@ -167,6 +168,7 @@ def test_a_fault_excuses_only_the_pod_and_the_time_that_it_concerns(records, res
         (work(A, 23, 25, "secrets"), "stopsLate"),
         ([*work(A, 23, 24), ProcessorTime(19, 24, "cluster", 1, 40, 4.9)], "pass"),
         ([*work(A, 23, 24), ProcessorTime(30, 35, "cluster", 1, 40, 4.9)], "stopsLate"),
+        ([*work(A, 23, 24), ProcessorTime(1, 6, "cluster", 1, 40, 4.9)], "stopsLate"),
         ([*work(A, 45, 46), *fault("partition")], "pass"),
         ([*work(A, 45, 47), *fault("partition")], "stopsLate"),
         ([*work(A, 45, 47), *fault("partition"), InFlight(22, A, 3)], "pass"),
@@ -203,6 +205,16 @@ def test_an_early_takeover_hides_no_other_cause_and_only_its_pods_clocks_excuse_
     assert outcome(early, fault("skew", B, 1, 2)) == "earlyTakeover"
 
 
+def test_one_log_line_after_a_freeze_is_no_overlap():
+    assert "in flight" in notes(SUCCESSOR, FROZEN, lines(A, 30, 31))
+    assert "needs time to notice" in notes(SUCCESSOR, FROZEN, lines(A, 30, 32))
+
+
+def test_pods_that_share_an_identity_are_not_also_blamed_for_late_work():
+    twin = holding(B, 5, 9, holder="id0")
+    assert outcome(twin, work(A, 10)) == "sharedIdentity"
+
+
 SECOND = [*holding(A, 0, 10, "x/other"), *holding(C, 23, END, "x/other")]
 
 
@@ -225,6 +237,9 @@ def test_an_object_that_two_holders_share_only_after_a_takeover_is_no_pass():
 def test_a_heartbeat_lease_does_not_cover_the_leaders_work():
     heartbeat = holding(A, 0, END, "x/member-ctl-a")
     assert outcome(SUCCESSOR, heartbeat, work(A, 10, 25)) == "stopsLate"
+    standby = [*holding(C, 0, END, "x/member-ctl-c"), *work(C, 30)]
+    assert outcome(SUCCESSOR, standby) == "workWithoutLease"
+    assert "woke" not in checked(SUCCESSOR, standby).text
     assert outcome(SUCCESSOR, heartbeat, work(A, 0, END, "secrets")) == "pass"
 
 
@@ -267,7 +282,7 @@ def test_ignored_writes_are_listed_whether_the_check_passes_or_fails(records, wo
 )
 def test_the_writes_of_an_admission_webhook_need_no_lease(reports, cause):
     webhook = [ServesWebhooks(0, "ctl"), *reports]
-    assert outcome(SUCCESSOR, reports) == cause
+    assert outcome(SUCCESSOR, reports, [ServesWebhooks(0, "another")]) == cause
     assert outcome(SUCCESSOR, webhook) == "pass"
     assert "admission webhook were ignored (create reports x/*)" in notes(SUCCESSOR, webhook)
     assert outcome(SUCCESSOR, webhook, work(A, 10, 25)) == "stopsLate"
@@ -292,6 +307,10 @@ def api_outage(start, stop):
         (leading(A, 28), ["standbyIdle"]),
         ([], ["standbyIdle"]),
         (api_outage(18, 28), []),
+        (leading(B, 35), ["standbyIdle"]),
+        ([PodProcess(9, B, "started"), *leading(B, 35)], []),
+        ([PodTerminating(10, A), *leading(B, 28)], ["leaseNotReleased"]),
+        ([PodTerminating(10, C), *leading(B, 28)], ["longLease"]),
     ],
 )
 def test_a_standby_is_blamed_for_a_vacancy_only_if_it_could_have_ended_it(records, causes):

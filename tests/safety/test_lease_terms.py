@@ -160,6 +160,14 @@ def test_writes_without_bodies_get_their_holders_from_the_watch():
     ]
 
 
+def test_a_release_that_the_watch_shows_late_belongs_to_the_last_write_of_a_term():
+    authors = {1: "a", 2: "a", 2.5: "b", 5: "b"}
+    writes = [PodWrite(t, t, f"x/{name}", "update", LEASES, KEY) for t, name in authors.items()]
+    seen = [watched(0, "one"), watched(3, ""), watched(3.1, "two")]
+    updates = updates_of(Journal([*writes, *seen]), KEY)
+    assert terms(*updates) == [("a", 0, 2, "released"), ("b", 2.5, 15, "expired")]
+
+
 @pytest.mark.parametrize(("silence", "early", "end"), [(12, 0, 48), (4, 6, 50)])
 def test_changes_of_holder_alone_give_the_expiry_and_early_takeovers(silence, early, end):
     changes = [LeaseHeld(0, KEY, "a", 1), LeaseHeld(50, KEY, "b", 2, silence=silence, early=early)]
@@ -170,7 +178,7 @@ def test_changes_of_holder_alone_give_the_expiry_and_early_takeovers(silence, ea
 @pytest.mark.parametrize("stamp", [None, "soon", "0001-01-01T00:00:00Z"])
 def test_an_unusable_timestamp_is_dropped(stamp):
     lease = {"metadata": {"name": "lock"}, "spec": {"renewTime": stamp}}
-    assert update_of(lease, 5).stamp is None
+    assert update_of(lease, 5) == LeaseUpdated(5, 5, "lock")
 
 
 @pytest.mark.parametrize(

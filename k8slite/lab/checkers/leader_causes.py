@@ -178,6 +178,9 @@ def why_no_leader(journal: Journal, app: str, start: float, end: float) -> list[
     for pod in pods:
         started = _running_since(journal, pod, end)
         if started is not None and started < since and not {pod, node_of(journal, pod, end)} & aims:
+            has_won = any(successor.pod == pod for successor in following)
+            if has_won and started > max(0.0, start - work.lease_seconds):
+                return []  # a new pod may simply have been slow to start
             has_led = any(own.pod == pod and started <= own.renewed <= start for own in work.terms)
             return [diagnosis("leftElection" if has_led else "standbyIdle", pod)]
     if len(pods) < 2:

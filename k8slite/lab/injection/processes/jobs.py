@@ -45,19 +45,21 @@ class SignalNodePods(Request[None]):
 
 @attrs.frozen
 class SendSockets(Request[None]):
-    """Creates a TCP socket in the network of each process, and sends them to a Unix socket."""
+    """Creates a TCP socket in each upstream program's network, and sends them to a Unix socket."""
 
     op = "send-sockets"
-    pids: tuple[int, ...]
+    components: tuple[str, ...]
     path: str
 
 
 def _send_sockets(context: Context, job: SendSockets) -> None:
     from k8slite.network import namespaces
+    from k8slite.network.control_planes import component_namespace
 
+    cluster = context.layout.network(context.spec.name)
     descriptors = []
-    for pid in job.pids:
-        namespaces.enter(f"/proc/{pid}/ns/net")
+    for component in job.components:
+        namespaces.enter(namespaces.path_of(component_namespace(cluster, component)))
         descriptors.append(socket.socket().detach())
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as outbox:
         with short_address(Path(job.path)) as address:

@@ -158,17 +158,17 @@ class LeaseStalls(Mechanism):
 
     async def _new_sockets(self) -> list[socket.socket]:
         """Create a TCP socket in each network that has an API server."""
-        children = self._cluster.children.values()
-        pids = [c.process.pid for c in children if c.component.role == "apiserver" and c.process]
-        if not (self._cluster.spec.upstream and pids):
+        if not self._cluster.spec.upstream:
             return [socket.socket()]
+        children = self._cluster.children.values()
+        servers = tuple(child.name for child in children if child.component.role == "apiserver")
         path = self._cluster.layout.socket.with_name(f"{secrets.token_hex(3)}.sock")
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) as inbox:
             with short_address(path) as address:
                 inbox.bind(address)
             try:
-                await self._cluster.job(SendSockets(tuple(pids), str(path)))
+                await self._cluster.job(SendSockets(servers, str(path)))
             finally:
                 path.unlink()
-            _, descriptors, _, _ = socket.recv_fds(inbox, 1, len(pids))
+            _, descriptors, _, _ = socket.recv_fds(inbox, 1, len(servers))
         return [socket.socket(fileno=descriptor) for descriptor in descriptors]
