@@ -22,6 +22,7 @@ from k8slite.lab.checkers.diagnosis.rules import RECONNECT_SECONDS, Traffic
 from k8slite.lab.journal import Op
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.replies import Failure, Reply, error_text
+from k8slite.lab.journal.service_records import PodTerminating
 from k8slite.lab.targets.tasks import ROLLING_RESTART
 
 GATEWAY_ERRORS: Final = (502, 504)
@@ -55,6 +56,8 @@ class Upstreams:
         services = journal.derived(services_of)
         self._traffic = traffic
         self._via = via
+        self._failures: dict[PodTerminating, list[Op]] = {}
+        """The requests that are blamed on each shutdown."""
         self._proxy_outages = list(outages(journal, services[via])) if via in services else []
         self._backends = list(self._departures(traffic.service)) if via else []
         rolled = {
@@ -127,8 +130,12 @@ class Upstreams:
             failure = Failure.LOST if request.sent < departure.signal else Failure.REFUSED
             return _failing_as(request, failure).delivered_to(departure.shutdown.pod)
 
-        burst = list(map(at_pod, filter(departure.meets, self._bursts[op])))
-        cause = turnover.explain(departure.shutdown, at_pod(op), burst)
+        key = departure.shutdown.deleted
+        if key not in self._failures:
+            rivals = self._backends if departure in self._backends else self._dependencies
+            own = (other for other in self._bursts if self._blamed(other, rivals) == departure)
+            self._failures[key] = list(map(at_pod, own))
+        cause = turnover.explain(departure.shutdown, at_pod(op), self._failures[key])
         return [cause] if cause else []
 
     def _blamed(self, op: Op, departures: Sequence[_Departure]) -> _Departure | None:
