@@ -27,8 +27,9 @@ from tests.accuracy.services.cases import BUGS, NODES, draw, fixed, mistakes_of
 from tests.accuracy.services.manifests import objects_of
 
 MISTAKES = ("wrong PASS", "wrong FAIL", "inconclusive", "wrong cause", "no cause")
-PROGRAMS = ("gunicorn", "node", "nginx", "redis-server")
+PROGRAMS = ("gunicorn", "node", "nginx", "redis-server", "traefik")
 FLAGS = {
+    "rollout-db": ["--only", "rollout", "--depends-on", "db"],
     "dependency": ["--only", "dependency", "--depends-on", "db"],
     "optional": ["--only", "dependency", "--optional", "db"],
 }
@@ -42,9 +43,12 @@ def call(*words):
 def build_images(cluster, programs):
     for program in programs:
         words = ["build-rootfs", f"{program}:1", "--program", program]
-        if program in ("python", "gunicorn"):
-            words = ["build-python", f"{program}:1", str(Path(__file__).with_name("server.py"))]
+        if program in ("python", "gunicorn", "grpcio"):
+            script = "grpc_server.py" if program == "grpcio" else "server.py"
+            words = ["build-python", f"{program}:1", str(Path(__file__).with_name(script))]
             words += ["--program", "sh", "--program", "sleep"]
+        if program == "grpcio":
+            words += ["--python", sys.executable]
         if program == "gunicorn":
             python = Path(shutil.which(program)).with_name("python3")
             words += ["--python", str(python), "--package", program]
@@ -64,13 +68,14 @@ def run_test(service, test, layout, directory):
     flags = [*FLAGS.get(test, ["--only", test]), "--name", layout.read()[0].name, "-o", "json"]
     flags += ["--report", str(directory / "report")]
     flags += ["--timeout", "20s", "--rate", "5"] if service.latency > 1 else []
+    flags += ["--via", "proxy"] if service.via else []
     command = module_command("k8slite.cli.main", "chaos", "service", f"{namespace}/web", *flags)
     with (directory / "log").open("w") as log:
         ran = subprocess.run(command, stdout=subprocess.PIPE, stderr=log)
     kubectl("delete", "deployments,services", "--all")
     kubectl("delete", "pods", "--all", "--now")
     failure = {"result": "error", "reason": "see its log", "diagnoses": []}
-    return json.loads(ran.stdout or "{}").get("tests", [failure])[0]
+    return json.loads(ran.stdout or "{}").get("tests", [failure])[-1]
 
 
 def run_pair(case, layout, directory):
@@ -93,7 +98,8 @@ def run_on_cluster(directory, programs, cases):
     options = {} if cases[0].cluster == "default" else {cases[0].cluster: True}
     spec = clusters.plan_cluster(WantedCluster(control_planes=1, nodes=NODES, **options))
     with clusters.open_new_cluster(spec, False, print) as layout:
-        build_images(spec.name, programs)
+        used = {"python", "redis-server"}.union(*((c.service.server, c.service.via) for c in cases))
+        build_images(spec.name, [program for program in programs if program in used])
         return [mistakes for case in cases for mistakes in run_pair(case, layout, directory)]
 
 
@@ -104,16 +110,17 @@ def main():
     parser.add_argument("--only", type=int, nargs="+", metavar="NUMBER")
     parser.add_argument("--clusters", choices=CLUSTERS, nargs="+", default=CLUSTERS)
     parser.add_argument("--bugs", choices=BUGS, nargs="+", default=BUGS)
+    parser.add_argument("--jobs", type=int, help="how many clusters run at once (default: all)")
     options = parser.parse_args()
     directory = Path(f"build/accuracy/services-{options.seed}").absolute()
-    programs = ["python", *filter(shutil.which, PROGRAMS)]
+    programs = ["python", "grpcio", *filter(shutil.which, PROGRAMS)]
     numbers = options.only or range(options.runs // 2)
     cases = [draw(options.seed, number, programs, options.bugs) for number in numbers]
     groups = {kind: [case for case in cases if case.cluster == kind] for kind in options.clusters}
     if not (groups := {kind: group for kind, group in groups.items() if group}):
         parser.error("these options select no run")
     print(f"Seed {options.seed}, with {', '.join(programs)}. Reports: {directory}", flush=True)
-    with ProcessPoolExecutor(len(groups)) as pool:
+    with ProcessPoolExecutor(options.jobs or len(groups)) as pool:
         done = pool.map(partial(run_on_cluster, directory, programs), groups.values())
         results = dict(zip(groups, done, strict=True))
     results["all"] = [mistakes for runs in results.values() for mistakes in runs]

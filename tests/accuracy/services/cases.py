@@ -10,6 +10,8 @@ NODES = 3
 ALL = ("python", "gunicorn", "node", "nginx")
 DIRECT = ("python", "gunicorn", "node")
 WSGI = ("python", "gunicorn")
+GRPC = ("grpcio",)
+ABRUPT = {"graceful": False, "latency": 0.5}
 REPLACING = ("rollout", "drain")
 
 
@@ -25,9 +27,7 @@ BUGS = {
     "no-sleep": Bug("terminatingPod", {"sleep": 0}),
     "short-sleep": Bug("terminatingPod", {"sleep": 1}),
     "broken-hook": Bug("hookFailed", {"hook": "/usr/local/bin/sleep 5"}),
-    "abrupt-exit": Bug(
-        "droppedRequests", {"graceful": False, "latency": 0.5}, servers=("python", "node", "nginx")
-    ),
+    "abrupt-exit": Bug("droppedRequests", ABRUPT, servers=("python", "node", "nginx")),
     "shell": Bug("ignoredSigterm", {"execs": False, "latency": 0.5, "grace": 10}, servers=DIRECT),
     "short-grace": Bug("gracePeriod", {"latency": 8, "grace": 6}, servers=DIRECT),
     "backend": Bug("containerExitedFirst", {"has_sidecar": False}, servers=("nginx",)),
@@ -53,6 +53,19 @@ BUGS = {
         "readinessProbe", {"client": "optional", "readiness": "/deep"}, ("optional",), WSGI
     ),
     "no-fallback": Bug("needsDependency", {"client": "good"}, ("optional",), WSGI),
+    "db-no-sleep": Bug("terminatingPod", {"client": "good", "db_sleep": 0}, ("rollout-db",), WSGI),
+    "https-no-sleep": Bug("terminatingPod", {"tls": True, "sleep": 0}, servers=WSGI),
+    "https-abrupt-exit": Bug("droppedRequests", {"tls": True, **ABRUPT}, servers=("python",)),
+    "grpc-no-sleep": Bug("terminatingPod", {"sleep": 0}, servers=GRPC),
+    "grpcs-abrupt-exit": Bug("droppedRequests", {"tls": True, **ABRUPT}, servers=GRPC),
+    "ingress-no-sleep": Bug("terminatingPod", {"via": "traefik", "sleep": 0}, ("rollout",), DIRECT),
+    "ingress-no-probe": Bug(
+        "notListening", {"via": "traefik", "readiness": "", "start_up": 4}, ("rollout",), DIRECT
+    ),
+    "proxy-no-sleep": Bug("terminatingPod", {"via": "nginx", "sleep": 0}, servers=DIRECT),
+    "proxy-pins-pods": Bug(
+        "staleUpstream", {"via": "nginx", "headless": True}, ("rollout",), DIRECT
+    ),
 }
 CONSEQUENCES = {"sameNode": "unschedulable"}
 """The affinity that puts the pods on one node also ties their replacements to the dead node."""
@@ -76,6 +89,7 @@ FIXES = {
     "liveness probe check only the process": {"liveness": "/healthz"},
     "look up its name and connect again": {"client": "good"},
     "out of the readiness probe": {"readiness": "/healthz"},
+    "a Service with a cluster IP": {"headless": False},
     "answer without it": {"client": "optional"},
 }
 """What a user would change after reading these words in a fix."""
@@ -92,6 +106,7 @@ class Case(NamedTuple):
 def draw(seed, number, programs, bugs=BUGS):
     """Draw one case of a series, which tries every bug before it repeats any."""
     possible = [name for name in bugs if set(BUGS[name].servers) & set(programs)]
+    possible = [name for name in possible if BUGS[name].settings.get("via", "python") in programs]
     random.Random(f"{seed}/{number // len(possible)}/bugs").shuffle(possible)
     name = possible[number % len(possible)]
     bug = BUGS[name]
@@ -109,7 +124,8 @@ def fixed(service, printed):
     """Apply the printed fixes, and nothing else."""
     for words, change in FIXES.items():
         if any(words in fix for fix in printed):
-            service = service._replace(**change)
+            is_for_db = service.db_sleep is not None and "sleep" in change
+            service = service._replace(**{"db_sleep": change["sleep"]} if is_for_db else change)
     return service
 
 

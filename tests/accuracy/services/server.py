@@ -3,6 +3,7 @@
 import os
 import signal
 import socket
+import ssl
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -91,6 +92,10 @@ def stop(*_):
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, stop)
     with Server(("", int(os.environ["PORT"])), Handler) as server:
+        if os.environ["TLS"]:
+            tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            tls.load_cert_chain(os.environ["TLS"])
+            server.socket = tls.wrap_socket(server.socket, True, do_handshake_on_connect=False)
         server.timeout = 0.05
         while not stopping.is_set():
             server.handle_request()
