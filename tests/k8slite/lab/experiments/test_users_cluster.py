@@ -19,6 +19,7 @@ import pytest
 
 from k8slite.api import meta
 from k8slite.api.kinds import by_name
+from k8slite.api.status import ApiError
 from k8slite.lab.experiments.experiment import plan
 from k8slite.lab.journal import Note
 from k8slite.lab.service_tests.base import scenario_of
@@ -104,7 +105,7 @@ class User:
         lost = [str(file) for file in self.files if not file.exists()]
         for obj in self.objects:
             alive = []
-            with contextlib.suppress(LookupError):  # its CRD may be gone
+            with contextlib.suppress(LookupError, ApiError):  # its CRD may be gone
                 alive = self.cluster.list(obj["kind"], namespace=None)
             if meta.uid(obj) not in [meta.uid(o) for o in alive if not meta.deleting(o)]:
                 lost.append(f"{obj['kind']}/{meta.name(obj)}")
