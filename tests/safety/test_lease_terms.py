@@ -187,6 +187,7 @@ def test_an_unusable_timestamp_is_dropped(stamp):
         ([by("a", 0), by("a", 2)], False),
         ([by("a", 0, lease="x/member-a")], True),
         ([by("a", 0, "lock")], True),
+        ([by("a", 0, lease="x/member-id97")], True),
         ([by("a", t) for t in (0, 2, 4, 20)], False),
         ([by("a", t) for t in (0, 2, 4, 25)], True),
         ([by("a", 0), by("a", 2), by("b", 40)], False),

@@ -48,7 +48,7 @@ def is_heartbeat(lease: Lease) -> bool:
         return not lease.terms
     first = lease.terms[0]
     name = first.lease.partition("/")[2]
-    if name == first.identity or name_pattern(first.pod).search(name):
+    if name_pattern(first.identity).search(name) or name_pattern(first.pod).search(name):
         return True
     patience = RETRIES_MAX * retry_period(lease)
     return any(new.start - old.end > patience for old, new in pairwise(lease.terms))

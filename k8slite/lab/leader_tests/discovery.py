@@ -42,6 +42,18 @@ def elections_by_workload(
     return found
 
 
+def is_meant(
+    workload: str, deployed: Collection[str], writers: Collection[str], namespace: str
+) -> bool:
+    """Whether the user may mean this workload, given those of -f and those that may write Leases.
+
+    If no workload of -f may write a Lease, they are samples for a controller from --setup.
+    """
+    if any(name in writers for name in deployed):
+        return workload in deployed
+    return namespace in ("", workload.partition("/")[0])
+
+
 def choose_lease(elections: Mapping[str, Sequence[str]]) -> str:
     """Return the first Lease of the only workload. Raises Invalid if there are several."""
     if len(elections) > 1:

@@ -28,6 +28,7 @@ from k8slite.lab.leader_tests.discovery import (
     choose_lease,
     elections_by_workload,
     held_leases,
+    is_meant,
 )
 from k8slite.lab.leader_tests.scenarios import Controller
 from k8slite.lab.objects.startup import RBAC, WORKLOADS, list_all
@@ -76,9 +77,9 @@ class Survey:
     _spec: ClusterSpec
     _waiter: Waiter = attrs.Factory(Waiter)
     _deployed: Collection[str] = ()
-    """The workloads in the user's manifests, if there are any. Only their Leases are discovered."""
+    """The workloads in the user's manifests."""
     _namespace: str = ""
-    """Otherwise, the only namespace in whose workloads Leases are discovered."""
+    """The namespace of -n."""
     rollback: Rollback = attrs.Factory(Rollback)
     _replicas: Backends = attrs.Factory(lambda: Backends(""))
     _wanted: int = 1
@@ -170,9 +171,7 @@ class Survey:
         return choose_lease(elections)
 
     def _is_meant(self, workload: str) -> bool:
-        if self._deployed:
-            return workload in self._deployed
-        return self._namespace in ("", workload.partition("/")[0])
+        return is_meant(workload, self._deployed, self._candidates, self._namespace)
 
     def _lack_of_holder(
         self, listed: Collection[str], audited: Sequence[Audited], now: float
