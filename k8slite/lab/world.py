@@ -158,11 +158,11 @@ class PodInspector(Protocol):
         ...
 
     def new_writes(self) -> list[PodWrite]:
-        """Return the API writes of all pods since the last call, in seconds since 1970."""
+        """Return only the pods' writes among `new_records`. Kept for compatibility."""
         ...
 
     def new_records(self) -> list[Audited]:
-        """Like `new_writes`, but with the updates of Leases and the writes of unknown pods."""
+        """Return the writes and Lease updates since the last call, in seconds since 1970."""
         ...
 
     def logs_of(self, pod: PodInfo) -> Path:

@@ -10,6 +10,7 @@ import attrs
 import trio
 
 from k8slite.api import meta
+from k8slite.api.kinds import by_gvk
 from k8slite.api.meta import Obj
 from k8slite.api.status import CONFLICT, NOT_FOUND, ignoring
 from k8slite.client.errors import REQUEST_ERRORS
@@ -112,9 +113,10 @@ class Cleaner(Remover):
 
     async def _release_dependents(self, owner: Obj, now: Inventory, plan: Plan) -> None:
         """Orphan the dependents that stay, since the garbage collector may not know their kind."""
-        if of_kind([owner], *ADOPTING) and self._has_collector:
-            now = {ref: obj for ref, obj in now.items() if not of_kind([obj], obj["kind"])}
+        would_adopt = of_kind([owner], *ADOPTING) and self._has_collector
         for obj in now.values():
+            if would_adopt and by_gvk(obj["apiVersion"], obj["kind"]):
+                continue  # the garbage collector orphans built-in kinds during the deletion
             if meta.uid(owner) in owner_uids(obj) and obj not in plan.delete:
                 references = obj["metadata"]["ownerReferences"]
                 others = [other for other in references if other["uid"] != meta.uid(owner)]
