@@ -14,7 +14,7 @@ from k8slite.cli.output import UsageError, print_json
 from raftkv.base.cli.parser import seconds
 
 if TYPE_CHECKING:
-    from k8slite.lab.service_tests.base import BaseSuite
+    from k8slite.lab.suites.base import BaseSuite
 
 EXIT_CODES: Final = (
     "exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error"

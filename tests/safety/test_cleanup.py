@@ -19,7 +19,7 @@ from k8slite.lab.objects.ownership import ref_of
 from k8slite.lab.objects.provenance import POD_UID, SNAPSHOTS, Provenance
 from k8slite.lab.objects.removal import PROVISIONED_BY, Remover
 from k8slite.lab.objects.replacement import RESTARTED_AT
-from k8slite.lab.service_tests.rollback import is_restart_of
+from k8slite.lab.suites.rollback import is_restart_of
 
 RUN = {"username": "admin", "groups": ["run"]}
 USER = {"username": "admin", "groups": ["another-run"]}

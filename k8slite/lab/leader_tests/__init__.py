@@ -4,5 +4,5 @@ discovery.py  finds the Leases that pods hold
 survey.py     waits for the pods behind a Lease
 scenarios.py  turns each test into an ordinary scenario, or says why it does not apply
 results.py    the figures and the finding of each test
-suite.py      connects these with `service_tests/base.py`, which runs the tests
+suite.py      connects these with `lab/suites`, which runs the tests
 """

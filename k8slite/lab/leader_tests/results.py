@@ -10,7 +10,7 @@ import attrs
 from k8slite.lab.checkers.application.work import ONLY_ELECTION
 from k8slite.lab.journal.verdict import Result, seconds
 from k8slite.lab.leader_tests.scenarios import APP, QUESTIONS
-from k8slite.lab.service_tests.results import Row
+from k8slite.lab.suites.results import Row
 
 UNSEEN: Final = ONLY_ELECTION.format(APP)
 FINDINGS: Final = {

@@ -9,7 +9,8 @@ import attrs
 
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.journal.elections import failover_limit
-from k8slite.lab.service_tests.scenarios import Backends, ServiceTest
+from k8slite.lab.suites.plans import SuiteTest
+from k8slite.lab.targets.pods import PodInfo
 
 QUESTIONS: Final = {
     "crash": "Does a pod take over in time when the leader dies?",
@@ -43,12 +44,28 @@ class Options:
     max_overlap: float | None = None
 
 
+@attrs.frozen
+class Replicas:
+    """A workload, as NAMESPACE/NAME, with its label selector and its pods."""
+
+    workload: str
+    selector: str = ""
+    pods: Sequence[PodInfo] = ()
+
+    @property
+    def namespace(self) -> str:
+        return self.workload.partition("/")[0]
+
+    @property
+    def selection(self) -> str:
+        return f"{self.namespace}/{self.selector}"
+
+
 @attrs.frozen(kw_only=True)
 class Controller:
     """The controller under test and its surroundings."""
 
-    replicas: Backends
-    """Its pods. The `service` is the namespace and name of their workload."""
+    replicas: Replicas
     lease: str
     lease_seconds: float
     nodes: int
@@ -70,7 +87,7 @@ class Controller:
 
 def plan_tests(
     controller: Controller, options: Options, kinds: Sequence[str]
-) -> Iterator[ServiceTest]:
+) -> Iterator[SuiteTest]:
     """Yield the tests of these kinds."""
     rule = {"lease": controller.lease, "logs": options.logs, "busy": bool(options.work)}
     app = {
@@ -81,7 +98,7 @@ def plan_tests(
     usual = failover_limit(controller.lease_seconds, controller.retry_seconds)
     for kind in (kind for kind in QUESTIONS if kind in kinds):
         if reason := _why_not(kind, controller):
-            yield ServiceTest(kind, kind, skipped=reason)
+            yield SuiteTest(kind, kind, skipped=reason)
             continue
         expect = []
         # Nobody can lead while the API is down, or while the only replica cannot renew.
@@ -99,7 +116,7 @@ def plan_tests(
             "expect": expect,
             "recoveryTimeout": duration_text(max(RECOVERY_SECONDS, usual)),
         }
-        yield ServiceTest(kind, kind, {key: value for key, value in spec.items() if value})
+        yield SuiteTest(kind, kind, {key: value for key, value in spec.items() if value})
 
 
 def _why_not(kind: str, controller: Controller) -> str:

@@ -14,9 +14,9 @@ from k8slite.lab.leader_tests.results import LeaderRow
 from k8slite.lab.leader_tests.scenarios import Options, plan_tests
 from k8slite.lab.leader_tests.survey import SUBJECT, Survey, try_work
 from k8slite.lab.objects.templates import templates_in
-from k8slite.lab.service_tests.base import BaseSuite, in_world
-from k8slite.lab.service_tests.deployment import from_directory
-from k8slite.lab.service_tests.scenarios import ServiceTest
+from k8slite.lab.suites.base import BaseSuite, in_world
+from k8slite.lab.suites.deployment import from_directory
+from k8slite.lab.suites.plans import SuiteTest
 
 
 @attrs.frozen(kw_only=True)
@@ -44,7 +44,7 @@ class LeaderSuite(BaseSuite):
     def _creates_objects(self) -> bool:
         return bool(self.options.work) and not self.save
 
-    def _plan(self, layout: Layout) -> tuple[Survey, list[ServiceTest]]:
+    def _plan(self, layout: Layout) -> tuple[Survey, list[SuiteTest]]:
         objects = self._deployment.manifests.objects if self._deployment else ()
         deployed = {
             f"{template.namespace or 'default'}/{meta.name(template.owner)}"
@@ -57,7 +57,7 @@ class LeaderSuite(BaseSuite):
         if controller.other_leases or not self.lease:
             held = ", ".join([controller.lease, *controller.other_leases])
             first = "; the faults hit the holder of the first" if controller.other_leases else ""
-            say(f"the pods of {controller.replicas.service} hold {held}{first}")
+            say(f"the pods of {controller.replicas.workload} hold {held}{first}")
         options = self.options
         if self.save and options.work:
             options = attrs.evolve(options, work=from_directory(self.save, options.work))

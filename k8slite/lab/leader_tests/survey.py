@@ -30,7 +30,7 @@ from k8slite.lab.leader_tests.discovery import (
     held_leases,
     is_meant,
 )
-from k8slite.lab.leader_tests.scenarios import Controller
+from k8slite.lab.leader_tests.scenarios import Controller, Replicas
 from k8slite.lab.objects.startup import RBAC, WORKLOADS, list_all
 from k8slite.lab.objects.states import why_not_started
 from k8slite.lab.objects.templates import (
@@ -39,9 +39,8 @@ from k8slite.lab.objects.templates import (
     templates_in,
     wanted_replicas,
 )
-from k8slite.lab.service_tests.rollback import Rollback
-from k8slite.lab.service_tests.scenarios import Backends
-from k8slite.lab.service_tests.waiting import Waiter
+from k8slite.lab.suites.rollback import Rollback
+from k8slite.lab.suites.waiting import Waiter
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.workloads import NotReady
@@ -81,7 +80,7 @@ class Survey:
     _namespace: str = ""
     """The namespace of -n."""
     rollback: Rollback = attrs.Factory(Rollback)
-    _replicas: Backends = attrs.Factory(lambda: Backends(""))
+    _replicas: Replicas = attrs.Factory(lambda: Replicas(""))
     _wanted: int = 1
     _candidates: set[str] = attrs.Factory(set)
     """The workloads that may turn out to be the controller."""
@@ -214,7 +213,7 @@ class Survey:
                 if not others:
                     raise Invalid(f"no label tells {pod.key} from the controller's pods: add one")
                 selector += ",{}!={}".format(*others[0])
-        self._replicas = Backends(meta.key(workload), selector)
+        self._replicas = Replicas(meta.key(workload), selector)
         scheduled = workload.get("status", {}).get("desiredNumberScheduled", 1)
         autoscalers = await list_all(client, ["horizontalpodautoscalers.autoscaling"])
         is_scaled = "replicas" in workload["spec"]
@@ -227,7 +226,7 @@ class Survey:
         pods = [pod for pod in PodInfo.of(listed.items) if not pod.has_ended]
         self._replicas = attrs.evolve(self._replicas, pods=pods)
         if len(pods) < self._wanted:
-            raise NotReady(f"{self._replicas.service} has {len(pods)} of {self._wanted} pods")
+            raise NotReady(f"{self._replicas.workload} has {len(pods)} of {self._wanted} pods")
         for pod in pods:
             statuses = pod.obj["status"].get("containerStatuses") or ()
             running = [status["state"].get("running") for status in statuses]

@@ -17,6 +17,7 @@ from k8slite.lab.objects.replacement import min_ready_seconds
 from k8slite.lab.objects.servers import has_ephemeral_data
 from k8slite.lab.service_tests import waits
 from k8slite.lab.service_tests.placement import unenforced_budget, unenforced_spread
+from k8slite.lab.suites.plans import SuiteTest
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.http import HttpLoad
 from k8slite.lab.workloads.table import LOAD
@@ -104,32 +105,19 @@ class Demands:
     """The dependencies without which no request may fail."""
 
 
-@attrs.frozen
-class ServiceTest:
-    """A test with the `spec` of its scenario, or with the reason why it does not apply."""
-
-    name: str
-    kind: str
-    spec: Mapping[str, Any] = attrs.field(factory=dict)
-    skipped: str = ""
-    caveats: Sequence[str] = ()
-    """What a PASS would not show."""
-    propagation_delay: float = 0.0
-
-
 def plan_tests(
     deployed: Deployed,
     load: Mapping[str, Any],
     kinds: Sequence[str],
     demands: Demands | None = None,
-) -> Iterator[ServiceTest]:
+) -> Iterator[SuiteTest]:
     """Yield the tests of these kinds. `load` has the options of their `http` load."""
     planner = _Planner(deployed, load, demands or Demands())
     for kind in (kind for kind in QUESTIONS if kind in kinds):
         if kind == "dependency":
             yield from planner.dependency_tests()
         elif reason := _why_not(kind, deployed, deployed.own):
-            yield ServiceTest(kind, kind, skipped=reason)
+            yield SuiteTest(kind, kind, skipped=reason)
         elif kind == "crash":
             yield planner.crash_test()
         elif kind in ("drain", "rollout"):
@@ -140,7 +128,7 @@ def plan_tests(
             yield planner.loss_test(kind, ["node", "zone"])
         else:
             reason = f"it would repeat the node test: {deployed.lone_node} is alone in its zone"
-            yield ServiceTest(kind, kind, skipped=reason)
+            yield SuiteTest(kind, kind, skipped=reason)
     if "dependency" in kinds or "rollout" in kinds:
         yield from planner.dependency_rollouts()
 
@@ -178,7 +166,7 @@ class _Planner:
 
     def _test(
         self, kind: str, steps: list[Any], expect: list[Any], *caveats: str, recovery: float = 0.0
-    ) -> ServiceTest:
+    ) -> SuiteTest:
         own = self.deployed.own
         recovery = recovery or max(RECOVERY_SECONDS, waits.start_seconds(own.pods))
         spec = {
@@ -189,15 +177,15 @@ class _Planner:
             "recoveryTimeout": duration_text(recovery + self._http.timeout),
             "expect": expect,
         }
-        return ServiceTest(kind, kind, spec, caveats=tuple(filter(None, caveats)))
+        return SuiteTest(kind, kind, spec, caveats=tuple(filter(None, caveats)))
 
-    def crash_test(self) -> ServiceTest:
+    def crash_test(self) -> SuiteTest:
         seconds = self.deployed.timings.container_poll + PROPAGATION_SECONDS + MEASURED_SECONDS
         noticed = {"errors": {**NO_ERRORS, "window": "noticed"}}
         restart = {"errors": {"name": "restart", **NO_ERRORS, "window": "after"}}
         return self._test("crash", [_kill(f"any:{APP}", seconds)], [noticed, restart])
 
-    def loss_test(self, kind: str, stands_for: Sequence[str]) -> ServiceTest:
+    def loss_test(self, kind: str, stands_for: Sequence[str]) -> SuiteTest:
         timings = self.deployed.timings
         # The controller sees the last heartbeat up to a period late, and the silence as well.
         detection = timings.node_grace + 2 * timings.node_monitor
@@ -206,7 +194,7 @@ class _Planner:
         caveats = (unenforced_spread(self.deployed.own.pods, place) for place in stands_for)
         return self._test(kind, [kill], [serves], *caveats)
 
-    def maintenance_test(self, kind: str) -> ServiceTest:
+    def maintenance_test(self, kind: str) -> SuiteTest:
         pods = self.deployed.own.pods
         delay = self.demands.propagation_delay
         per_pod = waits.grace_seconds(pods) + waits.start_seconds(pods)
@@ -245,28 +233,28 @@ class _Planner:
         new_connections = delay * self._http.rate / 2
         return min(ROUNDS_MAX, math.ceil(RACING_CONNECTIONS / new_connections))
 
-    def dependency_tests(self) -> Iterator[ServiceTest]:
+    def dependency_tests(self) -> Iterator[SuiteTest]:
         kind = "dependency"
         deployed = self.deployed
         if not deployed.dependencies:
             reason = "name the Services that it needs with --depends-on"
-            yield ServiceTest(kind, kind, skipped=reason)
+            yield SuiteTest(kind, kind, skipped=reason)
         planned: dict[tuple[frozenset[PodInfo], bool], str] = {}
         for victim in deployed.dependencies:
             name = f"{kind}-{self._label(victim)}"
             is_optional = victim.service in self.demands.optional
             first = planned.setdefault((frozenset(victim.pods), is_optional), name)
             if reason := _why_not(kind, deployed, victim):
-                yield ServiceTest(name, kind, skipped=reason)
+                yield SuiteTest(name, kind, skipped=reason)
             elif first != name:
-                yield ServiceTest(name, kind, skipped=f"it would repeat {first}, on the same pods")
+                yield SuiteTest(name, kind, skipped=f"it would repeat {first}, on the same pods")
             else:
                 yield attrs.evolve(self._dependency_test(victim, is_optional), name=name)
 
     def _label(self, dependency: Backends) -> str:
         return dependency.service.removeprefix(f"{self.deployed.own.namespace}/").replace("/", ".")
 
-    def dependency_rollouts(self) -> Iterator[ServiceTest]:
+    def dependency_rollouts(self) -> Iterator[SuiteTest]:
         """Plan the `rollout` test for the pods of each dependency, under the same load."""
         covered = set(self.deployed.own.pods)
         for victim in self.deployed.dependencies:
@@ -276,12 +264,12 @@ class _Planner:
             covered.update(victim.pods)
             name = f"rollout-{self._label(victim)}"
             if reason:
-                yield ServiceTest(name, "rollout", skipped=reason)
+                yield SuiteTest(name, "rollout", skipped=reason)
             else:
                 planner = attrs.evolve(self, deployed=attrs.evolve(self.deployed, own=victim))
                 yield attrs.evolve(planner.maintenance_test("rollout"), name=name)
 
-    def _dependency_test(self, victim: Backends, is_optional: bool) -> ServiceTest:
+    def _dependency_test(self, victim: Backends, is_optional: bool) -> SuiteTest:
         """The dependency crashes and restarts. Then it goes silent, and is replaced."""
         own = self.deployed.own
         target = f"pods:{victim.selection}"

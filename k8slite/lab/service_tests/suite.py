@@ -13,17 +13,21 @@ from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.objects.routes import Route, bypass_warning
 from k8slite.lab.preflight.findings import Findings
-from k8slite.lab.service_tests.base import BaseSuite, Subject, in_world
 from k8slite.lab.service_tests.request import provisional, read_load
-from k8slite.lab.service_tests.results import Row
-from k8slite.lab.service_tests.scenarios import Demands, ServiceTest, plan_tests
+from k8slite.lab.service_tests.results import ServiceRow
+from k8slite.lab.service_tests.scenarios import Demands, plan_tests
 from k8slite.lab.service_tests.surroundings import with_surroundings
 from k8slite.lab.service_tests.survey import Survey
+from k8slite.lab.suites.base import BaseSuite, Subject, in_world
+from k8slite.lab.suites.plans import SuiteTest
+from k8slite.lab.suites.results import Row
 
 
 @attrs.frozen(kw_only=True)
 class Suite(BaseSuite):
     """One `k8slite chaos service`."""
+
+    row = ServiceRow
 
     service: str
     """The Service, as NAMESPACE/NAME."""
@@ -63,14 +67,14 @@ class Suite(BaseSuite):
     def _loads(self) -> list[Any]:
         return [{"http": provisional(self.load)}]
 
-    def _run_one(self, test: ServiceTest, layout: Layout, subject: Subject) -> Row:
+    def _run_one(self, test: SuiteTest, layout: Layout, subject: Subject) -> Row:
         assert isinstance(subject, Survey)
         row = super()._run_one(test, layout, subject)
         if test.kind == "dependency" and row.result not in (Result.PASS, Result.SKIPPED):
             subject.has_damaged_pods = True
         return row
 
-    def _plan(self, layout: Layout) -> tuple[Survey, list[ServiceTest]]:
+    def _plan(self, layout: Layout) -> tuple[Survey, list[SuiteTest]]:
         survey = Survey(
             self.load, self.dependencies, layout.read()[0].timings, waiter=self._waiter()
         )

@@ -30,7 +30,6 @@ from k8slite.lab.preflight.references import as_flag
 from k8slite.lab.runner.observers.availability import ZONE
 from k8slite.lab.service_tests.jobs import NO_JOBS, job_behind
 from k8slite.lab.service_tests.request import complete_request, read_load
-from k8slite.lab.service_tests.rollback import Rollback
 from k8slite.lab.service_tests.scenarios import Backends, Deployed, why_not_deleted
 from k8slite.lab.service_tests.surroundings import read_routes
 from k8slite.lab.service_tests.trial_requests import (
@@ -39,7 +38,8 @@ from k8slite.lab.service_tests.trial_requests import (
     other_protocol,
     try_requests,
 )
-from k8slite.lab.service_tests.waiting import Waiter
+from k8slite.lab.suites.rollback import Rollback
+from k8slite.lab.suites.waiting import Waiter
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
 from k8slite.lab.workloads.http import GOOD_REQUESTS, NO_WEBSOCKETS, PROTOCOLS, HttpLoad

@@ -23,9 +23,9 @@ from k8slite.lab.scenario.passwords import saved_text
 from k8slite.lab.scenario.steps import Wait
 from k8slite.lab.search.private_files import Collector
 from k8slite.lab.search.run import identity_of
-from k8slite.lab.service_tests.base import scenario_of
-from k8slite.lab.service_tests.scenarios import ServiceTest
 from k8slite.lab.service_tests.suite import Suite
+from k8slite.lab.suites.base import scenario_of
+from k8slite.lab.suites.plans import SuiteTest
 from k8slite.lab.worlds.light import _hide_values
 from tests.k8slite.lab.preflight.samples import SERVICE, deployment, named, reading
 
@@ -195,7 +195,7 @@ def test_a_suite_hides_the_secret_of_one_file_in_all_others(suite, flags, tmp_pa
     piped = yaml.dump_all([SERVICE, deployment(container={"args": [VALUE]})])
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(piped.encode())))
     suite = suite(kinds=[], files=["secret.yaml", "-"], commands=[f"./login {VALUE}"], **flags)
-    suite._save([ServiceTest("crash", "crash")], Path("saved"))
+    suite._save([SuiteTest("crash", "crash")], Path("saved"))
     texts = [path.read_text() for path in Path("saved").rglob("*.yaml")]
     assert [(VALUE in text, "[hidden]" in text) for text in texts] == [(False, True)] * 2
 

@@ -7,13 +7,12 @@ from k8slite.cli.chaos_leader import TESTS
 from k8slite.cli.main import main
 from k8slite.lab.journal.verdict import Check, Measurement, Result, Verdict
 from k8slite.lab.leader_tests.results import LeaderRow
-from k8slite.lab.leader_tests.scenarios import QUESTIONS, Controller, Options, plan_tests
-from k8slite.lab.service_tests.base import scenario_of
-from k8slite.lab.service_tests.scenarios import Backends
+from k8slite.lab.leader_tests.scenarios import QUESTIONS, Controller, Options, Replicas, plan_tests
+from k8slite.lab.suites.base import scenario_of
 from k8slite.lab.targets.pods import PodInfo
 
 PODS = [PodInfo("x", name, obj={"spec": {}}) for name in "abc"]
-REPLICAS = Backends("x/ctl", "app=ctl,tier in (a,b)", PODS)
+REPLICAS = Replicas("x/ctl", "app=ctl,tier in (a,b)", PODS)
 CONTROLLER = Controller(
     replicas=REPLICAS, lease="x/lock", lease_seconds=15, nodes=3, control_planes=3
 )

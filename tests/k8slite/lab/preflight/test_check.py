@@ -14,9 +14,9 @@ from k8slite.lab.preflight.policies import blocking, passes_for
 from k8slite.lab.preflight.sources import Source
 from k8slite.lab.preflight.supplies import namespaces_for
 from k8slite.lab.scenario.files import read_scenario
-from k8slite.lab.service_tests.deployment import this_machine
-from k8slite.lab.service_tests.scenarios import ServiceTest
 from k8slite.lab.service_tests.suite import Suite
+from k8slite.lab.suites.deployment import this_machine
+from k8slite.lab.suites.plans import SuiteTest
 from tests.k8slite.lab.preflight.samples import (
     LABELS,
     MONITOR,
@@ -271,7 +271,7 @@ def test_a_saved_scenario_deploys_the_same_objects_on_the_same_nodes(monkeypatch
     pipe(monkeypatch, yaml.dump(SERVICE))
     flags = {"files": ["k8s", "-"], "namespace": "shop", "is_recursive": True}
     suite = Suite(service="shop/web", load={}, kinds=[], **flags)
-    suite._save([ServiceTest("crash", "crash")], Path("saved"))
+    suite._save([SuiteTest("crash", "crash")], Path("saved"))
     scenario = read_scenario("saved/crash.yaml")
     assert scenario.setup == (suite._deployment.manifests,)
     assert [obj.get("spec") for obj in scenario.setup[0].objects[2:]] == [

@@ -18,8 +18,8 @@ from k8slite.lab.runner.setup import set_up
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.scenario.steps import Manifests
 from k8slite.lab.scenario.values import Scenario
-from k8slite.lab.service_tests.scenarios import ServiceTest
 from k8slite.lab.service_tests.suite import Suite
+from k8slite.lab.suites.plans import SuiteTest
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
 from k8slite.testing import open_light
@@ -105,7 +105,7 @@ def test_other_files_precede_a_chart_unless_they_override_it():
     database = write(deployment("db"), name="db.yaml")
     files = [chart, override, database]
     suite = Suite(service="shop/web", load={}, kinds=[], files=files, namespace="shop")
-    suite._save([ServiceTest("crash", "crash")], Path("saved"))
+    suite._save([SuiteTest("crash", "crash")], Path("saved"))
     stages = suite._deployment.stages
     assert list(read_scenario("saved/crash.yaml").setup) == stages
     names = [list(map(meta.name, stage.objects)) for stage in stages]

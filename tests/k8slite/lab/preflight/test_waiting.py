@@ -17,7 +17,7 @@ from k8slite.lab.runner.steps import _recorded
 from k8slite.lab.scenario.steps import Manifests
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.service_tests.survey import Survey
-from k8slite.lab.service_tests.waiting import Waiter
+from k8slite.lab.suites.waiting import Waiter
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import CommandResult
 from k8slite.lab.worlds.headless import SLICES, HeadlessService

@@ -12,9 +12,11 @@ from k8slite.cli.chaos_service import TESTS
 from k8slite.cli.main import main
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.files import read_scenario
-from k8slite.lab.service_tests.results import Results, Row
-from k8slite.lab.service_tests.scenarios import QUESTIONS, Backends, ServiceTest, plan_tests
+from k8slite.lab.service_tests.results import ServiceRow
+from k8slite.lab.service_tests.scenarios import QUESTIONS, Backends, plan_tests
 from k8slite.lab.service_tests.suite import Suite
+from k8slite.lab.suites.plans import SuiteTest
+from k8slite.lab.suites.results import Results
 from tests.k8slite.lab.checkers.test_diagnoses import rollout, verdict_of
 from tests.k8slite.lab.service_tests.test_simulated import DEPLOYED, POD, apart, manifests
 from tests.test_lessons import terminal  # noqa: F401
@@ -49,7 +51,10 @@ def test_a_test_that_cannot_apply_says_why_and_is_no_pass():
     hints = ["--nodes", "--zones", "--depends-on", "--nodes", "paused"]
     assert all(hint in test.skipped for hint, test in zip(hints, others, strict=True))
     assert (
-        Results("", "", [Row.not_run(e, Result.SKIPPED, e.skipped) for e in others]).exit_code == 3
+        Results(
+            "", "", [ServiceRow.not_run(e, Result.SKIPPED, e.skipped) for e in others]
+        ).exit_code
+        == 3
     )
 
 
@@ -71,7 +76,7 @@ def test_a_dependency_in_the_users_cluster_keeps_its_empty_dir(keeps_data, path,
 
 
 def test_every_output_has_the_cause_and_the_fix():
-    row = Row(ServiceTest("rollout", "rollout"), verdict_of(rollout(5.5), 5, 6), Result.FAIL)
+    row = ServiceRow(SuiteTest("rollout", "rollout"), verdict_of(rollout(5.5), 5, 6), Result.FAIL)
     results = Results("default/web", "", [row])
     for text in (results.as_text(200), results.as_page(), json.dumps(results.to_json())):
         assert ("while it was terminating" in text, "preStop sleep" in text) == (True, True)

@@ -5,7 +5,7 @@ import pytest
 
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.service_tests.placement import HOSTNAME, ZONE
-from k8slite.lab.service_tests.results import Row
+from k8slite.lab.service_tests.results import ServiceRow
 from k8slite.lab.service_tests.scenarios import Backends, Demands, plan_tests
 from k8slite.lab.targets.pods import PodInfo
 from tests.k8slite.lab.service_tests.test_simulated import (
@@ -65,8 +65,8 @@ def test_a_drain_that_passes_without_a_binding_budget_has_a_note(app, healthy, n
         "status": {"desiredHealthy": healthy},
     }
     (test,) = plan_tests(attrs.evolve(deployed(), budgets=[budget]), {}, ["drain"])
-    assert len(Row.not_run(test, Result.PASS, "").to_json()["notes"]) == notes
-    assert Row.not_run(test, Result.FAIL, "").notes == []
+    assert len(ServiceRow.not_run(test, Result.PASS, "").to_json()["notes"]) == notes
+    assert ServiceRow.not_run(test, Result.FAIL, "").notes == []
 
 
 def test_a_test_that_would_repeat_another_is_skipped():

@@ -8,7 +8,7 @@ from k8slite.cluster.timings import FAST
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal import read_journal
 from k8slite.lab.scenario.format import scenario_from
-from k8slite.lab.service_tests.results import Row
+from k8slite.lab.service_tests.results import ServiceRow
 from k8slite.lab.service_tests.scenarios import Backends, Deployed, plan_tests
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.worlds.simulation import simulate
@@ -75,7 +75,7 @@ def run(kind, setup):
     )
     verdict = judge(read_journal(file.getvalue().splitlines(keepends=True)))
     assert verdict.check("uncordoned").result == "pass"
-    return Row(test, verdict, verdict.result)
+    return ServiceRow(test, verdict, verdict.result)
 
 
 @pytest.mark.sampled(2)

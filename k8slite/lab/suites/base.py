@@ -35,11 +35,11 @@ from k8slite.lab.scenario.files import scenario_in
 from k8slite.lab.scenario.format import API_VERSION, KIND
 from k8slite.lab.scenario.passwords import saved_text
 from k8slite.lab.scenario.values import Scenario
-from k8slite.lab.service_tests.deployment import Deployment, this_machine
-from k8slite.lab.service_tests.results import Results, Row
-from k8slite.lab.service_tests.rollback import Rollback
-from k8slite.lab.service_tests.scenarios import ServiceTest
-from k8slite.lab.service_tests.waiting import Waiter
+from k8slite.lab.suites.deployment import Deployment, this_machine
+from k8slite.lab.suites.plans import SuiteTest
+from k8slite.lab.suites.results import Results, Row
+from k8slite.lab.suites.rollback import Rollback
+from k8slite.lab.suites.waiting import Waiter
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import World, WorldError
 from k8slite.lab.worlds.processes import clusters
@@ -70,7 +70,7 @@ class Subject(Protocol):
 class BaseSuite(ABC):
     """The cluster, the output and the clean-up of a suite. Its fields are the command's flags."""
 
-    row: ClassVar[type[Row]] = Row
+    row: ClassVar[type[Row]]
     audits_pods: ClassVar[bool] = False
     awaits_pods: ClassVar[bool] = True
     """Whether the deployment ends only when all pods are ready."""
@@ -145,7 +145,7 @@ class BaseSuite(ABC):
         return Waiter(self.setup_timeout, self.passwords)
 
     @abstractmethod
-    def _plan(self, layout: Layout) -> tuple[Subject, list[ServiceTest]]:
+    def _plan(self, layout: Layout) -> tuple[Subject, list[SuiteTest]]:
         """Wait for the deployed software, and plan its tests. Raises NotReady and Invalid."""
 
     def run(self) -> int:
@@ -167,7 +167,7 @@ class BaseSuite(ABC):
                 self._deploy(layout)
                 subject, tests = self._plan(layout)
             except NotReady as error:
-                tests = [ServiceTest(kind, kind) for kind in self.kinds]
+                tests = [SuiteTest(kind, kind) for kind in self.kinds]
                 why = self.passwords.hide(str(error))
                 return self._show([self.row.not_run(t, Result.INCONCLUSIVE, why) for t in tests])
             return (
@@ -210,7 +210,7 @@ class BaseSuite(ABC):
         except NotReady as error:
             raise NotReady(f"the setup failed: {error}") from None
 
-    def _run_all(self, tests: Sequence[ServiceTest], layout: Layout, subject: Subject) -> int:
+    def _run_all(self, tests: Sequence[SuiteTest], layout: Layout, subject: Subject) -> int:
         rows: list[Row] = []
         why = ""
         is_interrupted = is_broken = False
@@ -238,7 +238,7 @@ class BaseSuite(ABC):
         rows += [self.row.not_run(each, Result.INCONCLUSIVE, why) for each in tests[len(rows) :]]
         return self._show(rows, is_interrupted)
 
-    def _run_one(self, test: ServiceTest, layout: Layout, subject: Subject) -> Row:
+    def _run_one(self, test: SuiteTest, layout: Layout, subject: Subject) -> Row:
         """Run a test. Raises NotReady or Invalid if an earlier test has left the pods broken."""
         if test.skipped:
             return self.row.not_run(test, Result.SKIPPED, test.skipped)
@@ -285,7 +285,7 @@ class BaseSuite(ABC):
         sys.stdout.flush()
         return results.exit_code
 
-    def _save(self, tests: Sequence[ServiceTest], directory: Path) -> int:
+    def _save(self, tests: Sequence[SuiteTest], directory: Path) -> int:
         files = {directory / f"{each.name}.yaml": each for each in tests if not each.skipped}
         setup: dict[str, Any] = {}
         copies = {}

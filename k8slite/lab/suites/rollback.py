@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import contextlib
-from typing import Final
+from collections.abc import Sequence
+from typing import Final, Protocol
 
 import attrs
 import trio
@@ -16,12 +17,26 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.objects.provenance import owner_uids
 from k8slite.lab.objects.replacement import REPLICA_SETS, RESTARTED_AT, NotReplaceable, Replacer
 from k8slite.lab.objects.states import why_not_ready
-from k8slite.lab.service_tests.scenarios import APP, Backends
 from k8slite.lab.targets.apps import App
+from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.world import World, WorldError
 
 POLL_SECONDS: Final = 0.5
 RESTORE_SECONDS: Final = 120.0
+
+
+class PodGroup(Protocol):
+    """The pods that match a label selector."""
+
+    @property
+    def namespace(self) -> str: ...
+
+    @property
+    def selection(self) -> str:
+        """NAMESPACE/SELECTOR, as in a scenario's `apps`."""
+
+    @property
+    def pods(self) -> Sequence[PodInfo]: ...
 
 
 @attrs.define
@@ -35,9 +50,9 @@ class Rollback:
     def workloads(self) -> list[Obj]:
         return [workload for _, workload in self._workloads.values()]
 
-    async def remember(self, own: Backends, client: Client) -> str:
+    async def remember(self, own: PodGroup, client: Client) -> str:
         """Remember the workloads that a rollout changes. Returns why there can be none, or ""."""
-        replacer = Replacer(App(name=APP, pods=own.selection), client, lambda pod: None)
+        replacer = Replacer(App(name="rollout", pods=own.selection), client, lambda pod: None)
         try:
             names = dict.fromkeys([await replacer.workload_of(pod) for pod in own.pods])
         except NotReplaceable as error:
