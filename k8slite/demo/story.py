@@ -20,8 +20,9 @@ from k8slite.cluster.spec import InvalidSpec
 from k8slite.demo.rules import rules_of_ours
 from k8slite.grammar.fields import Invalid
 from k8slite.kubelet.images.builtin import find_busybox
+from k8slite.lab.checkers.application.serving import PODS_UNKNOWN
 from k8slite.lab.experiments.batch import run_and_show
-from k8slite.lab.experiments.experiment import Experiment, plan
+from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, Experiment, plan
 from k8slite.lab.journal.verdict import Verdict
 from k8slite.lab.report.results.summary import show_verdict
 from k8slite.lab.scenario.files import read_scenario, shipped
@@ -84,8 +85,14 @@ def _own_command() -> str:
 
 
 def _show(verdict: Verdict) -> str:
-    headline = "" if verdict.decisive else f"{SURVIVED}; {verdict.reason}"
-    return show_verdict(verdict, headline=headline)
+    # The demo has already mentioned plain processes when it started.
+    notes = [note for note in verdict.caveats if not note.startswith(PLAIN_PROCESSES)]
+    if verdict.decisive:
+        return show_verdict(attrs.evolve(verdict, caveats=notes))
+    # Its load opens new connections to a Service without affinity, so it reaches every replica.
+    notes = [note for note in notes if note != PODS_UNKNOWN]
+    headline = f"{SURVIVED}; {verdict.reason}"
+    return show_verdict(attrs.evolve(verdict, caveats=notes), headline=headline)
 
 
 def _runtime_without_busybox(runtime: str | None, proxy: str | None) -> str:
@@ -116,4 +123,6 @@ def _plan(up: list[str]) -> Experiment:
     words = [word for word in up if word != "--fast"]
     if not cluster.fast:
         words.append("--default-timings")
-    return attrs.evolve(experiment, command=shlex.join(["k8slite", "demo", *words]))
+    command = shlex.join(["k8slite", "demo", *words])
+    has_fallen_back = given.get("runtime") != flags["runtime"]
+    return attrs.evolve(experiment, command=command, announces_runtime=not has_fallen_back)

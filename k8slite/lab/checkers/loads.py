@@ -98,6 +98,13 @@ def errors_text(ops: Sequence[Op]) -> str:
     return f"{len(failed):,} of {len(ops):,} failed ({common_errors(failed)})" if failed else ""
 
 
+def error_count_text(ops: Sequence[Op]) -> str:
+    """Count the failures for a check that tolerates them, as in "15 errors (timeout)"."""
+    failed = [op for op in ops if op.outcome != "ok"]
+    count = "1 error" if len(failed) == 1 else f"{len(failed):,} errors"
+    return f"{count} ({common_errors(failed)})"
+
+
 def common_errors(failed: Sequence[Op]) -> str:
     """List the most frequent errors. Those that look alike once they are shortened count as one."""
     errors = Counter(_shortened(op.error or op.outcome) for op in failed)

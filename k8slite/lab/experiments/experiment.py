@@ -115,6 +115,8 @@ class Experiment:
     """The cluster of real processes to run on; None for a simulation."""
     is_new: bool
     keep: bool
+    announces_runtime: bool = True
+    """False if the caller has already told the user why pods are plain processes."""
 
     def with_seed(self, seed: int) -> Experiment:
         """Return a copy with another seed, and a new cluster name if it creates a cluster."""
@@ -186,7 +188,8 @@ class Experiment:
             about[PROGRAMS] = programs
         if spec.runtime == "process" and (self.scenario.setup or self.scenario.apps):
             lack = what_containers_lack(spec.runtime, find(spec.name).root)
-            tell(f"note: {PLAIN_PROCESSES}{lack or '. Use the oci runtime to get containers'}")
+            if self.announces_runtime:
+                tell(f"note: {PLAIN_PROCESSES}{lack or '. Use the oci runtime to get containers'}")
             if lack:
                 about[MACHINE_LIMIT] = f"{PLAIN_PROCESSES}{lack}; see `k8slite doctor`"
         _allow_many_sockets()

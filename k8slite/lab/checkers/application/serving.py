@@ -13,7 +13,14 @@ from k8slite.lab.checkers.application.replicas import broken_replicas, replicas_
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import crash_in_app, crashes
 from k8slite.lab.checkers.limits.limit import Outage
-from k8slite.lab.checkers.loads import Scope, errors_text, load_subject, loads_named, op_text
+from k8slite.lab.checkers.loads import (
+    Scope,
+    error_count_text,
+    errors_text,
+    load_subject,
+    loads_named,
+    op_text,
+)
 from k8slite.lab.journal import AppState, Health, Journal, LoadEnded, LoadStarted, Op
 from k8slite.lab.journal.application_records import LastError
 from k8slite.lab.journal.replies import Failure
@@ -22,7 +29,9 @@ from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subje
 
 STREAK_MAX: Final = 10
 STREAK_SECONDS: Final = 3.0
-PODS_UNKNOWN: Final = "this proxy mode does not tell which pod got a request"
+PODS_UNKNOWN: Final = (
+    "the replicas were not checked one by one, because this proxy mode hides which pod answered"
+)
 
 
 def streak_of(rate: float) -> int:
@@ -61,13 +70,14 @@ class Serving(Checker):
                 if expects_pods and not any(op.pod for op in ops):
                     is_relevant = journal.hit_pods or any(op.outcome != "ok" for op in ops)
                     check = evolve(check, caveat=PODS_UNKNOWN) if is_relevant else check
-                errors = errors_text(ops)
-                is_over = errors and check.result is Result.PASS
+                remark = errors_text(ops)
+                if remark and check.result is Result.PASS:
+                    remark = f"recovered from {error_count_text(ops)}"
                 yield evolve(
                     check,
                     name=f"{self.kind}/{load.load}",
                     subject=load_subject(journal, load.load),
-                    remark=f"recovered after {errors}" if is_over else errors,
+                    remark=remark,
                 )
 
     def _check_load(self, journal: Journal, load: LoadStarted, ops: Sequence[Op]) -> Check:

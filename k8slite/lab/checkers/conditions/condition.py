@@ -88,11 +88,23 @@ class Condition(Expectation):
         if self._missed_faults(journal, probes):
             doubt = f"{what} held, but there was no probe after a fault had begun"
         if bad:
-            first = " ".join(bad[0].seen.replace("\n", ": ", 1).split())[:200]
-            remark = f"{len(bad)} failed, the first at {bad[0].t:.2f}s ({first})"
+            remark = self._how_it_held(probes, bad)
         last = next(each.seen for each in reversed(probes) if each.ok)
         check = self.conclude(f"{what}: {last}", (), measured, doubt, remark)
         return evolve(check, caveat=self._blind_spot(journal, all_))
+
+    def _how_it_held(self, probes: Sequence[Probe], bad: Sequence[Probe]) -> str:
+        """Describe a pass in which some probes found the condition false."""
+        if self.sometimes:
+            text = f"held at {len(probes) - len(bad)} of {len(probes)} probes"
+        else:
+            since = min(probe.t for probe in probes if probe.ok and probe.t >= bad[-1].t)
+            text = f"became true after {seconds(since - bad[0].t)}"
+        if not self.sees_data:
+            return text
+        # A later write can hide lost data, so the reader needs to know what this probe saw.
+        seen = " ".join(bad[0].seen.replace("\n", ": ", 1).split())[:200]
+        return f"{text} (the probe at {bad[0].t:.2f}s saw: {seen})"
 
     def _blind_spot(self, journal: Journal, probes: Sequence[Probe]) -> str:
         """Say for how long a condition that must always hold could not be probed, if at all."""

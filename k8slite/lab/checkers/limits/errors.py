@@ -34,4 +34,6 @@ class Errors(Limit):
             found.append(
                 Violation(failed[0].end, text, [op_text(op) for op in failed[:3]], requests=failed)
             )
+        elif failed:
+            text = f"within the limit: {text}"
         return self.conclude(text, found, measured, too_few(ops, where))

@@ -9,7 +9,7 @@ from attrs import frozen
 
 from k8slite.grammar.fields import POSITIVE_DURATION, Invalid, option
 from k8slite.lab.checkers.limits.limit import Limit
-from k8slite.lab.checkers.loads import Scope, errors_text, op_text, too_few
+from k8slite.lab.checkers.loads import Scope, error_count_text, errors_text, op_text, too_few
 from k8slite.lab.checkers.windows import due_in, window_text
 from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.verdict import Check, Measurement, Violation, seconds
@@ -87,7 +87,10 @@ class Latency(Limit):
             text = f"no request of {where} succeeded"
             found.append(Violation(ops[0].end, text, [op_text(ops[0])]))
         claim = f"requests of {where} were fast enough"
-        return self.conclude(claim, found, measured, doubt, errors_text(ops))
+        remark = errors_text(ops)
+        if remark and not found and not doubt:
+            remark = f"within the limit, with {error_count_text(ops)}"
+        return self.conclude(claim, found, measured, doubt, remark)
 
 
 def _at(ordered: Sequence[float], quantile: float) -> float:

@@ -33,4 +33,5 @@ class Restarts(Expectation):
         text = f"{count} that no fault requested{window_text(self.window)}"
         found = [Violation(e.t, text, diagnoses=causes_of(seen)) for e in seen[self.most :][:1]]
         measured = [Measurement("restarts", len(seen), limit=self.most)]
-        return self.conclude(text, found, measured, "" if parts else "its window never opened")
+        claim = f"within the limit: {text}" if seen else text
+        return self.conclude(claim, found, measured, "" if parts else "its window never opened")

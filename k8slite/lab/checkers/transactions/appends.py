@@ -100,7 +100,7 @@ class AppendHistory(HistoryChecker):
             Measurement("committed", committed),
             Measurement("conflicting", analysis.conflicting),
         ]
-        remark = "; ".join(_remarks(analysis, calls))
+        remark = "; ".join(_remarks(analysis, calls, has_passed=level in analysis.satisfied))
         if kind := analysis.plainest(level):
             explained = analysis.explain(kind)
             violation = _violation(self.isolation, kind, explained, analysis.lists)
@@ -175,7 +175,7 @@ def _untested(analysis: Analysis, total: int, committed: int) -> str:
     return ""
 
 
-def _remarks(analysis: Analysis, calls: Sequence[Call]) -> Iterator[str]:
+def _remarks(analysis: Analysis, calls: Sequence[Call], *, has_passed: bool) -> Iterator[str]:
     satisfied = analysis.satisfied
     strongest = [
         level.name
@@ -187,7 +187,8 @@ def _remarks(analysis: Analysis, calls: Sequence[Call]) -> Iterator[str]:
     if analysis.undecided:
         yield f"undecided: {', '.join(level.name for level in analysis.undecided)}"
     if analysis.kinds:
-        yield f"has {', '.join(kind.term for kind in analysis.kinds)}"
+        allowed = ", which the tested level allows" if has_passed else ""
+        yield f"has {', '.join(kind.term for kind in analysis.kinds)}{allowed}"
     if (missing := len(analysis.lists.missing)) and {LOST, DIVERGED}.isdisjoint(analysis.kinds):
         yield f"the last reads lack {missing:,} of the appends acknowledged before them"
     if len(calls) >= SMALL and all(0 < a.completed < b.invoked for a, b in pairwise(calls)):

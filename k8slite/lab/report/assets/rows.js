@@ -4,7 +4,7 @@ import { applicationRows, failingPodRows } from "./application.js";
 import { BarRow, failoverRows, trackRow } from "./bars.js";
 import { byName, count, moment, some } from "./basics.js";
 import { LatencyRow, RateRow } from "./charts.js";
-import { leaseTitle, podName } from "./names.js";
+import { leaseTitle, machineOf, podName } from "./names.js";
 import { Row } from "./row.js";
 import { SILENT } from "./run.js";
 import { StarvationRow } from "./starvation.js";
@@ -14,6 +14,7 @@ const GROUP_GAP = 10;
 const LANES_MAX = 8;
 const LEASES_MAX = 16;
 const OWN_LEASE = /^kube-system\/(kube-scheduler|(kube|cloud)-controller-manager)$/;
+const OWN_POD = /^kube-system\/(kube-dns|coredns|kube-proxy)-/;
 const SERVICES_MAX = 16;
 /** Above so many, nodes or pods share a row that counts them. */
 const OWN_ROWS_MAX = 8;
@@ -195,9 +196,24 @@ function leaseRow(run, track) {
   });
 }
 
+/** Tell whether a node or pod was ready throughout the steps, and no fault targeted it. */
+function isUntouched(run, track) {
+  const isTarget = (name) => machineOf(name) === track.name;
+  return (
+    [...track.between(run.stepsStart, run.end)].every(([{ state }]) => state === "ready") &&
+    !run.faults.some((fault) => fault.targets.some(isTarget))
+  );
+}
+
 function readinessRows(run, label, tracks) {
-  if (tracks.size > OWN_ROWS_MAX) return [new CountRow(label, tracks, run)];
-  return tracks.sorted.map((track) => {
+  // A run with applications is about them, so the cluster's own parts appear only if affected.
+  const isBackground = (track) =>
+    run.appNames.length &&
+    (tracks === run.nodes || OWN_POD.test(track.name)) &&
+    isUntouched(run, track);
+  const shown = tracks.sorted.filter((track) => !isBackground(track));
+  if (shown.length > OWN_ROWS_MAX) return [new CountRow(label, tracks, run)];
+  return shown.map((track) => {
     const look = ({ state, reason, place }) => {
       const lines = [
         `${track.name}: ${state === "ready" ? state : "not ready"}`,

@@ -38,6 +38,11 @@ FAILOVERS_MAX: Final = 8
 CHECKS_MAX: Final = 30
 """The most checks that are all listed. Of more, those that passed are only counted."""
 LINE_MAX: Final = 200
+NAME_MAX: Final = 28
+"""The longest name in the failover table. The report and the JSON have the full names."""
+PHASES: Final = ("DETECTION", "ELECTION", "COMMIT", "CLIENTS")
+ALARMING: Final = ("errors", "duplicated", "missing on a replica", "late actions", "two at once")
+"""Measurements that look like a failure, unless the row shows their limit or says what held."""
 
 
 def printable(text: str) -> str:
@@ -90,6 +95,11 @@ def _checks(checks: Sequence[Check], color: bool) -> str:
 
 def _measured(check: Check) -> str:
     values = ", ".join(map(str, check.measurements))
+    is_alarming = any(
+        m.name in ALARMING and m.value and m.limit is None for m in check.measurements
+    )
+    if check.result is Result.PASS and is_alarming:
+        return ": ".join(filter(None, (check.text, check.remark, values)))
     text = check.text if check.result in TROUBLES or not values else ""
     return ": ".join(filter(None, (check.remark, values, text)))
 
@@ -98,19 +108,38 @@ def _failovers(failovers: Sequence[Failover]) -> str:
     if not failovers:
         return ""
     longest = sorted(failovers, key=lambda each: -each.total)[:FAILOVERS_MAX]
-    rows = [
-        (
-            printable(each.role.removeprefix("kube-system/")),
-            printable(f"{each.old} -> {each.new}"),
-            f"{each.start:.2f}s",
-            *("-" if span is None else seconds(span) for span in _phases(each)),
-            seconds(each.total) if each.ended else "not ended",
+    seen = [n for n in range(len(PHASES)) if any(_phases(f)[n] is not None for f in longest)]
+    rows = []
+    for failover in sorted(longest, key=lambda failover: failover.start):
+        old, new = _short_names(failover.old, failover.new)
+        spans = (_phases(failover)[n] for n in seen)
+        rows.append(
+            (
+                _abridged(failover.role.removeprefix("kube-system/")),
+                f"{old} -> {new}",
+                f"{failover.start:.2f}s",
+                *("-" if span is None else seconds(span) for span in spans),
+                seconds(failover.total) if failover.ended else "not ended",
+            )
         )
-        for each in sorted(longest, key=lambda each: each.start)
-    ]
-    headings = ("FAILOVER", "LEADER", "AT", "DETECTION", "ELECTION", "COMMIT", "CLIENTS", "TOTAL")
+    headings = ("FAILOVER", "LEADER", "AT", *(PHASES[n] for n in seen), "TOTAL")
     more = len(failovers) - len(longest)
     return format_table(headings, rows) + (f"and {more} shorter failovers\n" if more else "")
+
+
+def _short_names(old: str, new: str) -> tuple[str, str]:
+    """Shorten the names of two leaders, unless that would make different leaders look alike."""
+    short_old, short_new = (_abridged(name.rpartition("/")[2]) for name in (old, new))
+    if short_old == short_new and old != new:
+        return printable(old), printable(new)
+    return short_old, short_new
+
+
+def _abridged(name: str) -> str:
+    """Cut out the middle of a long name, because replicas and shards differ at the end."""
+    if len(name) > NAME_MAX:
+        name = f"{name[: NAME_MAX // 2 - 3]}...{name[-NAME_MAX // 2 :]}"
+    return printable(name)
 
 
 def _phases(failover: Failover) -> tuple[float | None, ...]:

@@ -97,7 +97,7 @@ def test_no_pass_if_a_load_does_not_succeed_again(fails):
 def test_a_load_that_passes_despite_errors_says_that_it_recovered():
     check = judged(*load(lambda t: 10 < t < 11, until=30)).check("serving/app")
     assert check.result == "pass"
-    assert check.remark.startswith("recovered after 9 of 300 failed")
+    assert check.remark.startswith("recovered from 9 errors (")
 
 
 def test_no_blame_for_a_workload_that_was_settling_when_another_ran_out_of_time():

@@ -243,3 +243,25 @@ def test_endpoints_have_a_row_and_an_expired_lease_has_no_star(browser, show):
     assert "expired (gone)" in browser.text("#cluster-view")
     tips = (hover(browser, 600, y) for y in range(30, 130, 10))
     assert any("Ready endpoints of default/web: 0" in each for each in tips if each)
+
+
+def test_an_applications_timeline_omits_the_nodes_and_system_pods_that_nothing_affected(
+    browser, show
+):
+    pods = ["default/db-0", "kube-system/kube-dns-node-1", "kube-system/kube-proxy-node-2"]
+    show(
+        [
+            r.Run(),
+            r.AppState(0, "db", pods[:1], pods[:1]),
+            *(r.Readiness(0, "pod", pod, "ready") for pod in pods),
+            *(r.Readiness(0, "node", f"node-{n}", "ready") for n in (1, 2, 3)),
+            r.FaultStarted(1, 1, "pause", "pause kubelet-3", ["kubelet-3"]),
+            r.Readiness(8, "node", "node-2", "unready"),
+            r.Readiness(8, "pod", pods[2], "unready"),
+            r.End(10),
+        ]
+    )
+    height = int(browser.box("#canvas")["height"])
+    tips = (hover(browser, 100, y) or "" for y in range(30, height, 12))
+    shown = set(re.findall(r"((?:default|kube-system)/[\w-]+|node-\d)\. A line", "\n".join(tips)))
+    assert shown == {"node-2", "node-3", pods[0], pods[2]}

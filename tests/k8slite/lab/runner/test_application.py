@@ -98,7 +98,7 @@ def test_no_pass_if_an_entry_about_something_else_names_the_dead_pod():
 def test_no_pass_if_a_check_that_is_made_once_would_hold_later():
     entry = {"ref": "pod/a", "jsonPath": ".status.phase", "equals": "Succeeded"}
     verdict = run(setup=[pod("Never", run_seconds="12")], expect=[{"object": entry}]).verdict
-    assert (troubles(verdict), "is Running" in verdict.check("object").remark) == ({}, True)
+    assert (troubles(verdict), "became true" in verdict.check("object").remark) == ({}, True)
     once = [{"object": {**entry, "once": True}}]
     verdict = run(setup=[pod("Never", run_seconds="12")], expect=once).verdict
     assert troubles(verdict) == {"object": "fail"}
