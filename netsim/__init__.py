@@ -9,6 +9,12 @@
     netsim.run(7, scenario)
 
 `open_relay` injects the same network faults between real processes.
+
+Each link, disk and host has its own random number generator, so an extra message on one link does
+not change the random choices elsewhere.
+
+A crash cancels the host's tasks. Their `finally` blocks still run, but cannot save or send
+anything, because the host's files and connections stop working at the moment of the crash.
 """
 
 from netsim.disk import DiskSettings, SimDisk

@@ -5,6 +5,9 @@
 
 A Python version that is not installed for all users is fetched with micromamba. Only the set-up
 has network access.
+
+The restrictions are imitated with setpriv and a seccomp filter. The PATH starts with a directory
+that only root can read, as it often does after `su`.
 """
 
 import argparse

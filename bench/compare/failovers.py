@@ -1,4 +1,9 @@
-"""Compares simulated failovers in two source trees. The machine's load does not affect them."""
+"""Compares simulated failovers in two source trees. The machine's load does not affect them.
+
+The 24 cases (`--cases`) are drawn from `--seed`, which is random by default, and each runs ten
+times (`--rounds`). They vary the cluster size, timeouts, round trips and jitter, and add dead or
+briefly absent followers, slow disks, slow pings and firewalls.
+"""
 
 from __future__ import annotations
 

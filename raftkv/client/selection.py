@@ -11,6 +11,11 @@ polling. An announcement is only a hint: a stale one costs a retry, never a wron
 
 If no announcement arrives, for example from members of release 1.2, a silent connection is given up
 after a timeout (`_has_new_leader`, `_is_stalled`).
+
+A client that is in use reconnects to a lost member twice a second. For an endpoint that has never
+answered, it backs off to one attempt every 8 seconds. It pings its connections every 10 seconds, as
+members do their idle peers, and replaces those that do not respond. It extends its waits by the
+round trip of the fastest of the last four pings.
 """
 
 from __future__ import annotations

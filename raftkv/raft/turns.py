@@ -7,6 +7,8 @@ request arrives in half the time that their own pre-vote takes, whatever the rou
 If that elects nobody, each tries again in its turn, and later at random times. Without pre-votes,
 a campaign cannot be withdrawn, so each waits for its turn. All this affects only when members
 campaign, and so cannot affect safety.
+
+The turns are a fifth of the election timeout apart.
 """
 
 from __future__ import annotations

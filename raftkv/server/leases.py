@@ -7,6 +7,11 @@ Expired leases are revoked in small batches, and the next batch is proposed only
 one has been applied. Other requests therefore wait for one batch at most. A fixed rate would do
 that too, but would let expired leases pile up when clients grant them faster. A batch grows
 with the commit latency, so that a slow network or disk does not slow down expiry.
+
+Three rules allow for entries that are not yet applied (tests/sim/test_unapplied.py). A renewal is
+acknowledged only after any checkpoint has been reset, including a checkpoint that is only proposed.
+A new leader sets the deadlines only after it has applied all entries of earlier terms. No expiry or
+checkpoint is proposed behind a client's revocation, because the same ID may be granted again.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ Each field gets valid and invalid values in a creation, an update, an apply and 
 status, all as dry runs. Then the stories run. Each difference is printed once:
 `-` only kube-apiserver said this, `+` only ours did. With another version than 1.36, some
 differences are those between the versions.
+
+The stories are in stories.txt. Further requests mix patches and applies from several field
+managers.
 """
 
 from __future__ import annotations

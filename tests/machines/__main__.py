@@ -1,4 +1,8 @@
-"""Run a command as root on a stock Debian in QEMU, with this checkout's wheel and tests."""
+"""Run a command as root on a stock Debian in QEMU, with this checkout's wheel and tests.
+
+The guest's clock counts instructions, so a busy host does not cause timeouts in the guest. One
+second of CPU-bound work on that clock takes about ten real seconds.
+"""
 
 import argparse
 import os

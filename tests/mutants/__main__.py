@@ -2,6 +2,8 @@
 
 Results are kept in build/mutants until an area's source or test files change, so you can interrupt
 a run and continue it.
+
+`--without-safety` leaves out tests/safety, and `--seconds 0` runs nothing else.
 """
 
 import argparse

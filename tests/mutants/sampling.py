@@ -1,4 +1,8 @@
-"""Draws a seeded sample of mutants with Cosmic Ray. Mutants exist only as text in memory."""
+"""Draws a seeded sample of mutants with Cosmic Ray. Mutants exist only as text in memory.
+
+Besides Cosmic Ray's mutations, this drops statements, parts of conditions and members of tuples. It
+skips assertions, annotations and logging.
+"""
 
 import ast
 import difflib

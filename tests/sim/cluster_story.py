@@ -3,6 +3,8 @@
 Safety: acknowledged writes exist, refused ones do not, and a reflector that saw only events holds
 the same state as a list. Liveness: once a majority of the store and one replica of each component
 are healthy again, everything converges.
+
+In addition, a pod must be bound only once, and two leaders must not stay active together.
 """
 
 from __future__ import annotations

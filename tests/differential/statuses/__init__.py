@@ -1,1 +1,10 @@
-"""Records the statuses that watchers see, and compares them with those of Kubernetes."""
+"""Records the statuses that watchers see, and compares them with those of Kubernetes.
+
+The stories create, scale, update, break and delete objects. The test acts as the kubelet, so pods
+change at the same step in both clusters. k8slite runs in simulated time, with three API servers
+whose caches lag, and `--seed` varies the races.
+
+In each step, k8slite may only show conditions and verdicts that Kubernetes showed, and must end
+with the same counts and `observedGeneration`. The verdicts come from our models of kstatus and
+`kubectl rollout status`.
+"""

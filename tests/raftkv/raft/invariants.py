@@ -3,6 +3,9 @@
 ElectionSafety, LogMatching, LeaderCompleteness and state machine safety (paper, figure 3); commit
 index, term and vote never go back, even across restarts; match < next; what was acknowledged is
 durable.
+
+Committed entries must also be on a majority of the disks, and any majority that could elect a
+leader must have the last committed entry.
 """
 
 from __future__ import annotations
