@@ -12,7 +12,7 @@ import socket
 import struct
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 import trio
 
@@ -31,6 +31,7 @@ IDLE_SECONDS: Final = 10.0
 BACKLOG: Final = 128
 QUESTION_BYTES_MAX: Final = 65535
 RECEIVE_BUFFER_BYTES: Final = 1 << 20
+REMEMBERED_MAX: Final = 1000
 
 
 def bind(ip: str, port: int) -> tuple[trio.socket.SocketType, trio.socket.SocketType]:
@@ -57,6 +58,15 @@ def bind(ip: str, port: int) -> tuple[trio.socket.SocketType, trio.socket.Socket
 Peer = tuple[object, ...]
 
 
+class _Remembered(NamedTuple):
+    """An encoded response without its ID. It is valid while the zone gives the same answer."""
+
+    name: str
+    type: str
+    answer: Answer
+    response: bytes
+
+
 class DnsServer:
     """Answers DNS queries from the cluster's zone, and forwards all others.
 
@@ -70,6 +80,7 @@ class DnsServer:
         self._ttl = ttl
         self._room = trio.CapacityLimiter(FORWARDS_MAX)
         self._connections = 0
+        self._remembered: dict[bytes, _Remembered] = {}
         self.metrics = forwarder.metrics
         self.answered = 0
         self.forwarded = 0
@@ -82,6 +93,13 @@ class DnsServer:
                     data, peer = await sock.recvfrom(QUESTION_BYTES_MAX)
                 except ConnectionError:  # the client closed its socket before the response arrived
                     continue
+                known = self._remembered.get(data[2:])
+                if known and self._zone.lookup(known.name, known.type) == known.answer:
+                    self.answered += 1
+                    is_ipv6 = sock.family == socket.AF_INET6
+                    query = Query(trio.current_time(), "udp", is_ipv6, known.type)
+                    await self._reply(sock, peer, query, data[:2] + known.response)
+                    continue
                 question, query = _parse(data, sock)
                 if question is None:
                     continue
@@ -91,11 +109,24 @@ class DnsServer:
                     continue
                 answer = self._zone.lookup(question.name, question.type)
                 if answer is not None and not answer.outside:
-                    await reply(self._respond(question, answer))
+                    await reply(self._respond_and_remember(data, question, answer))
                 elif self._room.available_tokens < 1:
                     await reply(packets.fails(question))
                 else:
                     nursery.start_soon(self._ask_for, reply, question, answer, data)
+
+    def _respond_and_remember(
+        self, data: bytes, question: packets.Question, answer: Answer
+    ) -> bytes:
+        """Many clients look a name up for each request, and dnspython needs a millisecond."""
+        response = self._respond(question, answer)
+        is_shuffled = len(answer.records) > 1 or len(answer.additional) > 1
+        if not is_shuffled and len(data) <= packets.UDP_BYTES:
+            if len(self._remembered) >= REMEMBERED_MAX:
+                self._remembered.clear()
+            known = _Remembered(question.name, question.type, answer, response[2:])
+            self._remembered[data[2:]] = known
+        return response
 
     async def _ask_for(
         self,

@@ -294,3 +294,16 @@ def test_name_servers_follow_the_file(tmp_path: Path) -> None:
     file.unlink()
     file.write_text("nameserver 192.0.2.2\nnameserver ::1\n")
     assert forwarder.servers == ["192.0.2.2", "::1"]
+
+
+async def test_a_repeated_query_is_not_encoded_again_until_the_zone_changes(monkeypatch, tmp_path):
+    zone = make_zone()
+    monkeypatch.setattr(f"{__name__}.make_zone", lambda: zone)
+    name = f"web.default.{SVC}"
+    async with open_server(tmp_path) as client:
+        first = await client.udp(name)
+        with monkeypatch.context() as patch:
+            patch.delattr("k8slite.dns.packets.respond")
+            assert (await client.udp(name)).answer == first.answer != []
+        zone.service_changed(service(), None)
+        assert (await client.udp(name)).rcode() == dns.rcode.NXDOMAIN
