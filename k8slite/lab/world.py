@@ -13,6 +13,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeAlias, runtime_checkabl
 
 import trio
 
+from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import CommandResult
@@ -179,6 +180,15 @@ class InspectsPods(Protocol):
 
         With `needs_writes`, API servers are restarted if they cannot begin to audit otherwise.
         """
+        ...
+
+
+@runtime_checkable
+class SeesLogFiles(Protocol):
+    """A world that can tell without a request whether a pod has logged anything new."""
+
+    def log_sizes(self, pod: Obj) -> dict[str, int]:
+        """Return the size of each log file of a pod, or {} if that is unknown."""
         ...
 
 

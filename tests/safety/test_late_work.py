@@ -17,6 +17,7 @@ from k8slite.lab.journal import (
     ProcessorTime,
     Readiness,
 )
+from k8slite.lab.journal.cluster_records import ApiOutage
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import PodTerminating
 from k8slite.lab.journal.traits import FaultTraits, Trait
@@ -307,6 +308,7 @@ def api_outage(start, stop):
         (leading(A, 28), ["standbyIdle"]),
         ([], ["standbyIdle"]),
         (api_outage(18, 28), []),
+        ([ApiOutage(18, 28)], []),
         (leading(B, 35), ["standbyIdle"]),
         ([PodProcess(9, B, "started"), *leading(B, 35)], []),
         ([PodTerminating(10, A), *leading(B, 28)], ["leaseNotReleased"]),
@@ -323,6 +325,8 @@ def test_a_standby_is_blamed_for_a_vacancy_only_if_it_could_have_ended_it(record
         (api_outage(30, 50), {"timed": True}, "inconclusive"),
         (api_outage(30, 50), {"cause": Cause.BROKEN}, "inconclusive"),
         (api_outage(30, 50), {"cause": Cause.TWO_HOLDERS}, "fail"),
+        ([ApiOutage(30, 50)], {"timed": True}, "inconclusive"),
+        ([ApiOutage(30, 31)], {"timed": True}, "fail"),
         (api_outage(30, 31), {"timed": True}, "fail"),
         (api_outage(1, 9), {"timed": True}, "fail"),
         ([*api_outage(30, 50), *fault("kill", "apiserver-1", 30, 45)], {"timed": True}, "fail"),

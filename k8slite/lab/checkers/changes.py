@@ -17,6 +17,7 @@ __all__ = [
     "Changes", "Seen", "Sighting", "all_changes", "describe", "register_loads", "time_of",
 ]  # fmt: skip
 
+SPARED: Final = "the scenario puts no load on the control plane"
 REGISTER_KINDS: Final = ("api", "store")
 
 
@@ -39,6 +40,13 @@ def register_loads(journal: Journal) -> list[str]:
     named = [name for name, kind in kinds.items() if kind in REGISTER_KINDS]
     others = (n for n, ops in journal.ops.items() if n not in kinds and ops[0].kind != "request")
     return [*named, *others]
+
+
+def spared_control_plane(journal: Journal) -> bool:
+    """Whether the scenario has chosen to put no load on k8slite's API and store."""
+    spec = journal.run.scenario.get("spec")
+    is_off = isinstance(spec, dict) and spec.get("backgroundLoad") is False
+    return is_off and not register_loads(journal)
 
 
 def all_changes(journal: Journal) -> list[Changes]:

@@ -9,6 +9,7 @@ from attrs import evolve
 
 from k8slite.lab.checkers.windows import Interval, merged
 from k8slite.lab.journal import FaultSpan, Journal, LoadStarted
+from k8slite.lab.journal.cluster_records import ApiOutage
 from k8slite.lab.journal.leaders import leases_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, seconds
@@ -58,7 +59,8 @@ def api_outages(journal: Journal) -> list[Interval]:
     runs = (
         list(run) for has_failed, run in groupby(ops, lambda op: op.outcome != "ok") if has_failed
     )
-    outages = (Interval(run[0].t, run[-1].t) for run in runs)
+    outages = [Interval(run[0].t, run[-1].t) for run in runs]
+    outages += (Interval(outage.t, outage.end) for outage in journal.of(ApiOutage))
     return [outage for outage in outages if outage.stop - outage.start >= OUTAGE_SECONDS_MIN]
 
 

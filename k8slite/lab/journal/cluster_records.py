@@ -101,6 +101,15 @@ class Health(NamedTuple):
     """The kind of the problems: a `Cause`, or "" for any other. Read it with `cause_of`."""
 
 
+class ApiOutage(NamedTuple):
+    """The API accepted no write between `t` and `end`. Runs with an `api` load show that in it."""
+
+    t: float
+    end: float
+    is_ongoing: bool = False
+    """Whether the run ended before the outage did."""
+
+
 class ProcessorTime(NamedTuple):
     """The seconds that processes spent running and waiting for a CPU between `t` and `end`."""
 
@@ -126,3 +135,6 @@ class LogLine(NamedTuple):
     source: str
     text: str
     level: str = "info"
+
+
+ClusterRecord = ApiOutage | EventCount | JobRunning

@@ -19,10 +19,9 @@ from k8slite.lab.journal.application_records import (
     LastError,
 )
 from k8slite.lab.journal.cluster_records import (
+    ClusterRecord,
     ContainerExit,
-    EventCount,
     Health,
-    JobRunning,
     LogLine,
     Member,
     PodEvent,
@@ -470,7 +469,7 @@ Record = (
     | Readiness
     | PodEvent
     | ContainerExit
-    | JobRunning
+    | ClusterRecord
     | WorkloadState
     | Health
     | ProcessorTime
@@ -487,7 +486,6 @@ Record = (
     | ApiClients
     | VolumeMoved
     | VolumeShared
-    | EventCount
     | LeaseExpiry
     | PodWrite
     | UnattributedWrite

@@ -116,7 +116,10 @@ def plan_tests(
             "expect": expect,
             "recoveryTimeout": duration_text(max(RECOVERY_SECONDS, usual)),
         }
-        yield SuiteTest(kind, kind, {key: value for key, value in spec.items() if value})
+        given: dict[str, Any] = {key: value for key, value in spec.items() if value}
+        if kind != "control-plane":
+            given["backgroundLoad"] = False
+        yield SuiteTest(kind, kind, given)
 
 
 def _why_not(kind: str, controller: Controller) -> str:

@@ -42,6 +42,8 @@ SHAPE_PARTS: Final = ("minority", "bridge", "ring")
 HEAL_SECONDS: Final = 150.0
 """The limit for healing at the end, which cannot be cancelled."""
 UPDATE_SECONDS: Final = 0.25
+RELAXED_UPDATE_SECONDS: Final = 2.0
+"""Updates only find the faults of others, which are recorded with their true times even if late."""
 ARMED_UPDATE_SECONDS: Final = 0.1
 POINT_SECONDS: Final = 30.0
 """How long the end of the steps waits for a fault whose point was not reached yet."""
@@ -144,6 +146,9 @@ class Nemesis:
         self._starting = 0
         self._requests: list[_Request] = []
         self._is_in_charge = False
+        self._pause = trio.CancelScope()
+        self.is_relaxed = False
+        """Whether to look for the faults of others only rarely."""
         self.find_pods: Callable[[list[AppPods]], Awaitable[list[Target]]] = _without_apps
         """Resolves targets such as `leader:NAME`. Raises CannotInject."""
         self.before_fault: Callable[[], Awaitable[None]] | None = None
@@ -332,6 +337,7 @@ class Nemesis:
             del self.recorded[next(k for k, f in self.recorded.items() if f.healed.is_set())]
         running.armed = t
         if injection.is_armed:
+            self._pause.cancel()
             self._journal.write(FaultArmed(t, id_, injection.fault.title()))
         elif not running.only_observes:
             self._announce(running, injection)
@@ -458,7 +464,11 @@ async def open_nemesis(
         while True:
             await nemesis.update()
             is_armed = any(each.is_armed for each in nemesis.active.values())
-            await trio.sleep(ARMED_UPDATE_SECONDS if is_armed else UPDATE_SECONDS)
+            if nemesis.is_relaxed and not is_armed:
+                with trio.move_on_after(RELAXED_UPDATE_SECONDS) as nemesis._pause:
+                    await trio.sleep_forever()
+            else:
+                await trio.sleep(ARMED_UPDATE_SECONDS if is_armed else UPDATE_SECONDS)
 
     async with open_background() as nursery:
         nemesis = Nemesis(world, journal, seed, nursery, directory)

@@ -125,6 +125,9 @@ async def _experiment(
         _open_objects(world, keep) as objects,
         open_observers(world, journal, scenario.checkers, directory) as observers,
     ):
+        if scenario.spares_control_plane:
+            nemesis.is_relaxed = True
+            observers.relax()
         await observers.prepare(apps)
         await _wait_healthy(world, observers)
         async with open_first_start(scenario, steps, nemesis, observers, journal) as start:

@@ -73,6 +73,9 @@ class Scenario:
     load: tuple[Workload, ...] | None = option(
         list_of(LOAD), "the load generators that run during the steps", None
     )
+    background_load: bool = option(
+        BOOLEAN, "add an `api` load if no load checks the control plane (default: true)", True
+    )
     steps: tuple[Step, ...] = option(None, "faults, waits, manifests and commands", ())
     expect: tuple[Checker, ...] = option(
         list_of(EXPECTATION), "checks to run in addition to the default checks", ()
@@ -110,15 +113,24 @@ class Scenario:
         """The loads that run.
 
         What is always checked needs writes, so a light load on the API is added if none writes.
-        Only `load: []` means no load at all.
+        `load: []` and `backgroundLoad: false` prevent that.
         """
         given = self.load or ()
-        if self.load == () or any(Writes() in load.checkers() for load in given):
+        if self.load == () or not self.background_load or self._lists_writes:
             return given
         is_taken = any(load.name == "api" for load in given)
         # The CPU is better spent on an application, if one is under test.
         light = ApiLoad(name="background" if is_taken else "api")
         return (*given, attrs.evolve(light, rate=5.0) if self.apps else light)
+
+    @property
+    def _lists_writes(self) -> bool:
+        return any(Writes() in load.checkers() for load in self.load or ())
+
+    @property
+    def spares_control_plane(self) -> bool:
+        """Whether the control plane is meant to get no load, and so needs no close watching."""
+        return not (self.background_load or self._lists_writes)
 
     @property
     def checkers(self) -> tuple[Checker, ...]:

@@ -173,6 +173,7 @@ class _Planner:
             "description": QUESTIONS[kind],
             "apps": [{"name": APP, "pods": own.selection}],
             "load": [{"http": dict(self.load)}],
+            "backgroundLoad": False,
             "steps": [{"wait": "2s"}, *steps],
             "recoveryTimeout": duration_text(recovery + self._http.timeout),
             "expect": expect,

@@ -8,6 +8,7 @@ from k8slite.lab.checkers.changes import register_loads
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import Health, Journal
 from k8slite.lab.journal.causes import cause_of
+from k8slite.lab.journal.cluster_records import ApiOutage
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
 
 WRITES_MIN: Final = 10
@@ -45,4 +46,9 @@ class Healthy(Checker):
             if len(writes) >= WRITES_MIN and not any(op.acknowledged for op in writes):
                 text = f"none of the {len(writes)} writes of {load} succeeded after healing"
                 found.append(Violation(writes[0].end, text, (writes[-1].error,)))
+        for outage in journal.of(ApiOutage) if journal.completed else ():
+            start = max(outage.t, recovery)
+            if outage.is_ongoing and outage.end - start > RELAPSE_SECONDS:
+                text = f"the API accepted no write in the last {seconds(outage.end - start)}"
+                found.append(Violation(start, text))
         return self.conclude(claim, found, [Measurement("after", well.t - recovery, "seconds")])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from k8slite.lab.checkers.changes import all_changes
+from k8slite.lab.checkers.changes import SPARED, all_changes, spared_control_plane
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.linearizability import anomalies
 from k8slite.lab.journal import Journal
@@ -17,6 +17,8 @@ class Linearizable(Checker):
     safety = True
 
     def check(self, journal: Journal) -> Check:
+        if spared_control_plane(journal):
+            return self.skip(SPARED)
         loads = journal.derived(all_changes)
         answered = sum(op.outcome == "ok" for load in loads for op in load.ops)
         doubt = "" if answered else "no read or write was answered"

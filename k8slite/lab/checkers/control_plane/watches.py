@@ -6,7 +6,15 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final
 
-from k8slite.lab.checkers.changes import Changes, Sighting, all_changes, describe, time_of
+from k8slite.lab.checkers.changes import (
+    SPARED,
+    Changes,
+    Sighting,
+    all_changes,
+    describe,
+    spared_control_plane,
+    time_of,
+)
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import Journal, WatchEvent, WatchStarted
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
@@ -24,6 +32,8 @@ class Watches(Checker):
     safety = True
 
     def check(self, journal: Journal) -> Check:
+        if spared_control_plane(journal):
+            return self.skip(SPARED)
         loads = journal.derived(all_changes)
         found: list[Violation] = []
         for load in loads:

@@ -4,7 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from k8slite.lab.checkers.changes import Changes, Seen, all_changes, describe, time_of
+from k8slite.lab.checkers.changes import (
+    SPARED,
+    Changes,
+    Seen,
+    all_changes,
+    describe,
+    spared_control_plane,
+    time_of,
+)
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.journal import Journal, Op
@@ -18,6 +26,8 @@ class Writes(Checker):
     safety = True
 
     def check(self, journal: Journal) -> Check:
+        if spared_control_plane(journal):
+            return self.skip(SPARED)
         loads = journal.derived(all_changes)
         acknowledged = sum(op.acknowledged for load in loads for op in load.ops)
         lost = {op: (t, proof) for load in loads for op, t, proof in _lost(load)}

@@ -12,7 +12,7 @@ from attrs import evolve
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.journal import Health, Journal, Step
 from k8slite.lab.journal.causes import cause_of
-from k8slite.lab.journal.cluster_records import JobRunning
+from k8slite.lab.journal.cluster_records import ApiOutage, JobRunning
 from k8slite.lab.journal.records import STDERR_HEADING
 from k8slite.lab.journal.verdict import Cause, Check, Subject
 
@@ -55,6 +55,10 @@ def _troubles_before(journal: Journal) -> Iterator[str]:
     elif not seen:
         yield "the cluster's health was not recorded before the steps"
     first = journal.faults[0].start if journal.faults else 0.0
+    if begin is not None and first > begin:
+        spans = (min(outage.end, first) - max(outage.t, begin) for outage in journal.of(ApiOutage))
+        if 2 * sum(span for span in spans if span > 0) > first - begin:
+            yield "the API was down for most of the time before the first fault"
     for load, ops in journal.ops.items():
         before = [op for op in ops[: bisect_left(ops, first, key=itemgetter(0))] if op.end < first]
         failed = [op for op in before if op.outcome != "ok"]

@@ -9,7 +9,7 @@ from typing import Final
 
 from attrs import evolve
 
-from k8slite.lab.checkers.changes import register_loads
+from k8slite.lab.checkers.changes import register_loads, spared_control_plane
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.loads import HELD_BACK_REMEDY, load_subject, succeeded
 from k8slite.lab.journal import AppState, Journal, LoadEnded, LoadStarted, Op, Unsent
@@ -33,19 +33,21 @@ class EnoughLoad(Checker):
     always = True
 
     def check(self, journal: Journal) -> Check:
+        is_spared = spared_control_plane(journal)
+        if is_spared and not journal.of(LoadStarted):
+            return self.skip("the scenario has no load")
         writes = sum(
             op.acknowledged for load in register_loads(journal) for op in journal.ops.get(load, ())
         )
         least = BACKGROUND_WRITES_MIN if _has_tested_application(journal) else WRITES_MIN
         stalled = sum(op.failure is Failure.NOT_SENT for op in journal.of(Op))
-        measured = [
-            Measurement("requests", len(journal.of(Op)) - stalled),
-            Measurement("acknowledged writes", writes, limit=least, at_least=True),
-        ]
+        measured = [Measurement("requests", len(journal.of(Op)) - stalled)]
+        if not is_spared:
+            measured.append(Measurement("acknowledged writes", writes, limit=least, at_least=True))
         if unsent := stalled + len(journal.of(Unsent)):
             measured.append(Measurement("not sent", unsent))
         doubt = next(_gaps_in_load(journal), "")
-        if writes < least and not doubt:
+        if writes < least and not (doubt or is_spared):
             doubt = (
                 f"too little load: {writes} acknowledged writes; raise the rate, or run for longer"
             )
@@ -90,6 +92,8 @@ def _gaps_in_load(journal: Journal) -> Iterator[str]:
             reasons = [each.error for each in journal.of(Unsent) if each.load == load.load]
             held = f": {HELD_BACK_REMEDY}" if any(op.held for op in ops) else ""
             yield text + (f": {reasons[0]}" if reasons else held)
+    if spared_control_plane(journal):
+        return  # the rest concerns the checks of the control plane; limits count their own requests
     armed_early = {e.id for e in journal.of(FaultArmed) if e.t < (journal.phase("steps") or 0.0)}
     # No load can run before an application's first start.
     for span in (each for each in journal.faults if each.fault.id not in armed_early):

@@ -18,6 +18,7 @@ from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.journal.lease_updates import update_of
 from k8slite.lab.journal.leases import Lease
 from k8slite.lab.journal.work_records import LeaseUpdated
+from k8slite.lab.runner.observers.api_outages import ApiObserver
 from k8slite.lab.runner.observers.availability import SLICES, ZONE, AvailabilityObserver
 from k8slite.lab.runner.observers.pods import PodObserver
 
@@ -63,6 +64,8 @@ class ObjectObserver:
         """The `spec` of each Lease, which is empty once it is deleted, and when it was written."""
         self._skipping: dict[Kind, bool] = {}
         """Whether the changes that are being handled come from a list, which skips some."""
+        self.watch_seconds: float = WATCH_SECONDS
+        self.api = ApiObserver(client, journal)
         self.availability = AvailabilityObserver(journal, pods)
         self.synced = {
             kind: trio.Event() for kind in (NODES, PODS, LEASES, ENDPOINT_SLICES, BUDGETS, CLAIMS)
@@ -123,13 +126,14 @@ class ObjectObserver:
                         await pause()
                     self._skipping[kind] = False
                     self.synced[kind].set()
-                with trio.move_on_after(WATCH_SECONDS):
+                with trio.move_on_after(self.watch_seconds):
                     async with self._client.watch(
                         kind, resource_version=version, labels=labels, fields=fields
                     ) as events:
                         async for event, obj in events:
                             version = meta.resource_version(obj)
                             if event != "BOOKMARK":
+                                self.api.saw_write()
                                 changed(obj, deleted=event == "DELETED")
                                 await pause()
                     await trio.sleep(RETRY_SECONDS)

@@ -21,8 +21,11 @@ from k8slite.lab.checkers.limits.recovery import Recovery
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.journal import (
     AppState,
+    FaultEnded,
+    FaultStarted,
     Health,
     JournalWriter,
+    LogLine,
     PodEvent,
     Probe,
     Readiness,
@@ -59,6 +62,12 @@ __all__ = ["Observers", "open_observers"]
 
 STATUS_SECONDS: Final = 0.5
 REPORTS_SECONDS: Final = 0.2
+RELAXED_STATUS_SECONDS: Final = 4.0
+"""The longest time between two statuses of a spared control plane, while nothing happens."""
+RELAXED_REPORTS_SECONDS: Final = 1.0
+"""Reports have their own timestamps, so reading them later changes no time in the journal."""
+RELAXED_WATCH_SECONDS: Final = 120.0
+"""Each new watch costs a TLS handshake. Pings still make the client leave a silent server."""
 WAIT_SECONDS: Final = 0.1
 STATUS_SECONDS_MAX: Final = 20.0
 SETTLE_SECONDS: Final = 15.0
@@ -103,6 +112,15 @@ class Observers:
         """When the cluster, a pod, an application or a condition was last seen to change."""
         self._catch_up_to: int | None = None
         """The index of the store's log that each member must reach after healing."""
+        self._is_relaxed = False
+        self._status_due = 0.0
+        self._faults: set[int] = set()
+
+    def relax(self) -> None:
+        """Watch a control plane that gets no load: by its events, and only rarely by polling."""
+        self._is_relaxed = True
+        self._objects.watch_seconds = RELAXED_WATCH_SECONDS
+        self._nursery.start_soon(self._objects.api.run)
 
     async def healthy(self) -> None:
         """Wait until the cluster is healthy. The caller limits the time."""
@@ -270,6 +288,12 @@ class Observers:
         is_change = isinstance(record, Health | Readiness | PodEvent | AppState | Probe)
         if is_change and not (isinstance(record, AppState) and record.settled):
             self._changed = max(self._changed, record.t)
+        if isinstance(record, FaultStarted):
+            self._faults.add(record.id)
+        elif isinstance(record, FaultEnded):
+            self._faults.discard(record.id)
+        if _may_change_health(record):
+            self._status_due = 0.0
         self._application.saw_record(record)
         self._prober.saw_record(record)
         self._pods.saw_record(record)
@@ -289,6 +313,7 @@ class Observers:
 
     async def _sample(self, *, again: bool = False) -> Mapping[str, Any] | None:
         async with self._asking:
+            self._status_due = self._journal.now() + RELAXED_STATUS_SECONDS
             try:
                 with trio.fail_after(STATUS_SECONDS_MAX):
                     status = await self._world.status()
@@ -314,13 +339,19 @@ class Observers:
     async def _keep_sampling(self) -> None:
         while True:
             await trio.sleep(stretched(STATUS_SECONDS))
-            await self._sample()
+            if self._needs_status():
+                await self._sample()
             self._objects.note_expired_leases()
+
+    def _needs_status(self) -> bool:
+        # Checks measure when the cluster became healthy again, so that is never seen late.
+        is_recovering = bool(self._components.problems) and not self._faults
+        return not self._is_relaxed or is_recovering or self._journal.now() >= self._status_due
 
     async def _keep_hearing(self, collect: Callable[[], list[Report]]) -> None:
         try:
             while True:
-                await trio.sleep(REPORTS_SECONDS)
+                await trio.sleep(RELAXED_REPORTS_SECONDS if self._is_relaxed else REPORTS_SECONDS)
                 self._components.heard(collect())
         finally:
             self._components.heard(collect())
@@ -338,6 +369,14 @@ class Observers:
             yield
         finally:
             self._journal.listeners.remove(self._note)
+
+
+def _may_change_health(record: Record) -> bool:
+    if isinstance(record, Readiness):
+        return record.kind != "pod"
+    if isinstance(record, LogLine):
+        return record.source == "supervisor"  # it logs each exit of a component
+    return isinstance(record, FaultStarted | FaultEnded)
 
 
 async def _check_subjects(client: Client, scenario: Scenario) -> None:

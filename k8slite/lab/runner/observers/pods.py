@@ -25,7 +25,7 @@ from k8slite.lab.journal import (
 )
 from k8slite.lab.journal.cluster_records import TERMINATED, ContainerExit, EventCount
 from k8slite.lab.journal.service_records import NOT_ATTACHED
-from k8slite.lab.world import World
+from k8slite.lab.world import SeesLogFiles, World
 
 __all__ = ["PodObserver", "containers_of"]
 
@@ -66,6 +66,9 @@ class PodObserver:
         """The recorded exits, by `_identity`, each with the time of its last line."""
         self._events: set[tuple[str, int]] = set()
         """The recorded Events, each by its uid and its count."""
+        self._files = world if isinstance(world, SeesLogFiles) else None
+        self._last_read: dict[str, tuple[Obj, dict[str, int]]] = {}
+        """Each pod and the sizes of its log files, from before its logs were last read in full."""
 
     def time_of(self, timestamp: str) -> float:
         """The time in the journal for a timestamp of the cluster. Raises ValueError."""
@@ -75,6 +78,7 @@ class PodObserver:
         key = meta.key(pod)
         if deleted:
             self.pods.pop(key, None)
+            self._last_read.pop(key, None)
             return
         self.pods[key] = pod
         if old is None or meta.uid(old) != meta.uid(pod):
@@ -150,14 +154,23 @@ class PodObserver:
     async def _read_logs(self, key: str, *, previous: bool) -> None:
         if key not in self.pods or self._world.kind == "simulation":  # its pods run no programs
             return
-        for status in containers_of(self.pods[key]):
+        pod = self.pods[key]
+        sizes = self._files.log_sizes(pod) if self._files else {}
+        if sizes and not previous and self._last_read.get(key) == (pod, sizes):
+            return
+        missing = len(containers_of(pod))
+        for status in containers_of(pod):
             with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(2 * READ_SECONDS):
-                await self._read_container(key, status, previous=previous)
+                missing -= await self._read_container(key, status, previous=previous)
+        if not missing:
+            self._last_read[key] = pod, sizes
+        elif key in self._last_read:
+            del self._last_read[key]
         if key in self._noted:
             self._record_lines(key)
 
-    async def _read_container(self, key: str, status: Obj, *, previous: bool) -> None:
-        """Read a container's logs, and record the exits reported in its status."""
+    async def _read_container(self, key: str, status: Obj, *, previous: bool) -> bool:
+        """Read a container's logs and record its exits. Return whether its latest log was read."""
         name = status["name"]
         states = (status.get(field, {}).get("terminated") for field in ("lastState", "state"))
         exits = [each for each in states if each and _identity(key, name, each) not in self._exits]
@@ -169,12 +182,13 @@ class PodObserver:
         if exits or (previous and status.get("restartCount")):
             bodies.insert(0, await self._read_log(key, name, count, previous=True))
         if all(body is None for body in bodies):
-            return  # its kubelet may answer the next time
+            return False  # its kubelet may answer the next time
         logs = [self._keep_lines(key, name, body or b"") for body in bodies]
         for ended in exits:
             # The log of a container that runs is not that of an exit.
             candidates = logs[:1] if "running" in status.get("state", {}) else logs
             self._record_exit(key, name, ended, [times for times in candidates if times])
+        return bodies[-1] is not None
 
     async def _read_log(
         self, key: str, container: str, count: int, *, previous: bool

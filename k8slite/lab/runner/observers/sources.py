@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import fnmatch
 import logging
 import os
 import time
@@ -21,7 +22,7 @@ from raftkv.base.reports import LISTENERS
 __all__ = ["Report", "file_reports", "simulated_reports"]
 
 LOGGERS: Final = ("k8slite", "raftkv")
-READ_BYTES: Final = 4 * 1024 * 1024
+READ_BYTES: Final = 64 * 1024
 
 
 class Tail:
@@ -31,6 +32,7 @@ class Tail:
         self._path = path
         self._fd = os.open(path, os.O_RDONLY)
         self._rest = b""
+        self._seen: tuple[int, int] | None = None
         if from_end:
             os.lseek(self._fd, 0, os.SEEK_END)
 
@@ -38,8 +40,12 @@ class Tail:
         """The lines that were completed since the last call."""
         successor = None
         with contextlib.suppress(OSError):
-            if os.stat(self._path).st_ino != os.fstat(self._fd).st_ino:
+            status = os.stat(self._path)
+            if (status.st_ino, status.st_size) == self._seen:
+                return []
+            if status.st_ino != os.fstat(self._fd).st_ino:
                 successor = os.open(self._path, os.O_RDONLY)
+            self._seen = status.st_ino, status.st_size
         data = self._rest + self._read()
         if successor is not None:
             os.close(self._fd)
@@ -61,13 +67,14 @@ class Tails:
     def __init__(self, directory: Path, pattern: str, *, from_end: bool) -> None:
         self._directory = directory
         self._pattern = pattern
-        self._tails: dict[Path, Tail] = {}
+        self._tails: dict[str, Tail] = {}
         self._find(from_end=from_end)
 
     def _find(self, *, from_end: bool) -> None:
-        with contextlib.suppress(OSError):
-            for path in set(self._directory.glob(self._pattern)) - self._tails.keys():
-                self._tails[path] = Tail(path, from_end=from_end)
+        for path in matching(str(self._directory), self._pattern):
+            if path not in self._tails:
+                with contextlib.suppress(OSError):
+                    self._tails[path] = Tail(Path(path), from_end=from_end)
 
     def lines(self) -> list[bytes]:
         """The lines that were completed since the last call."""
@@ -77,6 +84,16 @@ class Tails:
     def close(self) -> None:
         while self._tails:
             self._tails.popitem()[1].close()
+
+
+def matching(directory: str, pattern: str) -> list[str]:
+    """Like `Path.glob`, which is too slow to be called many times a second."""
+    first, _, rest = pattern.partition("/")
+    try:
+        paths = [f"{directory}/{name}" for name in fnmatch.filter(os.listdir(directory), first)]
+    except OSError:
+        return []
+    return [found for path in paths for found in matching(path, rest)] if rest else paths
 
 
 @contextlib.contextmanager

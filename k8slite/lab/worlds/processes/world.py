@@ -14,6 +14,7 @@ from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+import attrs
 import trio
 
 from k8slite.api import meta
@@ -32,7 +33,7 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.world import InjectorError
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.injection.requests import ListFaults
-from k8slite.lab.runner.observers.sources import file_reports
+from k8slite.lab.runner.observers.sources import file_reports, matching
 from k8slite.lab.world import (
     CannotInject,
     CommandResult,
@@ -105,7 +106,10 @@ class ProcessWorld:
             user_agent="k8slite-chaos",
             connections_max=connections,
         )
-        return open_client(tuning.observer(config, self._timings), self.host)
+        config = tuning.observer(config, self._timings)
+        if count == 1:  # pings only serve to change to another server
+            config = attrs.evolve(config, ping_seconds=0.0)
+        return open_client(config, self.host)
 
     def open_store(self) -> AbstractAsyncContextManager[store.KvClient]:
         if reason := distribution_of(self.spec).why_not("a client of the store"):
@@ -124,6 +128,14 @@ class ProcessWorld:
         """Whether a node still has containers or volumes of a pod."""
         node = pod["spec"].get("nodeName")
         return bool(node) and Paths(self.layout.node(node)).pod(meta.uid(pod)).exists()
+
+    def log_sizes(self, pod: Obj) -> dict[str, int]:
+        paths = Paths(self.layout.node(pod["spec"].get("nodeName", "")))
+        logs = paths.pod_logs(meta.namespace(pod), meta.name(pod), meta.uid(pod))
+        try:
+            return {path: os.stat(path).st_size for path in matching(str(logs), "*/*")}
+        except OSError:
+            return {}
 
     def reports(self) -> AbstractContextManager[Callable[[], list[Report]]]:
         return file_reports(self.layout.logs)

@@ -134,6 +134,27 @@ async def test_an_exit_is_recorded_once_and_with_its_own_log_although_the_status
     assert LogLine(1, "n/a/c", "panic: torn") in written
 
 
+async def test_a_log_is_read_in_advance_only_after_a_change_or_a_failed_read(autojump_clock):
+    reads = []
+
+    async def raw(method, path):
+        reads.append(trio.current_time())
+        return types.SimpleNamespace(status=503 if len(reads) == 1 else 200, body=b"")
+
+    world = types.SimpleNamespace(
+        kind="processes",
+        host=types.SimpleNamespace(now=lambda: 0.0),
+        log_sizes=lambda pod: {"0.log": 10 if trio.current_time() < 6 else 20},
+    )
+    journal = JournalWriter(None, trio.current_time)
+    observer = PodObserver(world, types.SimpleNamespace(raw=raw), journal)
+    status = {"containerStatuses": [{"name": "c"}]}
+    observer.saw_pod(None, {"metadata": {"name": "a", "namespace": "n"}, "status": status}, False)
+    with trio.move_on_after(10):
+        await observer.run(in_advance=True)
+    assert reads == [1, 2, 6]
+
+
 def world_with(answer):
     """A world whose Services give this answer, and whose commands print their text and fail."""
 

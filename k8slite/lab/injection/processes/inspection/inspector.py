@@ -68,6 +68,8 @@ class _Inspector:
         self._spec = context.spec
         self._nursery = nursery
         self._containers: dict[str, list[_Container]] = {}
+        self._drained: dict[_Container, list[str]] = {}
+        """The TCP counters with which each container was last seen to have empty send queues."""
         self._idle_shells: dict[tuple[_Container, str], list[trio.Process]] = defaultdict(list)
 
     async def inspect(self, request: InspectPod) -> Sighting:
@@ -112,8 +114,19 @@ class _Inspector:
         starts = tuple(container.start / os.sysconf("SC_CLK_TCK") for container in containers)
         if all(map(self._is_frozen, containers)):
             return Sighting("frozen", starts)
-        unacknowledged = _unacknowledged(containers[0].pid) if self._spec.bridged else 0
+        unacknowledged = self._unacknowledged(containers[0]) if self._spec.bridged else 0
         return Sighting("running", starts, unacknowledged)
+
+    def _unacknowledged(self, container: _Container) -> int:
+        """Count only after traffic, because the kernel walks the whole machine's TCP table."""
+        lines = read_host_file(f"/proc/{container.pid}/net/snmp").splitlines()
+        counters = [line for line in lines if line.startswith("Tcp:")]
+        if counters and counters == self._drained.get(container):
+            return 0
+        count = _unacknowledged(container.pid)
+        if not count:
+            self._drained[container] = counters
+        return count
 
     def _is_frozen(self, container: _Container) -> bool:
         state = read_host_file(f"/proc/{container.pid}/stat").rpartition(") ")[2][:1]
@@ -219,6 +232,8 @@ def _address_of(container: _Container) -> str:
 
 def _unacknowledged(pid: int) -> int:
     """Count the TCP connections with a non-empty send queue in a process's network namespace."""
-    tables = (read_host_file(f"/proc/{pid}/net/{name}") for name in ("tcp", "tcp6"))
+    lacks_ipv6 = read_host_file(f"/proc/{pid}/net/sockstat6").startswith("TCP6: inuse 0\n")
+    names = ("tcp",) if lacks_ipv6 else ("tcp", "tcp6")
+    tables = (read_host_file(f"/proc/{pid}/net/{name}") for name in names)
     rows = (line.split() for table in tables for line in table.splitlines()[1:])
     return sum(row[3] != LISTENING and not row[4].startswith("00000000:") for row in rows)

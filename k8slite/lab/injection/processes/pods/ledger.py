@@ -47,6 +47,7 @@ class Ledger:
         self.stopped = channel.stopped_processes(layout)
         """The start times of the processes that faults have stopped, by pid, parents first."""
         self._counted: defaultdict[int, set[str]] = defaultdict(set)
+        self._written: object = None
         for saved in from_json(list[_Saved], (read_json(self._file) or {"faults": []})["faults"]):
             self.faults[saved.id] = saved.aimed
             self.counters[saved.id] = Counter(saved.counters)
@@ -84,7 +85,11 @@ class Ledger:
             )
             for i, aimed in self.faults.items()
         ]
+        state = to_json({"faults": faults, "stopped": [*self.stopped.items()]})
+        if state == self._written:
+            return
         try:
-            write_json(self._file, to_json({"faults": faults, "stopped": [*self.stopped.items()]}))
+            write_json(self._file, state)
+            self._written = state
         except OSError as error:  # healing must also work on a full disk
             log.error("cannot save the pod faults: %s", error)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import re
 import signal
@@ -27,33 +28,44 @@ class Container(NamedTuple):
     pids: tuple[int, ...]
 
 
+class _Scan:
+    """The state and the family of each process of the machine."""
+
+    def __init__(self) -> None:
+        self.states: dict[int, bytes] = {}
+        self.parents: dict[int, int] = {}
+        self.children: dict[int, list[int]] = {}
+        for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
+            fields = _read(pid, "stat").rpartition(b")")[2].split(maxsplit=2)
+            if fields and fields[0] not in (b"Z", b"X"):
+                self.states[pid] = fields[0]
+                self.parents[pid] = int(fields[1])
+                self.children.setdefault(int(fields[1]), []).append(pid)
+
+
 class ProcessTable:
-    """The processes of the machine at one moment. `nodes` has the directories of the nodes."""
+    """The processes of the machine when first needed. `nodes` has the directories of the nodes."""
 
     def __init__(self, nodes: Path, runtime: str) -> None:
         self._nodes = nodes
         self._runtime = runtime
-        self._states: dict[int, bytes] = {}
-        self._parents: dict[int, int] = {}
-        self._children: dict[int, list[int]] = {}
         self._shims: dict[str, dict[str, list[tuple[str, str, int]]]] = {}
-        for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
-            fields = _read(pid, "stat").rpartition(b")")[2].split()
-            if fields and fields[0] not in (b"Z", b"X"):
-                self._states[pid] = fields[0]
-                self._parents[pid] = int(fields[1])
-                self._children.setdefault(int(fields[1]), []).append(pid)
+
+    @functools.cached_property
+    def _scan(self) -> _Scan:
+        # A pod that is kept down is looked for twice a second, and has no shim to scan for.
+        return _Scan()
 
     def runs(self, pid: int) -> bool:
-        return pid in self._states
+        return pid in self._scan.states
 
     def is_stopped(self, pid: int) -> bool:
         """Whether a process is stopped, by a signal or by the tracer that skews its clock."""
-        return self._states.get(pid) in (b"T", b"t")
+        return self._scan.states.get(pid) in (b"T", b"t")
 
     def is_below_stopped(self, pid: int, ours: Collection[int]) -> bool:
         """Whether an ancestor other than `ours` is stopped, as when the whole node is paused."""
-        while pid := self._parents.get(pid, 0):
+        while pid := self._scan.parents.get(pid, 0):
             if pid not in ours and self.is_stopped(pid):
                 return True
         return False
@@ -91,7 +103,7 @@ class ProcessTable:
         return [Container(key, name, tuple(self._descendants(pid))) for key, name, pid in shims]
 
     def _descendants(self, pid: int) -> Iterator[int]:
-        for child in self._children.get(pid, ()):
+        for child in self._scan.children.get(pid, ()):
             yield child
             yield from self._descendants(child)
 
@@ -104,7 +116,7 @@ class ProcessTable:
             for each in status.get(kind) or ()
             if "running" in each.get("state", {}) and CRI_ID.fullmatch(each.get("containerID", ""))
         }
-        groups = {pid: _read(pid, "cgroup") for pid in sorted(self._states)} if running else {}
+        groups = {pid: _read(pid, "cgroup") for pid in sorted(self._scan.states)} if running else {}
         return [
             Container(key, name, tuple(pid for pid in groups if key.encode() in groups[pid]))
             for key, name in running.items()
