@@ -1,4 +1,14 @@
-"""Divides the seeds and variants of tests between the three suites."""
+"""Divides the seeds and variants of tests between the three suites.
+
+Besides the variables in docs/testing.md, these choose seeds:
+
+    RESHAPING_SEEDS  0:100  adding and removing members under faults
+    OPERATING_SEEDS  0:40   an administrator reconfigures and restores a store, and makes mistakes
+    STRANGERS_SEEDS  0:12   a second store reuses the first store's addresses
+    BULK_SEEDS       0:200  bulk operations with tiny size thresholds
+    AGING_SEEDS      0:200  leases with tiny time thresholds, and watches that resume as etcd's do
+    USERS_SEEDS      0:2    random user and role requests, compared with etcd
+"""
 
 import os
 from collections import defaultdict

@@ -1,6 +1,8 @@
 """Frees the memory held by old revisions and deleted CRDs.
 
 The store and the watch cache keep between 1 and 1.2 times `compact_seconds` of history.
+
+Cached results are cleared once a minute, and cached data of a deleted CRD within two minutes.
 """
 
 from __future__ import annotations

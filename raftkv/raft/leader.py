@@ -345,6 +345,7 @@ def _is_idle(core: Core) -> bool:
 def spare_ticks(core: Core) -> int:
     """How many of the next ticks need no heartbeat.
 
+    To save CPU time, an idle leader's heartbeats are up to 40% of an election timeout apart.
     A check of the quorum needs one: until they have answered again, the others count as inactive.
     """
     if not _is_idle(core) or not all(peer.active for peer in core.progress.values()):

@@ -98,6 +98,8 @@ class LeaderWork(Checker):
                 return self.conclude("", doubt=doubt, cause=Cause.UNTESTED)
             return check
         claim = f"the leader of {work.app} did its work"
+        if real_late_work(work):
+            claim += ", and its late work is excused"
         check = self.conclude(claim, _as_one(found), _measurements(work), doubt)
         return check if found else evolve(check, notes=list(_caveats(work)))
 
