@@ -4,8 +4,10 @@ import argparse
 import shutil
 import sys
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from k8slite.cli.chaos_run import whole_number
 from raftkv.base.cli.table import format_table
 from tests.accuracy.programs.catalog import ALL_TESTS, PROGRAMS
 from tests.accuracy.programs.packages import installed
@@ -33,6 +35,7 @@ def parse_arguments():
     add("--tests", nargs="+", choices=ALL_TESTS, help="default: each program's usual tests")
     add("--k8slite", type=executable, default="k8slite", help="the executable to measure")
     add("--upstream", action="store_true", help="use the real Kubernetes control plane")
+    add("--jobs", type=whole_number, default=3, help="how many clusters run at once (default: 3)")
     add("--output", type=absolute, default="build/accuracy-programs/runs", metavar="DIR")
     add("--packages", type=absolute, default="build/accuracy-programs/packages", metavar="DIR")
     add = parser.add_mutually_exclusive_group().add_argument
@@ -43,20 +46,45 @@ def parse_arguments():
     return parser.parse_args()
 
 
-def run_program(program, arguments):
+def read_runs(arguments):
+    programs = (PROGRAMS[name] for name in arguments.programs)
+    runs = (run for program in programs for run in saved_runs(program, arguments.output))
+    return [run for run in runs if run.test in (arguments.tests or ALL_TESTS)]
+
+
+def missing_tests(arguments, runs):
+    """Return the tests of each program that are wanted, but not among these runs."""
+    known = set(known_tests(arguments.k8slite, ALL_TESTS))
+    programs = (PROGRAMS[name] for name in arguments.programs)
+    missing = {program: known & set(arguments.tests or program.tests) for program in programs}
+    for run in runs:
+        missing[run.program].discard(run.test)
+    return missing
+
+
+def run_tests(arguments, wanted):
+    flags = ["--upstream"] if arguments.upstream else []
+    # Programs share packages, so these are installed before any thread starts.
+    jobs = [
+        (program, batch, installed(program.package, arguments.packages))
+        for program, tests in wanted.items()
+        for batch in batches(tests)
+    ]
+    with ThreadPoolExecutor(arguments.jobs) as pool:
+        list(
+            pool.map(lambda job: run_batch(*job, arguments.output, arguments.k8slite, flags), jobs)
+        )
+
+
+def collect_runs(arguments):
     """Return the runs to score, and the tests that did not run."""
-    earlier = list(saved_runs(program, arguments.output))
+    earlier = read_runs(arguments)
     if arguments.show or arguments.judge or arguments.record:
         return earlier, []
-    tests = set(known_tests(arguments.k8slite, arguments.tests or program.tests))
-    done = {run.test for run in earlier if arguments.resume}
-    flags = ["--upstream"] if arguments.upstream else []
-    for batch in batches(tests - done):
-        package = installed(program.package, arguments.packages)
-        run_batch(program, batch, package, arguments.output, arguments.k8slite, flags)
-    saved = saved_runs(program, arguments.output)
-    runs = [run for run in saved if arguments.resume or run not in earlier]
-    return runs, sorted(tests - {run.test for run in runs})
+    run_tests(arguments, missing_tests(arguments, earlier if arguments.resume else []))
+    runs = [run for run in read_runs(arguments) if arguments.resume or run not in earlier]
+    missing = missing_tests(arguments, runs).items()
+    return runs, [f"{program.name}/{test}" for program, tests in missing for test in sorted(tests)]
 
 
 def print_scores(runs, output):
@@ -83,11 +111,7 @@ def with_new_answer(run):
 
 def main():
     arguments = parse_arguments()
-    runs, missing = [], []
-    for name in arguments.programs:
-        found, tests = run_program(PROGRAMS[name], arguments)
-        runs += [run for run in found if run.test in (arguments.tests or ALL_TESTS)]
-        missing += [f"{name}/{test}" for test in tests]
+    runs, missing = collect_runs(arguments)
     if arguments.judge or arguments.record:
         runs = [with_new_answer(run) for run in runs]
     if arguments.record:

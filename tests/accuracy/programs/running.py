@@ -1,6 +1,5 @@
 """Runs `k8slite chaos leader` on a program, as a user would."""
 
-import itertools
 import json
 import shlex
 import string
@@ -47,18 +46,30 @@ def _image_command(k8slite, package):
     return f"{shlex.join([k8slite, 'image', *words])} --name $K8SLITE_CLUSTER"
 
 
+def _new_directory(parent):
+    """Create the next numbered directory. Other threads may be doing the same."""
+    number = 1
+    while True:
+        directory = parent / f"{number:02}"
+        try:
+            directory.mkdir(parents=True)
+        except FileExistsError:
+            number += 1
+        else:
+            return directory
+
+
 def run_batch(program, tests, package, output, k8slite, flags):
     """Run tests in one cluster, and keep the report and the logs in a new numbered directory."""
-    places = (output / program.name / f"{number:02}" for number in itertools.count(1))
-    directory = next(place for place in places if not place.exists())
-    (directory / "logs").mkdir(parents=True)
+    directory = _new_directory(output / program.name)
+    (directory / "logs").mkdir()
     (directory / "manifest.yaml").write_text(_manifest(program, package, directory / "logs"))
     words = [k8slite, "chaos", "leader", f"default/{program.lease}", "-f", "manifest.yaml", *flags]
     if (objects := DRIVERS / f"{program.package.name}.yaml").exists():
         words += ["-f", objects]
-    if program.package.runtime:
-        build = _image_command(k8slite, program.package)
-        words += ["--setup", build, "--setup-timeout", "5m"]
+    # With --setup, the tests run in turn. Parallel clusters would mix their elections in the logs.
+    setup = _image_command(k8slite, program.package) if program.package.runtime else "true"
+    words += ["--setup", setup, "--setup-timeout", "5m"]
     if program.work:
         words += ["--work", program.work]
     if {"partition", "freeze"} & set(tests):
