@@ -12,7 +12,7 @@ import socket
 import ssl
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from typing import Final
 
 import attrs
@@ -20,6 +20,7 @@ import trio
 
 from k8slite.cluster.relaying import copy_both_ways
 from raftkv.base.host import Address, Net
+from raftkv.base.http.client import Connection, ConnectionLost
 from raftkv.base.streams import GONE, secured
 
 log = logging.getLogger(__name__)
@@ -33,7 +34,7 @@ IDLE_SECONDS: Final = 35.0
 """client-go's HTTP/2 pings keep a connection open. A quiet HTTP/1.1 watch is cut off."""
 RETRIES, RETRY_SECONDS = 3, 1.0
 CONNECTIONS_MAX: Final = 4_096
-READY_REQUEST: Final = b"GET /readyz HTTP/1.1\r\nHost: kubernetes\r\nConnection: close\r\n\r\n"
+READY_REQUEST: Final = b"GET /readyz HTTP/1.1\r\nHost: kubernetes\r\n\r\n"
 
 
 @attrs.define
@@ -53,6 +54,29 @@ class Health:
             return False
         self.is_up, self._contrary = passed, 0
         return True
+
+
+class _ReadyCheck:
+    """Requests /readyz over a lasting connection, since a handshake costs far more than a check."""
+
+    def __init__(self, net: Net, tls: ssl.SSLContext | None) -> None:
+        self._net = net
+        self._tls = tls
+        self._connection: Connection | None = None
+
+    async def passes(self, address: Address) -> bool:
+        connection = self._connection
+        if connection is None or connection.address != address or not connection.is_fresh():
+            await self.aclose()
+            stream = secured(await self._net.open_stream(address), self._tls, address.host)
+            connection = self._connection = Connection(stream, address)
+        head = await connection.request(READY_REQUEST)
+        await connection.receive_all()
+        return head.status == 200
+
+    async def aclose(self) -> None:
+        if self._connection is not None:
+            await self._connection.aclose()
 
 
 class LoadBalancer:
@@ -83,10 +107,11 @@ class LoadBalancer:
         """Check the servers until cancelled. `tls` is called when there is a first server."""
 
         async def keep_checking(server: str, context: ssl.SSLContext | None) -> None:
-            while address := self._servers().get(server):
-                if self._health[server].record(await self._is_ready(server, address, context)):
-                    log.warning("%s is %s", server, "up" if self.is_up(server) else "down")
-                await trio.sleep(CHECK_SECONDS)
+            async with aclosing(_ReadyCheck(self._net, context)) as check:
+                while address := self._servers().get(server):
+                    if self._health[server].record(await self._is_ready(server, address, check)):
+                        log.warning("%s is %s", server, "up" if self.is_up(server) else "down")
+                    await trio.sleep(CHECK_SECONDS)
             checked.remove(server)
             del self._health[server]
 
@@ -98,15 +123,13 @@ class LoadBalancer:
                     nursery.start_soon(keep_checking, server, tls())
                 await trio.sleep(CHECK_SECONDS)
 
-    async def _is_ready(self, server: str, address: Address, tls: ssl.SSLContext | None) -> bool:
-        response = b""
-        with trio.move_on_after(CHECK_SECONDS), suppress(OSError, *GONE):
+    async def _is_ready(self, server: str, address: Address, check: _ReadyCheck) -> bool:
+        with trio.move_on_after(CHECK_SECONDS), suppress(OSError, ConnectionLost, *GONE):
             await self._wait_reachable(server)
-            async with secured(await self._net.open_stream(address), tls, address.host) as stream:
-                await stream.send_all(READY_REQUEST)
-                while b"\r\n" not in response and (data := await stream.receive_some(1024)):
-                    response += data
-        return response.startswith(b"HTTP/1.1 200")
+            if await check.passes(address):
+                return True
+        await check.aclose()
+        return False
 
     async def serve(self, sock: socket.socket) -> None:
         """Accept connections until `trio.lowlevel.notify_closing` is called for the socket."""

@@ -16,12 +16,14 @@ class Servers:
     def __init__(self, nursery):
         self.nursery, self.ready, self.latency = nursery, {"a", "b"}, 0.0
         self.dead = set()
+        self.opened = []
         self.balancer = LoadBalancer(lambda: {name: Address(name, 1) for name in "ab"}, self)
 
     async def open_stream(self, address):
         if address.host in self.dead:
             raise ConnectionRefusedError
         near, far = trio.testing.memory_stream_pair()
+        self.opened.append(address.host)
         self.nursery.start_soon(self._serve, address.host, far)
         return near
 
@@ -30,6 +32,7 @@ class Servers:
             async for data in stream:
                 await trio.sleep(self.latency)
                 status = b"HTTP/1.1 %d \r\n" % (200 if name in self.ready else 500)
+                status += b"Content-Length: 0\r\n\r\n"
                 await stream.send_all(status if b"/readyz" in data else name.encode())
 
     def connect(self):
@@ -73,6 +76,13 @@ async def test_a_failed_server_keeps_its_connections_but_gets_no_new_ones(autoju
         servers.ready = {"a", "b"}
         await trio.sleep(5)
         assert len(await servers.connect_twice()) == 2
+
+
+async def test_a_health_check_reconnects_only_after_a_failure(autojump_clock):
+    async with open_servers() as servers:
+        servers.ready = {"a"}
+        await trio.sleep(5)
+        assert sorted(servers.opened) == ["a", "b", "b", "b"]
 
 
 async def test_slow_servers_stay_up(autojump_clock):
