@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
-from k8slite.lab.journal import FaultSpan, ProcessorTime
+from k8slite.lab.checkers.starvation import starved_samples
+from k8slite.lab.journal import FaultSpan
 from k8slite.lab.journal.leaders import node_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.work import LOGGED, Act, LateWork, Work, bursts_of
@@ -139,5 +140,5 @@ def _faults_on(late: LateWork, work: Work) -> Iterator[FaultSpan]:
 
 
 def _was_starved(late: LateWork, work: Work) -> bool:
-    samples = work.journal.of(ProcessorTime)
-    return any(s.starved and s.t < late.end and s.end > late.start for s in samples)
+    samples = work.journal.derived(starved_samples)
+    return any(s.t < late.end and s.end > late.start for s in samples)

@@ -11,6 +11,7 @@ import math
 import re
 from typing import Final, NamedTuple
 
+from k8slite.lab.checkers.changes import spared_control_plane
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.checkers.lost_quorum import fails_without_quorum
 from k8slite.lab.journal import Health, Journal, ProcessorTime, Step
@@ -36,6 +37,8 @@ BEFORE_SECONDS: Final = 10.0
 """How far before a timeout starvation is looked for as its cause."""
 PATIENCE_SECONDS: Final = 30.0
 """A cluster that has not done something in this time is broken, and not just slow."""
+SPARED_WORK_RATIO: Final = 3.0
+"""How many times less the processes run, and therefore wait, without load on the control plane."""
 
 
 class Starvation(NamedTuple):
@@ -81,6 +84,13 @@ def unless_starved(check: Check, journal: Journal) -> Check:
 def was_starved(journal: Journal) -> bool:
     """Whether the run lacked CPUs for more than a moment."""
     return _notable(journal, 0.0, journal.duration) is not None
+
+
+def starved_samples(journal: Journal) -> list[ProcessorTime]:
+    """List the samples that show a busy machine, however little work the run gave its cluster."""
+    ratio = SPARED_WORK_RATIO if spared_control_plane(journal) else 1.0
+    samples = journal.of(ProcessorTime)
+    return [s for s in samples if s._replace(longest=ratio * s.longest).starved]
 
 
 def _fails_at_any_speed(check: Check, violation: Violation) -> bool:
@@ -131,7 +141,7 @@ def _cause_of_excess(missed: Measurement, t: float, journal: Journal) -> Starvat
 
 
 def _starvation(journal: Journal, start: float, stop: float) -> Starvation:
-    samples = [s for s in journal.of(ProcessorTime) if s.starved and s.t < stop and s.end > start]
+    samples = [s for s in journal.derived(starved_samples) if s.t < stop and s.end > start]
     # The samples of the cluster and the runner have the same times, which count once.
     covered = sum({s.t: min(s.end, stop) - max(s.t, start) for s in samples}.values())
     ran = sum(s.ran for s in samples)

@@ -10,8 +10,9 @@ from attrs import evolve, frozen
 
 from k8slite.grammar.fields import POSITIVE_DURATION, TEXT, option
 from k8slite.lab.checkers.leader_causes import why_no_leader
+from k8slite.lab.checkers.starvation import starved_samples
 from k8slite.lab.checkers.windows import Expectation, Interval, intervals, window_text, without
-from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, ProcessorTime, RoleChanged
+from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, RoleChanged
 from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.journal.failovers import failovers, isolates
 from k8slite.lab.journal.leaders import (
@@ -116,7 +117,7 @@ class FailoverTime(Expectation):
         names = {found.cause for found in causes}
         is_hopeless = bool(names & {"noStandby", "sameNode"})
         if names & {"standbyIdle", "leftElection"}:
-            starved = (Interval(s.t, s.end) for s in journal.of(ProcessorTime) if s.starved)
+            starved = (Interval(s.t, s.end) for s in journal.derived(starved_samples))
             calm = sum(b - a for a, b in without([Interval(late.start, late.end)], starved))
             is_hopeless = calm > CALM_SHARE_MIN * (late.end - late.start)
         cause = Cause.BROKEN if is_hopeless else None  # so that a busy machine is no excuse

@@ -5,8 +5,9 @@ import pytest
 from k8slite.experiments import run_scenario
 from k8slite.lab.checkers.control_plane.healthy import Healthy
 from k8slite.lab.checkers.run.baseline import Baseline
+from k8slite.lab.checkers.starvation import was_starved
 from k8slite.lab.checkers.unprovoked_outages import api_outages
-from k8slite.lab.journal import End, FaultStarted, Health, Journal, Phase
+from k8slite.lab.journal import End, FaultStarted, Health, Journal, Phase, ProcessorTime, Run
 from k8slite.lab.journal.cluster_records import ApiOutage
 
 
@@ -60,3 +61,13 @@ def test_the_api_must_mostly_work_before_the_first_fault(start, result):
     fault = FaultStarted(10, 1, "kill", "kill node-1")
     records = [Health(0), Phase(1, "steps"), ApiOutage(start, 12), fault, End(20)]
     assert Baseline().check(Journal(records)).result == result
+
+
+@pytest.mark.parametrize(
+    ("has_load", "waited", "is_starved"),
+    [(False, 0.3, True), (True, 0.3, False), (False, 0.1, False)],
+)
+def test_a_busy_machine_is_noticed_although_the_cluster_does_little(has_load, waited, is_starved):
+    header = Run(scenario={"spec": {"backgroundLoad": has_load}})
+    journal = Journal([header, ProcessorTime(0, 1, "cluster", 0.05, waited, 0.1), End(1)])
+    assert was_starved(journal) == is_starved
