@@ -17,7 +17,7 @@ from pathlib import Path
 from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.runtime.cri.containerd_files import arguments_of, remove_sockets, run_directory
 from k8slite.kubelet.runtime.local.oci import cgroups
-from k8slite.kubelet.runtime.local.process import MARK, marked
+from k8slite.kubelet.runtime.local.process import MARK, marked, process_files
 from k8slite.kubelet.volumes.volume_files import mounts_below, unmount
 
 PATIENCE_SECONDS = 5.0
@@ -77,13 +77,11 @@ def processes_of(root: Path) -> list[int]:
     runtime = str(root / "runtime").encode()
     containerd = arguments_of(root)
     found = set(marked(f"{MARK}={root}/runtime/"))
-    for path in Path("/proc").iterdir():
-        if path.name.isdigit():
-            with contextlib.suppress(OSError):
-                words = (path / "cmdline").read_bytes().split(b"\0")
-                ours = runtime in words and any(word.endswith(SHIM) for word in words)
-                if ours or containerd & set(words):
-                    found.add(int(path.name))
+    for pid, command in process_files("cmdline"):
+        words = command.split(b"\0")
+        ours = runtime in words and any(word.endswith(SHIM) for word in words)
+        if ours or containerd & set(words):
+            found.add(pid)
     for group in cgroups.groups_below(cgroups.parent_of(root)):
         found.update(cgroups.pids_of(group))
     if not own_ids().is_whole:

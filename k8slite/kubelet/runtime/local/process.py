@@ -12,7 +12,7 @@ from __future__ import annotations
 import contextlib
 import os
 import signal
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
@@ -161,13 +161,18 @@ def kill_marked(mark: str) -> list[int]:
 def marked(mark: str) -> list[int]:
     """Return the processes whose environment contains a variable that starts with `mark`."""
     start = b"\0" + mark.encode()
-    found = []
-    for path in Path("/proc").iterdir():
-        if path.name.isdigit():
-            with contextlib.suppress(OSError):
-                if start in b"\0" + (path / "environ").read_bytes():
-                    found.append(int(path.name))
-    return sorted(found)
+    return sorted(pid for pid, data in process_files("environ") if start in b"\0" + data)
+
+
+def process_files(name: str) -> Iterator[tuple[int, bytes]]:
+    """Read a file of every process. Paths and buffered files would cost more than the reading."""
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        try:
+            with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:
+                data = file.readall()
+        except OSError:
+            continue
+        yield int(pid), data
 
 
 def _is_termination(config: ContainerConfig, path: str) -> bool:
