@@ -45,3 +45,15 @@ async def test_a_sidecar_is_found_when_it_restarts_beside_a_running_container(mo
     assert (await inspect(InspectPod(pod, "elector"))).state == "stopped"
     running.append("elector")
     assert (await inspect(InspectPod(pod, "elector"))).state == "running"
+
+
+def test_send_queues_are_counted_again_after_traffic_and_until_they_are_empty(monkeypatch):
+    files = {"sockstat6": "TCP6: inuse 1\n", "tcp": ""}
+    monkeypatch.setattr(inspector, "read_host_file", lambda path: files[Path(path).name])
+    subject = inspector._Inspector(SimpleNamespace(layout=None, spec=None), None)
+    counts = []
+    for segments, queued in [(1, 0), (1, 9), (2, 9), (2, 9), (2, 0)]:
+        files["snmp"] = f"Tcp: OutSegs\nTcp: {segments}\n"
+        files["tcp6"] = f"heading\n0: local remote 01 {queued:08}:00000000\n"
+        counts.append(subject._unacknowledged(inspector._Container("c", Path(), 1, 1)))
+    assert counts == [0, 0, 1, 1, 0]

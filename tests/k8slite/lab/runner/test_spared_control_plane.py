@@ -1,5 +1,7 @@
 """A run without load on the control plane still sees its outages and its recovery."""
 
+from itertools import pairwise
+
 import pytest
 
 from k8slite.experiments import run_scenario
@@ -47,7 +49,8 @@ def test_an_api_outage_is_seen_without_load(fault, options):
     assert span.start <= outage.start <= span.start + 2.3
     assert span.end - 0.1 <= outage.stop <= span.end + 2
     assert not any(record.is_ongoing for record in journal.of(ApiOutage))
-    assert journal.of(Health)[-2].t <= span.end + 3
+    recovered = [now.t for was, now in pairwise(journal.of(Health)) if was.problems]
+    assert all(t <= span.end + 3 for t in recovered)
 
 
 @pytest.mark.parametrize(("is_ongoing", "result"), [(True, "fail"), (False, "pass")])
