@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
-from k8slite.lab.checkers.starvation import starved_samples
+from k8slite.lab.checkers.processor_times import starved_samples
 from k8slite.lab.journal import FaultSpan
 from k8slite.lab.journal.leaders import node_of
 from k8slite.lab.journal.traits import Trait

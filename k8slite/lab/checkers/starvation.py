@@ -11,10 +11,10 @@ import math
 import re
 from typing import Final, NamedTuple
 
-from k8slite.lab.checkers.changes import spared_control_plane
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.checkers.lost_quorum import fails_without_quorum
-from k8slite.lab.journal import Health, Journal, ProcessorTime, Step
+from k8slite.lab.checkers.processor_times import starved_samples
+from k8slite.lab.journal import Health, Journal, Step
 from k8slite.lab.journal.causes import cause_of
 from k8slite.lab.journal.fault_records import NeverServed
 from k8slite.lab.journal.verdict import (
@@ -37,8 +37,6 @@ BEFORE_SECONDS: Final = 10.0
 """How far before a timeout starvation is looked for as its cause."""
 PATIENCE_SECONDS: Final = 30.0
 """A cluster that has not done something in this time is broken, and not just slow."""
-SPARED_WORK_RATIO: Final = 3.0
-"""How many times less the processes run, and therefore wait, without load on the control plane."""
 
 
 class Starvation(NamedTuple):
@@ -84,13 +82,6 @@ def unless_starved(check: Check, journal: Journal) -> Check:
 def was_starved(journal: Journal) -> bool:
     """Whether the run lacked CPUs for more than a moment."""
     return _notable(journal, 0.0, journal.duration) is not None
-
-
-def starved_samples(journal: Journal) -> list[ProcessorTime]:
-    """List the samples that show a busy machine, however little work the run gave its cluster."""
-    ratio = SPARED_WORK_RATIO if spared_control_plane(journal) else 1.0
-    samples = journal.of(ProcessorTime)
-    return [s for s in samples if s._replace(longest=ratio * s.longest).starved]
 
 
 def _fails_at_any_speed(check: Check, violation: Violation) -> bool:

@@ -87,6 +87,8 @@ def plan_search(
     expect = tuple(filter(holds_under_any_faults, written.expect))
     # The values that a file sets for the one it extends stay in that file.
     scenario = attrs.evolve(written, steps=(), expect=expect, parameters=tuple(settings.items()))
+    if scenario.load is None:  # the search times its faults by the requests that succeed
+        scenario = attrs.evolve(scenario, background_load=True)
     with extended(scenario.extensions):
         kinds = asked_kinds(faults)
     with document.located(), extended(scenario.extensions):

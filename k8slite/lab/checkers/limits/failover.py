@@ -10,7 +10,7 @@ from attrs import evolve, frozen
 
 from k8slite.grammar.fields import POSITIVE_DURATION, TEXT, option
 from k8slite.lab.checkers.leader_causes import why_no_leader
-from k8slite.lab.checkers.starvation import starved_samples
+from k8slite.lab.checkers.processor_times import starved_samples
 from k8slite.lab.checkers.windows import Expectation, Interval, intervals, window_text, without
 from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, RoleChanged
 from k8slite.lab.journal.component_records import LeaseExpiry

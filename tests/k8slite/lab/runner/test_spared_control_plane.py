@@ -11,6 +11,10 @@ from k8slite.lab.checkers.starvation import was_starved
 from k8slite.lab.checkers.unprovoked_outages import api_outages
 from k8slite.lab.journal import End, FaultStarted, Health, Journal, Phase, ProcessorTime, Run
 from k8slite.lab.journal.cluster_records import ApiOutage
+from k8slite.lab.scenario.format import dump, mapping_of, scenario_from
+from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.search.run import plan_search
+from tests.k8slite.lab.leader_tests import test_command as leader
 
 
 def run(*steps, **fields):
@@ -74,3 +78,17 @@ def test_a_busy_machine_is_noticed_although_the_cluster_does_little(has_load, wa
     header = Run(scenario={"spec": {"backgroundLoad": has_load}})
     journal = Journal([header, ProcessorTime(0, 1, "cluster", 0.05, waited, 0.1), End(1)])
     assert was_starved(journal) == is_starved
+
+
+def test_only_the_control_plane_test_of_the_leader_suite_loads_the_api():
+    tests = leader.plan_tests(leader.CONTROLLER, leader.Options(), list(leader.QUESTIONS))
+    saved = [mapping_of(leader.scenario_of(test.name, test.spec)) for test in tests]
+    loaded = [scenario.name for scenario in map(scenario_from, saved) if scenario.loads]
+    assert loaded == ["control-plane"]
+
+
+def test_a_search_never_runs_without_any_load(tmp_path):
+    file = tmp_path / "scenario.yaml"
+    file.write_text(dump(mapping_of(Scenario(background_load=False))))
+    search = plan_search(file, simulate=True, report=tmp_path / "search")
+    assert [load.kind for load in search.experiment.scenario.loads] == ["api"]
