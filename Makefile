@@ -10,21 +10,26 @@ COMPILE := .venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit
 # The set-up does not precompile the libraries, so Python must be allowed to cache their bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup test-environments test test-short test-long test-all test-failed test-machines test-campaigns accuracy accuracy-leaders accuracy-programs accuracy-services bytecode quick lint docs figures site demo soak mutants coverage lock clean
+.PHONY: setup test-environments test test-short test-long test-all test-failed test-machines test-campaigns accuracy accuracy-leaders accuracy-programs accuracy-services prepare bytecode quick lint docs figures site demo soak mutants coverage lock clean
 
 setup:
 	@.ci/setup
 
-test: lint
+test: prepare
 	$(LANES) short $(ARGS)
 
 # `make test` without the linters.
 test-short: setup
 	$(LANES) short $(ARGS)
 
-# Compiles the source and the tests ahead of a run, which reports any error.
+# The linters use only one CPU, so a fresh clone is compiled meanwhile.
+prepare: setup
+	@$(MAKE) --no-print-directory --jobs=2 --assume-old=setup lint bytecode
+
+# Compiles the source and the tests ahead of the first run, which reports any error.
 bytecode: setup
-	@$(WITH_VENV) python -m pytest --collect-only -qq >/dev/null 2>&1 || true
+	@[ -e .venv/.bytecode ] || $(WITH_VENV) python -m pytest --collect-only -qq >/dev/null 2>&1 || true
+	@touch .venv/.bytecode 2>/dev/null || true
 
 test-long:
 	@.ci/setup long
