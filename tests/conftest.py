@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import argparse
+import functools
 import gc
+import gettext
 import logging
 import os
 import signal
@@ -29,6 +32,10 @@ sys.dont_write_bytecode = False
 
 # No test contacts a registry beyond this machine. Clusters and other children inherit the setting.
 os.environ["K8SLITE_OFFLINE"] = "1"
+
+# argparse searches the disk for a translation of each message, which takes nearly half of the time
+# to build k8slite's parser. Many tests build it.
+argparse._ = functools.cache(gettext.gettext)
 
 # Timing depends on the machine, so examples have no deadline. Each run uses the same examples, so
 # that a failure is due to a change and not to chance; EXPLORE=1 uses random ones.

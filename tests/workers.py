@@ -23,8 +23,8 @@ from tests.sharing import BACKGROUND, HOST, ISOLATED, batches_of, may_start
 ISOLATE = Path(__file__).parents[1] / ".ci/isolated"
 NEW_NETWORK_AND_MOUNTS = 0x4002_0000
 NICENESS = 19
-REPORTERS = ("terminalreporter", "lfplugin", "nfplugin", "failures", "progress")
-"""Plugins that write the outcome of the run, which only the main process knows."""
+REPORTERS = ("terminalreporter", "lfplugin", "nfplugin", "failures", "progress", "tmpdir")
+"""Plugins that report on the whole run or clean up after it, which only the main process may do."""
 
 
 def _can_isolate():

@@ -1,6 +1,6 @@
 """Resource limits, as the kernel enforces them.
 
-`tests/test_virtual_machine.py` repeats these tests with control groups of version 2 and with swap.
+`tests/machines` repeats these tests with control groups of version 2 and with swap.
 """
 
 from __future__ import annotations

@@ -20,25 +20,33 @@ K8SLITE = Path(sys.executable).with_name("k8slite")
 FILES = "--setup", "crd.yaml", "--workload", "create.yaml", "change.yaml"
 
 
-@pytest.fixture(scope="module")
-def explorations():
-    """They mostly wait, so several run at a time."""
+def explorations(*, is_mistaken):
+    """Explore one variant of each operator. They mostly wait, so several run at a time."""
 
-    def run(name, is_mistaken):
+    def run(name):
         case = PLANTED[name]
         command, patience = (case.mistaken, 4) if is_mistaken else (case.corrected, 60)
         return explore(command, only=case.perturbation, settle=0.3, patience=patience)
 
     with ThreadPoolExecutor(3) as pool:
-        runs = [(name, is_mistaken) for is_mistaken in (True, False) for name in PLANTED]
-        yield {each: pool.submit(run, *each) for each in runs}
+        yield {name: pool.submit(run, name) for name in PLANTED}
         pool.shutdown(cancel_futures=True)
+
+
+@pytest.fixture(scope="module")
+def mistaken():
+    yield from explorations(is_mistaken=True)
+
+
+@pytest.fixture(scope="module")
+def corrected():
+    yield from explorations(is_mistaken=False)
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", PLANTED)
-def test_a_mistake_is_found(explorations, name):
-    found = explorations[name, True].result()
+def test_a_mistake_is_found(mistaken, name):
+    found = mistaken[name].result()
     for folder in {bug.file.parent for bug in found.bugs if bug.file}:
         shutil.rmtree(folder)
     assert is_found(PLANTED[name], found), found.summary(color=False)
@@ -49,8 +57,8 @@ def test_a_mistake_is_found(explorations, name):
 @pytest.mark.long
 @pytest.mark.parametrize("name", PLANTED)
 @pytest.mark.campaign
-def test_a_corrected_twin_passes(explorations, name):
-    explorations[name, False].result().check()
+def test_a_corrected_twin_passes(corrected, name):
+    corrected[name].result().check()
 
 
 def chaos(*arguments, cwd=HERE):

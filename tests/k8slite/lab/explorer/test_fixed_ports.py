@@ -1,7 +1,6 @@
 """The explorer with operators that have webhooks or fixed ports."""
 
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -48,22 +47,9 @@ def with_leader_election():
     return run("zombie-leader", run=f"{PYTHON} with_webhook.py", directory=str(HERE), **files)
 
 
-@pytest.fixture(scope="module")
-def explored():
-    """They mostly wait, so they run at the same time."""
+def test_the_example_passes_with_its_own_rights():
     account = "greetings-system/greetings-manager"
-    with ThreadPoolExecutor() as pool:
-        return {
-            "example": pool.submit(
-                example, "crash-after-write", "absence", service_account=account
-            ),
-            "leader": pool.submit(with_leader_election),
-            "port": pool.submit(with_fixed_port),
-        }
-
-
-def test_the_example_passes_with_its_own_rights(explored):
-    found, said = explored["example"].result()
+    found, said = example("crash-after-write", "absence", service_account=account)
     found.check()
     assert "its own namespaces" in said
     assert {(each.plan.perturbation, each.result, each.reason) for each in found.outcomes} == {
@@ -74,15 +60,15 @@ def test_the_example_passes_with_its_own_rights(explored):
 
 
 @pytest.mark.campaign
-def test_a_second_replica_takes_over_the_webhooks_of_a_frozen_leader(explored):
-    found, _ = explored["leader"].result()
+def test_a_second_replica_takes_over_the_webhooks_of_a_frozen_leader():
+    found, _ = with_leader_election()
     found.check()
     assert {each.result for each in found.outcomes} == {"pass"}
 
 
 @pytest.mark.campaign
-def test_a_fixed_port_is_noticed(explored):
-    found, said = explored["port"].result()
+def test_a_fixed_port_is_noticed():
+    found, said = with_fixed_port()
     found.check()
     assert "needs a fixed port, so each of its processes gets its own namespaces" in said
     assert "one plan runs at a time" not in said

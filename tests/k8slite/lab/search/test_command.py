@@ -60,6 +60,7 @@ def modelled(monkeypatch):
 
     monkeypatch.setattr(loop, "Workers", lambda _, least, *rest: VirtualWorkers(run_one, least))
     monkeypatch.setattr(loop.Search, "_write_run", lambda search: None)
+    monkeypatch.setattr("k8slite.lab.worlds.simulation.world.warm_up", lambda: None)
     return fails
 
 
