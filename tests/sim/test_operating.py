@@ -17,7 +17,7 @@ from tests.sim.operating import Round, Story
 SEEDS = seeds_of("OPERATING_SEEDS", "0:40")
 
 
-@pytest.mark.parametrize("seeds", batches(SEEDS, 5, short=5, ci=20))
+@pytest.mark.parametrize("seeds", batches(SEEDS, 5, short=5, ci=10))
 def test_seeds(seeds, pool):
     if failures := [played.failure for played in pool.play("operating", seeds) if played.failure]:
         pytest.fail("\n".join(failures), pytrace=False)

@@ -18,7 +18,7 @@ REACHED: Counter[str] = Counter()
 SOMETIMES = ("members added", "members promoted", "members removed", "snapshots installed")
 
 
-@pytest.mark.parametrize("seeds", batches(SEEDS, 5, short=5, ci=45))
+@pytest.mark.parametrize("seeds", batches(SEEDS, 5, short=5, ci=15))
 def test_seeds(seeds: range, pool: Pool) -> None:
     failures = []
     for played in pool.play("reshaping", seeds):
@@ -32,6 +32,6 @@ def test_seeds(seeds: range, pool: Pool) -> None:
 
 @pytest.mark.long
 def test_members_did_come_and_go() -> None:
-    if REACHED["seeds"] < 40:
+    if REACHED["seeds"] < 10:
         pytest.skip("too few seeds were played")
     assert [name for name in SOMETIMES if not REACHED[name]] == []

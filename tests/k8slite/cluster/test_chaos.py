@@ -114,6 +114,7 @@ def test_the_loss_of_an_apiserver_is_invisible(healed: Cluster, fault: str) -> N
     assert eventually(lambda: healed.row("apiserver-1")["status"].get("serving"))
 
 
+@pytest.mark.campaign
 def test_leaders_keep_their_leases_when_their_apiserver_is_cut_off(tmp_path: Path) -> None:
     """With default timings: a busy machine can exceed the 4 s that `--fast` gives a renewal."""
     with cluster(tmp_path / "home", "leases") as made:

@@ -28,7 +28,10 @@ CLOCK = (
 )
 
 
-@pytest.fixture(scope="module", params=["root oci", "user oci", "user process"])
+@pytest.fixture(
+    scope="module",
+    params=["root oci", pytest.param("user oci", marks=pytest.mark.campaign), "user process"],
+)
 def lab(request):
     user, runtime = request.param.split()
     if user == "root":

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 
 import attrs
@@ -24,12 +25,23 @@ pytestmark = pytest.mark.simulated
 ROWS = [(timings, target) for timings in TIMINGS for target in TARGETS]
 
 
+def row_of(timings, target):
+    return [case for case in cases() if case[:2] == (timings, target)]
+
+
+@functools.cache
+def one_of_each_row():
+    rows = [row_of(*row) for row in ROWS]
+    return [row[number % len(row)] for number, row in enumerate(rows)]
+
+
 def is_sample(case):
-    """Whether CI runs a case: every fault on the store's leader, and one in each other row."""
-    row = [each for each in cases() if each[:2] == case[:2]]
-    if case.timings == "fast" and (case.target == "raft-leader" or case.fault == "partition-store"):
+    """Whether CI runs a case: one in each row, and the remaining faults on the store's leader."""
+    if case in one_of_each_row():
         return True
-    return case == row[ROWS.index(case[:2]) % len(row)]
+    is_remaining = all(other.fault != case.fault for other in one_of_each_row())
+    hits_store = case.target == "raft-leader" or case.fault == "partition-store"
+    return is_remaining and hits_store and case.timings == "fast"
 
 
 def test_the_sample_has_every_fault_and_every_row():
@@ -44,12 +56,12 @@ def test_the_sample_has_every_fault_and_every_row():
     ("timings", "target", "part"),
     [
         *((*row, "sample") for row in ROWS),
-        *(pytest.param(*row, "all", marks=pytest.mark.campaign) for row in ROWS),
+        *(pytest.param(*row, "rest", marks=pytest.mark.campaign) for row in ROWS),
     ],
 )
 def test_one_fault_is_invisible(timings, target, part):
-    row = [case for case in cases() if case[:2] == (timings, target)]
-    results = run_row([case for case in row if part == "all" or is_sample(case)])
+    row = row_of(timings, target)
+    results = run_row([case for case in row if is_sample(case) == (part == "sample")])
     assert {each.case.fault: each.violations for each in results if each.violations} == {}
 
 

@@ -19,6 +19,7 @@ def peer_flags(ca, certificate, key):
 
 
 @pytest.mark.long
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("lists_all_as_https", [False, True])
 def test_tls_is_turned_on_one_member_at_a_time(tmp_path, lists_all_as_https):
     """A member gets its certificates only when it is its turn."""

@@ -127,7 +127,13 @@ def test_members_are_replaced_under_load_and_an_old_one_then_stops(tmp_path, old
 
 
 @pytest.mark.parametrize(
-    "commit", ["107bb467", "62dec9b9", "daa44686", "a6465597"], ids=["1.1", "1.2", "1.3", "1.4"]
+    "commit",
+    [
+        pytest.param("107bb467", id="1.1", marks=pytest.mark.campaign),
+        pytest.param("62dec9b9", id="1.2", marks=pytest.mark.campaign),
+        pytest.param("daa44686", id="1.3", marks=pytest.mark.campaign),
+        pytest.param("a6465597", id="1.4"),
+    ],
 )
 def test_members_with_users_are_replaced_under_load_and_can_come_back(tmp_path, commit):
     old = unpacked(commit, tmp_path / "old")

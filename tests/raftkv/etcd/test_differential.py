@@ -62,7 +62,7 @@ class Pair:
 @pytest.fixture(
     scope="module",
     params=[
-        pytest.param((1, TINY_RAFTKV), id="1-tiny"),
+        pytest.param((1, TINY_RAFTKV), id="1-tiny", marks=pytest.mark.campaign),
         pytest.param((3, RAFTKV), id="3"),
         pytest.param((1, RAFTKV), id="1", marks=pytest.mark.campaign),
         pytest.param((3, TINY_RAFTKV), id="3-tiny", marks=pytest.mark.campaign),

@@ -95,6 +95,7 @@ def test_mariadb_loses_updates_unless_it_checks_its_snapshots():
 
 
 @real("mariadbd")
+@pytest.mark.campaign
 def test_the_shipped_mariadb_survives_a_crash_right_after_its_first_start(tmp_path):
     spec = {"extends": str(MARIADB), "steps": [{"wait": "1s"}, {"kill": {"target": "app:mariadb"}}]}
     scenario = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "crash"}}

@@ -50,6 +50,7 @@ def scenario(image, uid, capabilities):
 
 @pytest.mark.root
 @pytest.mark.tool("setpriv")
+@pytest.mark.sampled(1)
 @pytest.mark.parametrize("is_root", [True, False], ids=["root", "ordinary"])
 def test_a_client_has_the_protections_and_the_user_of_a_pod(is_root):
     home = make_home(0) if is_root else make_home()

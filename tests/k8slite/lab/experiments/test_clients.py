@@ -85,7 +85,7 @@ spec:
 
 
 @pytest.mark.tool("busybox")
-@pytest.mark.parametrize("user", ["root", "ordinary"])
+@pytest.mark.parametrize("user", [pytest.param("root", marks=pytest.mark.campaign), "ordinary"])
 def test_clients_are_on_the_side_of_their_pod_and_follow_it(user):
     if user == "root":
         require_privileges()
