@@ -676,7 +676,10 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "Treatment": "FailureMode",
     },
     "k8slite.lab.search.run_summary": {"Survey": "TraceResult"},
-    "k8slite.lab.search.subject": {"Subject": "SystemUnderTest"},
+    "k8slite.lab.search.subject": {
+        "SHARED": "k8slite.lab.experiments.capacity:SHARED",
+        "Subject": "SystemUnderTest",
+    },
     "k8slite.lab.search.trials": {"Kind": "ViolationKind"},
     "k8slite.lab.service_tests.results": {
         "INTERRUPTED": "k8slite.lab.suites.results:INTERRUPTED",
@@ -685,6 +688,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "TEXT_WIDTH_MIN": "k8slite.lab.suites.results:TEXT_WIDTH_MIN",
     },
     "k8slite.lab.service_tests.scenarios": {"ServiceTest": "k8slite.lab.suites.plans:SuiteTest"},
+    "k8slite.lab.suites.base": {"UNWRAPPED": "k8slite.lab.suites.output:UNWRAPPED"},
     "k8slite.lab.leader_tests.scenarios": {"Replicas.service": "workload"},
     "k8slite.lab.workloads.table": {
         "Load": "k8slite.lab.workloads.workload:Workload",

@@ -27,7 +27,7 @@ A pod's work is its API writes, and its log lines that match --work-log.
 """
 EPILOG: Final = f"""\
 examples:
-  k8slite chaos leader -f config/default --report out
+  k8slite chaos leader -f config/default --load-image operator.tar --report out
   k8slite chaos leader default/my-operator -f k8s --work ./create-one-sample.sh
   k8slite chaos leader jobs/mailer --name local --work-log 'sent mail' --only partition
 

@@ -23,7 +23,7 @@ deploy it into a temporary realistic cluster, or --name to test it in a running 
 """
 EPILOG: Final = f"""\
 examples:
-  k8slite chaos service default/web -f web.yaml --report out
+  k8slite chaos service default/web -f web.yaml --load-image web.tar --report out
   k8slite chaos service shop/api -f overlays/prod --path /orders --depends-on db
   k8slite chaos service default/web -f web.yaml -f traefik.yaml --via kube-system/traefik
   k8slite chaos service default/web --name local --only rollout,drain

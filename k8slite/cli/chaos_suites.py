@@ -15,11 +15,12 @@ from raftkv.base.cli.parser import seconds
 
 if TYPE_CHECKING:
     from k8slite.lab.suites.base import BaseSuite
+    from k8slite.lab.suites.images import ImageArchive
 
 EXIT_CODES: Final = (
     "exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error"
 )
-TEMPORARY: Final = ("filename", "recursive", "setup", "nodes", "zones", "upstream")
+TEMPORARY: Final = ("filename", "recursive", "load_image", "setup", "nodes", "zones", "upstream")
 """The flags that describe the temporary cluster."""
 
 
@@ -53,6 +54,8 @@ def add_cluster_flags(parser: argparse.ArgumentParser, tests: Sequence[str], nod
     add("-R", "--recursive", action="store_true", help="also read the subdirectories of -f")
     words = "the namespace for manifests and names that have none (default: default)"
     add("-n", "--namespace", type=_namespace, help=words)
+    words = "load this image archive or OCI layout, or - for standard input; repeatable"
+    add("--load-image", metavar="[NAME=]PATH", action="append", help=words)
     words = "run this first in the temporary cluster, such as `helm install`; repeatable"
     add("--setup", metavar="COMMAND", action="append", help=words)
     words = "how long each command and the pods' start may take (default: 2m plus probe delays)"
@@ -67,24 +70,32 @@ def add_cluster_flags(parser: argparse.ArgumentParser, tests: Sequence[str], nod
     add("--name", metavar="CLUSTER", help="test in this running cluster instead")
     words = "run only these tests"
     add("--only", metavar="TEST", type=test_names, nargs="+", action="extend", help=words)
+    words = (
+        "run so many tests at once, each on a fresh cluster (default: as many as CPU and memory "
+        "allow; but with your own commands, all in turn on one cluster)"
+    )
+    add("--jobs", metavar="N", type=whole_number, help=words)
 
 
 def add_output_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
-    words = "write report.html and junit.xml to this directory, and a subdirectory for each test"
+    words = "write report.html, junit.xml, summary.md and each test's report to this directory"
     add("--report", metavar="DIR", type=Path, help=words)
     words = "write each test as a scenario file instead of running it"
     add("--save", metavar="DIR", type=Path, help=words)
     add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
+    add("-v", "--verbose", action="store_true", help="print every step of every test")
 
 
 def check_flags(arguments: argparse.Namespace, noun: str) -> None:
     """Raise UsageError if the shared flags contradict each other. `noun` is what is tested."""
-    given = [f"--{flag}" for flag in TEMPORARY if getattr(arguments, flag)]
+    given = [f"--{flag.replace('_', '-')}" for flag in TEMPORARY if getattr(arguments, flag)]
     if arguments.name and given:
         raise UsageError(
             f"{given[0]} is for a temporary cluster, and cannot be combined with --name"
         )
+    if arguments.name and (arguments.jobs or 1) > 1:
+        raise UsageError("--jobs must be 1 with --name, because all tests use that cluster")
     if not (arguments.name or arguments.filename or arguments.setup):
         raise UsageError(f"give the {noun}'s manifests with -f, or its running cluster with --name")
     if arguments.dry_run and (arguments.name or not arguments.filename):
@@ -100,7 +111,7 @@ def check_flags(arguments: argparse.Namespace, noun: str) -> None:
 
 def repeated_flags(arguments: argparse.Namespace, own: Iterable[str]) -> Iterator[str]:
     """Rebuild the shared flags and a command's `own`, except those for tests and outputs."""
-    for key in (*TEMPORARY, "name", "namespace", "setup_timeout", *own):
+    for key in (*TEMPORARY, "name", "namespace", "setup_timeout", "jobs", *own):
         flag = f"--{key.replace('_', '-')}"
         given = getattr(arguments, key)
         for value in given if isinstance(given, list) else [given]:
@@ -136,7 +147,28 @@ def suite_fields(
         "report": arguments.report,
         "save": arguments.save,
         "as_json": arguments.output == "json",
+        "archives": _archives(arguments),
+        "jobs": arguments.jobs,
+        "is_verbose": arguments.verbose,
     }
+
+
+def _archives(arguments: argparse.Namespace) -> list[ImageArchive]:
+    """Read --load-image. Raises UsageError."""
+    from k8slite.grammar.fields import Invalid
+    from k8slite.lab.preflight.sources import split_names
+    from k8slite.lab.suites.images import STDIN, ImageArchive
+
+    try:
+        archives = [ImageArchive.parse(text) for text in arguments.load_image or ()]
+    except Invalid as error:
+        raise UsageError(error.message) from None
+    paths = [*split_names(arguments.filename or ()), *(archive.path for archive in archives)]
+    if archives and sum(path in STDIN for path in paths) > 1:
+        raise UsageError("standard input can be read only once: give --load-image a file")
+    if arguments.save and any(archive.is_stream for archive in archives):
+        raise UsageError("a saved scenario cannot read a pipe again: give --load-image a file")
+    return archives
 
 
 def run_suite(suite: BaseSuite) -> int:

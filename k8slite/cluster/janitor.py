@@ -25,7 +25,7 @@ _WAIT: Final = 'read word; [ "$word" = done ] || exec "$@"'
 
 @contextlib.contextmanager
 def deleted_if_killed(name: str, layout: Layout) -> Iterator[None]:
-    """Ensure that the cluster is deleted if this process dies within the block. Raises OSError."""
+    """Ensure that the cluster is deleted if the block is killed or interrupted. Raises OSError."""
     delete = module_command("k8slite.cluster.janitor", name, str(layout.root))
     janitor = subprocess.Popen(
         ["/bin/sh", "-c", _WAIT, "k8slite-janitor", *delete],
@@ -34,10 +34,15 @@ def deleted_if_killed(name: str, layout: Layout) -> Iterator[None]:
         stderr=subprocess.DEVNULL,
         start_new_session=True,
     )
+    word = b"done\n"
     try:
         yield
+    except KeyboardInterrupt:
+        if layout.is_ours():  # Ctrl-C has cut the block's own cleanup short
+            word = b"delete\n"
+        raise
     finally:
-        janitor.communicate(b"done\n")
+        janitor.communicate(word)
 
 
 def delete_now(name: str, layout: Layout) -> None:

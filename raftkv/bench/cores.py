@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import contextlib
-import math
 import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
+
+from raftkv.base.linux.limits import cpu_quota, read_value
 
 
 class Pinning(NamedTuple):
@@ -38,26 +38,8 @@ def usable_cores(root: Path = Path("/")) -> list[list[int]]:
     """
     cores: dict[str, list[int]] = {}
     for cpu in sorted(os.sched_getaffinity(0)):
-        siblings = _read(root / f"sys/devices/system/cpu/cpu{cpu}/topology/thread_siblings_list")
+        siblings = read_value(
+            root / f"sys/devices/system/cpu/cpu{cpu}/topology/thread_siblings_list"
+        )
         cores.setdefault(siblings or str(cpu), []).append(cpu)
-    return list(cores.values())[: max(1, int(min(len(cores), _quota(root))))]
-
-
-def _quota(root: Path) -> float:
-    """Return the lowest CPU quota, in cores, of this process's cgroup and its parents."""
-    mount, lowest = root / "sys/fs/cgroup", math.inf
-    for line in _read(root / "proc/self/cgroup").splitlines():
-        _, controllers, name = line.split(":", 2)
-        own = Path(name.lstrip("/"))
-        for group in (mount / controllers / each for each in (own, *own.parents)):
-            v1 = _read(group / "cpu.cfs_quota_us"), _read(group / "cpu.cfs_period_us")
-            quota, period = _read(group / "cpu.max").split() or v1
-            if quota.isdigit():
-                lowest = min(lowest, int(quota) / int(period))
-    return lowest
-
-
-def _read(path: Path) -> str:
-    with contextlib.suppress(OSError):
-        return path.read_text().strip()
-    return ""
+    return list(cores.values())[: max(1, int(min(len(cores), cpu_quota(root))))]

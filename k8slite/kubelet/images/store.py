@@ -26,6 +26,7 @@ import os
 import shutil
 import tempfile
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import IO, Any, Final
 
@@ -35,6 +36,7 @@ from k8slite.kubelet.images.archive import Archive, ImageSource, LayerSource, op
 from k8slite.kubelet.images.builtin import BuiltinLayer, make_base, make_builtin
 from k8slite.kubelet.images.config import ImageConfig, config_of
 from k8slite.kubelet.images.layers import measure_layer, unpack_layer
+from k8slite.kubelet.images.merge import link_directory
 from k8slite.kubelet.images.naming import name_images
 from k8slite.kubelet.images.reference import Reference, parse_reference
 
@@ -297,13 +299,24 @@ class ImageStore:
 
         `make` creates a directory with its files, which have `size` bytes. Raises OSError.
         """
-        directory = self._directories(diff_ids)[-1]
+        self._add_directory(self._directories(diff_ids)[-1], size, make)
+
+    def _add_directory(self, directory: Path, size: int, make: Callable[[Path], None]) -> None:
         if not directory.exists():
             with self._making() as temporary:
                 make(temporary / "layer")
                 (temporary / "size").write_text(str(size))
                 (temporary / "size").replace(directory.with_suffix(".size"))
                 self._place(temporary / "layer", directory)
+
+    def link_images(self, source: ImageStore) -> None:
+        """Add all images of another store, with hard links to their files. Raises OSError."""
+        with _locked(source._layers, fcntl.LOCK_SH), _locked(self._layers, fcntl.LOCK_SH):
+            for image in source.images():
+                layers = [self._layers / path.relative_to(source._layers) for path in image.layers]
+                for old, new in zip(image.layers, layers, strict=True):
+                    self._add_directory(new, size_of_layer(old), partial(link_directory, old))
+                self._record(attrs.evolve(image, layers=tuple(layers), former_layers=()))
 
     def add_name(self, image: StoredImage, reference: Reference, digest: str = "") -> StoredImage:
         """Add a name to an image, and the digest that the name has now; another image with that

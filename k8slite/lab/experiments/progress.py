@@ -193,6 +193,27 @@ class RunProgress:
         return None
 
 
+class BriefProgress(RunProgress):
+    """Prints lines that each make sense alone, for a display that shows only the latest."""
+
+    def __init__(self, stream: TextIO) -> None:
+        super().__init__(stream, 0.0)
+        self._latest = ACTIVITIES["setup"]
+
+    def say(self, text: str, shade: str = "", t: float | None = None) -> None:
+        self._latest = text
+        super().say(text)
+
+    def _say_activity(self) -> None:
+        super().say("; ".join(filter(None, [self._counts(), self._latest])))
+
+
+def run_with_brief_progress(experiment: Experiment, report: Path | None) -> Outcome:
+    progress = BriefProgress(sys.stderr)
+    with progress.never_silent():
+        return experiment.run(report, [progress])
+
+
 def run_with_progress(
     experiment: Experiment, report: Path | None, series: Series | None = None
 ) -> Outcome:

@@ -44,6 +44,9 @@ class LeaderSuite(BaseSuite):
     def _creates_objects(self) -> bool:
         return bool(self.options.work) and not self.save
 
+    def _needs_ha(self, test: SuiteTest) -> bool:
+        return test.kind == "control-plane"
+
     def _plan(self, layout: Layout) -> tuple[Survey, list[SuiteTest]]:
         objects = self._deployment.manifests.objects if self._deployment else ()
         deployed = {

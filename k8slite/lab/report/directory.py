@@ -15,10 +15,13 @@ __all__ = ["JOURNAL", "RESULTS", "check_report", "report_files"]
 
 JOURNAL: Final = "journal.jsonl"
 RESULTS: Final = ("report.html", "junit.xml", "trace.json")
+SUMMARY: Final = "summary.md"
+SUMMARY_HEADER: Final = "<!-- k8slite suite summary, format 1 -->"
 
 _RUN: Final = rb'\{"type":"run","t":[\d.]+,"version":\d+[,}]'
 BEGINNINGS: Final = {
     JOURNAL: _RUN,
+    SUMMARY: SUMMARY_HEADER.encode(),
     "journals/plan-[0-9]*.jsonl": _RUN,
     "journals/bug-[0-9]*.jsonl": _RUN,
     "junit.xml": rb'<\?xml .*\n<testsuites name="k8slite chaos"',

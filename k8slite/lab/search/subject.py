@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 import attrs
@@ -10,9 +10,9 @@ import attrs
 from k8slite.cluster.distribution import distribution_of
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.base.user_code import is_ours
+from k8slite.lab.experiments.capacity import clusters_max, mentions, why_alone
 from k8slite.lab.experiments.experiment import Experiment
 from k8slite.lab.faults.vocabulary import FAULTS
-from k8slite.lab.scenario.format import mapping_of
 from k8slite.lab.scenario.steps import Inject, Manifests, Run
 from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
 from k8slite.lab.search.fault_kinds import CRASHES, DISK_KINDS, FAIR, IO_ERROR, KINDS, TRACE
@@ -23,13 +23,11 @@ from k8slite.lab.search.space import Group, Space, roles_of
 from k8slite.lab.search.trials import Trial
 from k8slite.lab.targets.tasks import CLUSTER_TASKS, KUBERNETES_TASKS
 from k8slite.lab.worlds.processes import clusters
-from k8slite.lab.worlds.simulation.workers import cores
 
 __all__ = ["SystemUnderTest", "holds_under_any_faults", "jobs_of", "limits_of", "subject_of"]
 
 JOBS_MAX: Final = 4
-"""The default limit on parallel trials. Each cluster needs about 500 MB of memory."""
-SHARED: Final = ("hostPath", "hostPort", "hostNetwork")
+"""The default limit on parallel trials."""
 DATA_VOLUMES: Final = (
     "volumeClaimTemplates",
     "persistentVolumeClaim",
@@ -204,19 +202,7 @@ def _may_have_volumes(experiment: Experiment) -> bool:
     objects = [obj for each in setup if isinstance(each, Manifests) for obj in each.objects]
     has_others = not experiment.is_new or any(isinstance(each, Run) for each in setup)
     has_operator = any(each["kind"] == "CustomResourceDefinition" for each in objects)
-    return has_others or has_operator or _mentions(objects, DATA_VOLUMES)
-
-
-def _mentions(data: object, words: Sequence[str]) -> bool:
-    """Whether a document sets a field with one of these names, or a command in it has the word."""
-    if isinstance(data, Mapping):
-        return any(
-            (key in words and value is not False) or _mentions(value, words)
-            for key, value in data.items()
-        )
-    if isinstance(data, list | tuple):
-        return any(_mentions(each, words) for each in data)
-    return isinstance(data, str) and any(word in data for word in words)
+    return has_others or has_operator or mentions(objects, DATA_VOLUMES)
 
 
 def survey_gaps(trials: Sequence[Trial]) -> Iterator[str]:
@@ -248,17 +234,9 @@ def skipped(scope: Scope, trials: Sequence[Trial]) -> Iterator[str]:
 
 def jobs_of(experiment: Experiment) -> int:
     """Return the limit on parallel trials, which is 1 if they could share host files or ports."""
-    spec, scenario = experiment.spec, experiment.scenario
-    if spec is None or not experiment.is_new or spec.publish or spec.etcd_servers:
+    if experiment.spec is None or why_alone(experiment):
         return 1
-    is_confined = spec.runtime == "oci" or not scenario.setup
-    if (
-        not is_confined
-        or scenario.cluster.options.get("port")
-        or _mentions(mapping_of(scenario), SHARED)
-    ):
-        return 1
-    return min(2 * cores(), JOBS_MAX)
+    return min(clusters_max(2, is_upstream=bool(experiment.spec.upstream)), JOBS_MAX)
 
 
 def limits_of(space: Space, sizes: dict[str, int]) -> Iterator[str]:

@@ -6,11 +6,8 @@ A trial mostly waits for timeouts and elections, so even two CPUs can run severa
 from __future__ import annotations
 
 import contextlib
-import multiprocessing
-import os
 import signal
 import time
-import warnings
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from multiprocessing.connection import Connection, wait
@@ -20,6 +17,8 @@ from typing import Final
 import attrs
 
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.base.forking import fork_worker, interrupt
+from k8slite.lab.experiments import capacity
 from k8slite.lab.experiments.experiment import ending_signals, problem_of
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import Result
@@ -27,8 +26,6 @@ from k8slite.lab.search.trials import Trial, Use
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes.clusters import NoDisks
 from k8slite.lab.worlds.processes.series import Series
-from k8slite.lab.worlds.simulation.workers import cores
-from raftkv.base.linux.syscalls import PR_SET_PDEATHSIG, libc
 
 __all__ = ["Workers"]
 
@@ -56,14 +53,6 @@ def report_activity(text: str) -> None:
             parent.send(text[:ACTIVITY_CHARS_MAX])
 
 
-def _idle_seconds() -> float:
-    """Return the total idle time of the CPUs that this process may use."""
-    ours = {f"cpu{number}" for number in os.sched_getaffinity(0)}
-    with open("/proc/stat") as file:
-        ticks = sum(int(row[4]) for row in map(str.split, file) if row[0] in ours)
-    return ticks / os.sysconf("SC_CLK_TCK")
-
-
 @attrs.define
 class Workers:
     """A pool of processes that run trials. The caller must close it.
@@ -87,8 +76,7 @@ class Workers:
     _last_ended: float = attrs.Factory(time.monotonic)
     _narrowed: float = 0.0
     """When `width` was last reduced."""
-    _sample: tuple[float, float] = attrs.Factory(lambda: (time.monotonic(), _idle_seconds()))
-    """The time of the last sample of idle CPU time, and its value."""
+    _sample: capacity.CpuSample = attrs.Factory(lambda: capacity.sample_cpus())
 
     @property
     def pending(self) -> list[Trial]:
@@ -142,13 +130,11 @@ class Workers:
     def _widen_if_idle(self) -> None:
         """Add a worker if CPUs are idle, without waiting minutes for a trial to finish."""
         now = time.monotonic()
-        then, before = self._sample
-        if now - then < IDLE_SECONDS:
+        before = self._sample
+        if now - before[0] < IDLE_SECONDS:
             return
-        self._sample = now, _idle_seconds()
-        idle = (self._sample[1] - before) / (now - then)
-        cpus_per_trial = (cores() - idle) / len(self._busy)
-        has_room = idle >= cpus_per_trial
+        self._sample = capacity.sample_cpus()
+        has_room = capacity.has_room(before, self._sample, len(self._busy))
         if has_room and len(self._busy) >= self.width and now > self._narrowed + NARROWED_SECONDS:
             self.width = min(self.most, self.width + 1)
 
@@ -173,8 +159,7 @@ class Workers:
     def cancel(self) -> None:
         """Interrupt the running trials."""
         for connection in list(self._busy):
-            if (process := self._processes[connection]).pid and process.is_alive():
-                os.kill(process.pid, signal.SIGINT)
+            interrupt(self._processes[connection])
             self._dismiss(connection)
 
     def close(self) -> None:
@@ -203,23 +188,11 @@ class Workers:
     def _fork(self) -> Connection:
         if self.most == 1:  # the clusters of this scenario must not exist side by side
             self.close()
-        context = multiprocessing.get_context("fork")
-        ours, theirs = context.Pipe()
-        self._processes[ours] = process = context.Process(target=self._serve, args=(theirs,))
-        # The threads that a test runner may have are of no concern to a worker.
-        with theirs, warnings.catch_warnings(action="ignore", category=DeprecationWarning):
-            process.start()
-        return ours
+        return fork_worker(self._serve, self._processes)
 
     def _serve(self, parent: Connection) -> None:
         """Run a worker's main loop, until its connection is closed or it is interrupted."""
-        os.setsid()  # Ctrl-C must arrive only once, as a second one would abort the cleanup
-        signal.signal(signal.SIGINT, signal.default_int_handler)
-        signal.signal(signal.SIGPIPE, signal.SIG_IGN)
-        libc.prctl(PR_SET_PDEATHSIG, signal.SIGINT, 0, 0, 0)
         _parent.set(None if self.is_simulated else parent)
-        for inherited in self._processes:
-            inherited.close()
         try:
             with Series(disks=self.disks) as series:
                 while True:

@@ -88,6 +88,8 @@ class Suite(BaseSuite):
         deployed = in_world(layout, survey.read)
         deployed = attrs.evolve(deployed, workloads=survey.rollback.workloads)
         deployed = in_world(layout, partial(with_surroundings, deployed))
-        if self.save:  # a saved scenario may find the pods on other nodes
+        shares_zone = len(set(deployed.zones.values())) < len(deployed.zones)
+        # A saved scenario, or a test on its own cluster, may find the pods on other nodes.
+        if self.save or (shares_zone and not self._why_one_cluster):
             deployed = attrs.evolve(deployed, lone_node="")
         return survey, list(plan_tests(deployed, survey.options, self.kinds, self.demands))

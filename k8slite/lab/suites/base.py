@@ -1,42 +1,40 @@
-"""Runs ready-made tests one after another on one cluster, for `chaos service` and `leader`."""
+"""Deploys the software and runs the ready-made tests, for `chaos service` and `leader`."""
 
 from __future__ import annotations
 
 import contextlib
-import json
 import os
 import shlex
-import shutil
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from pathlib import Path
-from typing import Any, ClassVar, Final, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol, TypeVar
 
 import attrs
 import trio
 
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.spec import ClusterSpec
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.termination import terminating_like_ctrl_c
 from k8slite.lab.base.user_code import first_error
-from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, plan, problem_of
-from k8slite.lab.experiments.progress import run_with_progress, say
+from k8slite.lab.experiments.capacity import clusters_max, why_alone
+from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, Experiment, plan, problem_of
+from k8slite.lab.experiments.progress import run_with_brief_progress, run_with_progress, say
 from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.journal.verdict import Result
-from k8slite.lab.preflight.findings import Findings
+from k8slite.lab.preflight.findings import Findings, Obstructed
 from k8slite.lab.preflight.sources import Source, split_names
-from k8slite.lab.report.directory import check_report, report_files
-from k8slite.lab.report.results import write_junit
-from k8slite.lab.report.results.summary import printable
-from k8slite.lab.scenario.files import scenario_in
-from k8slite.lab.scenario.format import API_VERSION, KIND
 from k8slite.lab.scenario.passwords import saved_text
-from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.suites.deployment import Deployment, this_machine
-from k8slite.lab.suites.plans import SuiteTest
+from k8slite.lab.suites.images import ImageArchive, SharedImages, open_shared_images
+from k8slite.lab.suites.output import prepare_report, show_check, show_results
+from k8slite.lab.suites.parallel import JOBS_PER_CPU, Pool
+from k8slite.lab.suites.plans import SuiteTest, document_of, scenario_of
+from k8slite.lab.suites.progress import SuiteProgress, capturing_progress
 from k8slite.lab.suites.results import Results, Row
 from k8slite.lab.suites.rollback import Rollback
 from k8slite.lab.suites.waiting import Waiter
@@ -47,9 +45,8 @@ from k8slite.lab.worlds.processes.tracking import cleaning_up
 from k8slite.lab.worlds.processes.world import open_process_world
 
 T = TypeVar("T")
-
-UNWRAPPED: Final = 10_000
-"""The width of the table in a pipe, where whole lines are easier to search."""
+RunTests = Callable[[Sequence[SuiteTest], dict[str, Row], SuiteProgress], None]
+"""Runs tests, and stores each result under its name as soon as it has one."""
 
 
 class Subject(Protocol):
@@ -91,6 +88,10 @@ class BaseSuite(ABC):
     as_json: bool = False
     words: Sequence[str] = ()
     """The command that repeats the suite, without --only."""
+    archives: Sequence[ImageArchive] = ()
+    jobs: int | None = None
+    is_verbose: bool = False
+    _image_warnings: list[str] = attrs.field(factory=list, init=False)
 
     @property
     @abstractmethod
@@ -133,13 +134,40 @@ class BaseSuite(ABC):
 
     @property
     def _findings(self) -> Findings:
-        return self._deployment.findings if self._deployment else Findings()
+        findings = self._deployment.findings if self._deployment else Findings()
+        return attrs.evolve(findings, warnings=[*findings.warnings, *self._image_warnings])
 
     @property
     def _cluster(self) -> dict[str, Any]:
         return (
             {**self.cluster, "nodes": self._deployment.nodes.settings} if self._deployment else {}
         )
+
+    def _needs_ha(self, test: SuiteTest) -> bool:
+        """Whether a test needs all control planes of `cluster`. The other tests get one."""
+        return False
+
+    def _plan_cluster(self, fields: Mapping[str, Any]) -> Experiment:
+        """Choose a cluster that supports the manifests and the loads. Raises Invalid."""
+        base = scenario_of("setup", {"cluster": dict(fields), "load": self._loads})
+        if self._deployment:
+            base = attrs.evolve(base, setup=(self._deployment.manifests,))
+        return plan(base, name=self.name or None)
+
+    @cached_property
+    def _first_cluster(self) -> Experiment:
+        """The cluster on which the tests are planned."""
+        return self._plan_cluster(self._cluster)
+
+    @cached_property
+    def _why_one_cluster(self) -> str:
+        """Why the tests cannot each have a fresh cluster, or ""."""
+        if self.jobs and not self.name:
+            return ""
+        if self.commands or self._creates_objects:
+            flag = "--setup" if self.commands else "--work"
+            return f"{flag} commands may not be safe to run on several clusters"
+        return why_alone(self._first_cluster)
 
     def _waiter(self) -> Waiter:
         return Waiter(self.setup_timeout, self.passwords)
@@ -154,15 +182,19 @@ class BaseSuite(ABC):
         Raises Obstructed, Invalid, BadFile, NoSuchCluster, WorldError and OSError.
         """
         scenario_of("flags", {"cluster": dict(self.cluster)})  # refuses impossible sizes
-        base = scenario_of("setup", {"cluster": self._cluster, "load": self._loads})
+        scenario_of("setup", {"cluster": self._cluster, "load": self._loads})
         if self.is_dry_run:
-            return self._show_check()
-        if self._deployment:
-            base = attrs.evolve(base, setup=(self._deployment.manifests,))
+            return show_check(self.row.subject, self.title, self._findings, self.as_json)
         if self.report:
-            self.report.mkdir(parents=True, exist_ok=True)
-            check_report(self.report).remove("report.html", "junit.xml")
-        with terminating_like_ctrl_c(), self._open_cluster(base) as layout:
+            prepare_report(self.report)
+        spec = _spec_of(self._first_cluster)
+        limit = self.jobs or clusters_max(JOBS_PER_CPU, is_upstream=bool(spec.upstream))
+        with (
+            terminating_like_ctrl_c(),
+            self._open_images(spec) as images,
+            contextlib.ExitStack() as first_cluster,
+        ):
+            layout = first_cluster.enter_context(self._open_cluster(spec, images))
             try:
                 self._deploy(layout)
                 subject, tests = self._plan(layout)
@@ -170,23 +202,34 @@ class BaseSuite(ABC):
                 tests = [SuiteTest(kind, kind) for kind in self.kinds]
                 why = self.passwords.hide(str(error))
                 return self._show([self.row.not_run(t, Result.INCONCLUSIVE, why) for t in tests])
-            return (
-                self._save(tests, self.save) if self.save else self._run_all(tests, layout, subject)
-            )
-
-    def _show_check(self) -> int:
-        headline = "the manifests have no obstacles"
-        if self.as_json:
-            result = {self.row.subject: self.title, "exitCode": 0, "headline": headline}
-            print(json.dumps({**result, "setup": self._findings.to_json()}, indent=2))
-        else:
-            print(*map(printable, self._findings.lines()), f"{self.title}: {headline}", sep="\n")
-        return 0
+            if self.save:
+                return self._save(tests, self.save)
+            if images is None or self._why_one_cluster:
+                return self._run_all(tests, partial(self._run_in_turn, layout, subject))
+            images.copy_from(layout)
+            on_first = partial(self._run_on_deployed, layout, subject)
+            on_fresh = partial(self._run_on_fresh, images)
+            is_adaptive = self.jobs is None
+            pool = Pool(on_first, first_cluster.close, on_fresh, self.row, limit, is_adaptive)
+            return self._run_all(tests, partial(self._run_in_parallel, pool))
 
     @contextlib.contextmanager
-    def _open_cluster(self, base: Scenario) -> Iterator[Layout]:
-        spec = plan(base, name=self.name or None).spec
-        assert spec is not None
+    def _open_images(self, spec: ClusterSpec) -> Iterator[SharedImages | None]:
+        """Load the archives before any cluster starts, so that a bad one is refused quickly."""
+        if self._deployment is None:
+            yield None
+            return
+        with open_shared_images(uses_user_namespace=spec.user_namespace) as images:
+            for archive in self.archives:
+                say(f"loading {'standard input' if archive.is_stdin else archive.path}")
+                images.load(archive)
+            for warning in images.warnings(() if self.commands else self._deployment.images):
+                say(f"warning: {warning}")
+                self._image_warnings.append(warning)
+            yield images
+
+    @contextlib.contextmanager
+    def _open_cluster(self, spec: ClusterSpec, images: SharedImages | None) -> Iterator[Layout]:
         if self.name:
             layout = clusters.find_running(self.name)
             with cleaning_up(layout, say) if self._creates_objects else contextlib.nullcontext():
@@ -195,10 +238,12 @@ class BaseSuite(ABC):
         kind = "an upstream" if spec.upstream else "a realistic"
         say(f"starting {kind} cluster (nodes: {spec.nodes}, zones: {spec.zones})")
         with clusters.open_new_cluster(spec, False, say, audits_pods=self.audits_pods) as layout:
+            if images:
+                images.copy_to(layout)
             yield layout
 
     def _deploy(self, layout: Layout) -> None:
-        """Run the setup once for all tests. Raises NotReady, Obstructed and Invalid."""
+        """Run the setup in a new cluster. Raises NotReady, Obstructed and Invalid."""
         self.passwords.learn(dict(os.environ))  # commands inherit it, and may print it
         if self._deployment is None:
             return
@@ -210,48 +255,127 @@ class BaseSuite(ABC):
         except NotReady as error:
             raise NotReady(f"the setup failed: {error}") from None
 
-    def _run_all(self, tests: Sequence[SuiteTest], layout: Layout, subject: Subject) -> int:
-        rows: list[Row] = []
-        why = ""
-        is_interrupted = is_broken = False
+    def _run_all(self, tests: Sequence[SuiteTest], run: RunTests) -> int:
+        """Pass the tests that apply to `run`, and show the results even if it ends early."""
+        rows = {t.name: self.row.not_run(t, Result.SKIPPED, t.skipped) for t in tests if t.skipped}
+        names = [test.name for test in tests]
+        why = "the tests were interrupted"
+        is_interrupted = False
+        progress = SuiteProgress(names, sys.stderr, is_verbose=self.is_verbose)
         try:
-            for number, test in enumerate(tests, 1):
-                if is_broken and not test.skipped:
-                    in_world(layout, subject.reset)
-                    is_broken = False
-                rows.append(self._run_one(test, layout, subject))
-                is_broken |= rows[-1].result not in (Result.PASS, Result.SKIPPED)
-                say(f"[{number}/{len(tests)}] {test.name}: {rows[-1].result}")
-            if is_broken and self.name:  # for the next run
-                in_world(layout, subject.reset)
+            for name in rows:
+                progress.finish(name, Result.SKIPPED)
+            run([test for test in tests if not test.skipped], rows, progress)
         except KeyboardInterrupt:
-            why, is_interrupted = "the tests were interrupted", True
+            is_interrupted = True
         except (NotReady, Invalid, *REQUEST_ERRORS) as error:
             why = self.passwords.hide(str(error))
         finally:
-            if self.name and any(e.kind == "rollout" and e.spec for e in tests[: len(rows) + 1]):
-                say("rolling back to the original pod template")
+            progress.close()
+        for test in tests:
+            rows.setdefault(test.name, self.row.not_run(test, Result.INCONCLUSIVE, why))
+        return self._show([rows[name] for name in names], is_interrupted)
+
+    def _run_in_parallel(
+        self, pool: Pool, tests: Sequence[SuiteTest], rows: dict[str, Row], progress: SuiteProgress
+    ) -> None:
+        # The first test gets the first cluster, which has all control planes.
+        order = sorted(tests, key=lambda test: (not self._needs_ha(test), -test.estimated_seconds))
+        pool.run(order, rows, progress)
+
+    def _run_in_turn(
+        self,
+        layout: Layout,
+        subject: Subject,
+        tests: Sequence[SuiteTest],
+        rows: dict[str, Row],
+        progress: SuiteProgress,
+    ) -> None:
+        if len(tests) > 1 and not self.name:
+            progress.say(
+                f"note: the tests share one cluster, because {self._why_one_cluster}; "
+                "pass --jobs N to run them in parallel"
+            )
+        is_broken = has_rolled = False
+
+        def attempt(test: SuiteTest) -> Row:
+            nonlocal is_broken
+            progress.start(test.name, is_repeat=test.name in rows)
+            with capturing_progress(partial(progress.report, test.name)):
+                if is_broken:
+                    in_world(layout, subject.reset)
+                row = self._run_one(test, layout, subject)
+            is_broken = row.result is not Result.PASS
+            progress.finish(test.name, row.result)
+            return row
+
+        try:
+            for test in tests:
+                has_rolled |= test.kind == "rollout"
+                first = rows[test.name] = attempt(test)
+                if first.lacked_cpu:
+                    rows[test.name] = attempt(test).repeating(first)
+            progress.close()
+            if is_broken and self.name:  # for the next run
+                in_world(layout, subject.reset)
+        finally:
+            if self.name and has_rolled:
+                progress.say("rolling back to the original pod template")
                 try:
                     in_world(layout, subject.rollback.undo)
                 except WorldError as error:
-                    say(f"warning: {error}")
-        rows += [self.row.not_run(each, Result.INCONCLUSIVE, why) for each in tests[len(rows) :]]
-        return self._show(rows, is_interrupted)
+                    progress.say(f"warning: {error}")
+
+    def _run_on_deployed(
+        self, layout: Layout, subject: Subject, test: SuiteTest, started: Callable[[], None]
+    ) -> Row:
+        started()
+        try:
+            return self._run_one(test, layout, subject)
+        except (NotReady, Invalid) as error:
+            return self._row_of_error(test, error)
+
+    def _run_on_fresh(
+        self, images: SharedImages, test: SuiteTest, started: Callable[[], None]
+    ) -> Row:
+        """Start a cluster, deploy the software, run one test, and delete the cluster."""
+        fields = self._cluster if self._needs_ha(test) else {**self._cluster, "controlPlanes": 1}
+        row = None
+        try:
+            with self._open_cluster(_spec_of(self._plan_cluster(fields)), images) as layout:
+                started()
+                self._deploy(layout)
+                # The plan depends on where the pods run, so each cluster makes its own.
+                subject, tests = self._plan(layout)
+                own = next((own for own in tests if own.name == test.name), None)
+                if own is None or own.skipped:
+                    raise NotReady("the software was deployed differently on this test's cluster")
+                row = self._run_one(own, layout, subject)
+                say("deleting the cluster")
+        except Exception as error:
+            if row is None:
+                return self._row_of_error(test, error)
+            say(f"warning: {problem_of(error)}")
+        return row
+
+    def _row_of_error(self, test: SuiteTest, error: Exception) -> Row:
+        if isinstance(error, (NotReady, Invalid, Obstructed)):
+            return self.row.not_run(test, Result.INCONCLUSIVE, self.passwords.hide(str(error)))
+        return self.row.not_run(test, Result.ERROR, self.passwords.hide(problem_of(error)))
 
     def _run_one(self, test: SuiteTest, layout: Layout, subject: Subject) -> Row:
         """Run a test. Raises NotReady or Invalid if an earlier test has left the pods broken."""
-        if test.skipped:
-            return self.row.not_run(test, Result.SKIPPED, test.skipped)
         try:
             in_world(layout, subject.wait_until_serving)
             experiment = plan(scenario_of(test.name, test.spec), name=layout.read()[0].name)
             # Deleting objects between tests would disturb the software, so the suite does it last.
             experiment = attrs.evolve(experiment, command=self._command([test.kind]), keep=True)
-            outcome = run_with_progress(experiment, self.report and self.report / test.name)
+            run = run_with_progress if self.is_verbose else run_with_brief_progress
+            outcome = run(experiment, self.report and self.report / test.name)
         except (NotReady, Invalid):
             raise
         except Exception as error:
-            return self.row.not_run(test, Result.ERROR, problem_of(error))
+            return self._row_of_error(test, error)
         if outcome.is_interrupted:
             raise KeyboardInterrupt
         page = f"{test.name}/report.html" if self.report else None
@@ -273,24 +397,15 @@ class BaseSuite(ABC):
         setup = attrs.evolve(self._findings, expected=())
         command = self._command(self.kinds)
         results = Results(self.title, command, rows, is_interrupted, self.row, setup)
-        page = None
-        if self.report:
-            write_junit([row.verdict for row in rows], self.report)
-            page = report_files(self.report).write("report.html", results.as_page()).absolute()
-        if self.as_json:
-            print(json.dumps({**results.to_json(), "report": page and str(page)}, indent=2))
-        else:
-            width = shutil.get_terminal_size().columns if sys.stdout.isatty() else UNWRAPPED
-            print(f"\n{results.as_text(width)}" + (f"\nReport: {page}" if page else ""))
-        sys.stdout.flush()
-        return results.exit_code
+        return show_results(results, self.report, self.as_json)
 
     def _save(self, tests: Sequence[SuiteTest], directory: Path) -> int:
         files = {directory / f"{each.name}.yaml": each for each in tests if not each.skipped}
         setup: dict[str, Any] = {}
         copies = {}
         if self._deployment:
-            setup = {"cluster": self._cluster, **self._deployment.as_fields(directory)}
+            loads = [archive.command for archive in self.archives]
+            setup = {"cluster": self._cluster, **self._deployment.as_fields(directory, loads)}
             copies = {directory / name: copy for name, copy in self._deployment.copies().items()}
         for path in filter(os.path.lexists, [*files, *copies]):
             raise Invalid(f"--save would overwrite {path}: delete it, or choose another directory")
@@ -301,7 +416,7 @@ class BaseSuite(ABC):
         for test in (each for each in tests if each.skipped):
             say(f"{test.name} is skipped: {test.skipped}")
         for path, test in files.items():
-            self._write(path, _document(test.name, {**setup, **test.spec}))
+            self._write(path, document_of(test.name, {**setup, **test.spec}))
             flags = ["--name", self.name] if self.name else []
             print(shlex.join(["k8slite", "chaos", "run", str(path), *flags]))
         return 0 if files else Result.INCONCLUSIVE.exit_code
@@ -314,12 +429,9 @@ class BaseSuite(ABC):
         path.write_text(text, encoding="utf-8")
 
 
-def _document(name: str, spec: Mapping[str, Any]) -> dict[str, Any]:
-    return {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec}
-
-
-def scenario_of(name: str, spec: Mapping[str, Any]) -> Scenario:
-    return scenario_in(Path(), _document(name, spec))
+def _spec_of(experiment: Experiment) -> ClusterSpec:
+    assert experiment.spec is not None, "suites are never simulated"
+    return experiment.spec
 
 
 def in_world(layout: Layout, work: Callable[[World], Awaitable[T]]) -> T:

@@ -112,6 +112,12 @@ class Deployment:
         return Manifests(tuple(obj for stage in self.stages for obj in stage.objects))
 
     @property
+    def images(self) -> set[str]:
+        """The images that the pods in the manifests name."""
+        pods = templates_in([manifest.obj for manifest in self._applied])
+        return {container.get("image", "") for pod in pods for container in pod.containers}
+
+    @property
     def stages(self) -> list[Manifests]:
         """The setup entries that apply the supplied objects and the files."""
         stages = [self._objects_of(sources) for sources in in_stages(self._sources)]
@@ -179,15 +185,17 @@ class Deployment:
             if source.needs_copy
         }
 
-    def as_fields(self, directory: Path) -> dict[str, Any]:
+    def as_fields(self, directory: Path, image_commands: Sequence[str] = ()) -> dict[str, Any]:
         """Return the fields with which a scenario in this directory deploys the same."""
-        setup: list[Any] = []
         seconds = duration_text(self._seconds)
+
+        def entry_of(command: str) -> dict[str, Any]:
+            return {"run": {"command": from_directory(directory, command), "timeout": seconds}}
+
+        setup: list[Any] = list(map(entry_of, image_commands))
         for before, command in self._commands:
             setup += [supply.obj for supply in before]
-            setup.append(
-                {"run": {"command": from_directory(directory, command), "timeout": seconds}}
-            )
+            setup.append(entry_of(command))
         # Within one entry, Namespaces and CRDs are applied first, whichever file has them.
         stages = [
             [self._reference(directory, source) for source in sources if source.manifests]
@@ -195,7 +203,7 @@ class Deployment:
         ]
         stages[0][:0] = self._prerequisites
         setup += [entries if entries[1:] else entries[0] for entries in stages if entries]
-        total = self._seconds * (len(self._commands) + 1)
+        total = self._seconds * (len(image_commands) + len(self._commands) + 1)
         return {"setup": setup, "setupTimeout": duration_text(total)}
 
     def _reference(self, directory: Path, source: Source) -> Any:

@@ -12,7 +12,7 @@ import attrs
 from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
-from k8slite.lab.journal.verdict import GRAVEST_FIRST, Check, Result, Subject, Verdict
+from k8slite.lab.journal.verdict import GRAVEST_FIRST, Cause, Check, Result, Subject, Verdict
 from k8slite.lab.preflight.findings import Findings
 from k8slite.lab.report.conclusion import remark_rows
 from k8slite.lab.report.results.summary import COLOURS, printable, remark_lines
@@ -41,6 +41,7 @@ class Row:
     result: Result
     report: str | None = None
     """The path of its report.html, relative to that of the suite."""
+    is_repeat: bool = False
 
     @classmethod
     def not_run(cls, test: SuiteTest, result: Result, why: str) -> Row:
@@ -52,6 +53,19 @@ class Row:
         """Say what these passed tests do not show, below the suite's result."""
         names = ", ".join(row.test.name for row in passed if row.test.caveats)
         return names and f"see the notes on {names}"
+
+    @property
+    def lacked_cpu(self) -> bool:
+        """Whether CPU starvation is the only reason why the test is inconclusive."""
+        causes = {c.cause for c in self.verdict.checks if c.result is Result.INCONCLUSIVE}
+        causes.discard(Cause.UNHEALTHY)  # a starved baseline casts this doubt on other checks
+        return self.result is Result.INCONCLUSIVE and causes == {Cause.STARVED}
+
+    def repeating(self, first: Row) -> Row:
+        """Return this result as the second attempt, with a note about the first."""
+        note = f"repeated on its own, because the first run lacked CPU time: {first.finding}"
+        verdict = attrs.evolve(self.verdict, caveats=[*self.verdict.caveats, note])
+        return attrs.evolve(self, verdict=verdict, is_repeat=True)
 
     @property
     def figures(self) -> list[str]:
@@ -91,6 +105,16 @@ class Row:
         relied_on = self.test.caveats if self.result is Result.PASS else ()
         return [each for each in (*self.verdict.caveats, *relied_on) if each not in told]
 
+    @property
+    def details(self) -> list[str]:
+        """The lines below the finding."""
+        lines = []
+        for diagnosis in self.diagnoses:
+            lines.append(f"cause: {diagnosis.text}")
+            if diagnosis.fix:
+                lines.append(f"fix: {diagnosis.fix}")
+        return [*lines, *(f"note: {note}" for note in self.notes)]
+
     def to_json(self) -> dict[str, Any]:
         return {
             "name": self.test.name,
@@ -100,6 +124,7 @@ class Row:
             "diagnoses": [each.to_json() for each in self.diagnoses],
             "propagationDelay": self.test.propagation_delay or None,
             "notes": self.notes,
+            "repeated": self.is_repeat,
             "report": self.report,
             "verdict": self.verdict.to_json() if self.verdict.duration else None,
         }
@@ -139,7 +164,9 @@ class Results:
         passed = [row for row in self.rows if row.result is Result.PASS]
         helps = leniency_notes(each for row in passed for each in row.verdict.leniencies)
         warned = "see the warnings about the setup" if passed and self.setup.warnings else ""
-        return [text for text in (self.kind.caveat_of(passed), *helps, warned) if text]
+        names = ", ".join(row.test.name for row in passed if row.is_repeat)
+        repeated = names and f"{names} had to be repeated for lack of CPU time"
+        return [text for text in (self.kind.caveat_of(passed), *helps, warned, repeated) if text]
 
     @property
     def _remarks(self) -> list[tuple[str, str]]:
@@ -174,10 +201,7 @@ class Results:
         for above, row in zip([None, *self.rows], self.rows, strict=False):
             is_unrun = row.result is Result.INCONCLUSIVE and not row.verdict.duration
             is_repeated = is_unrun and above and above.finding == row.finding
-            texts = ["as above" if is_repeated else row.finding]
-            for each in row.diagnoses:
-                texts += [f"cause: {each.text}", each.fix and f"fix: {each.fix}"]
-            texts += [f"note: {each}" for each in row.notes]
+            texts = ["as above" if is_repeated else row.finding, *row.details]
             lines = [line for text in texts for line in wrapper.wrap(printable(text))]
             first = ([cell] for cell in (row.test.name, row.result.value, *row.figures))
             cells += itertools.zip_longest(*first, lines, fillvalue="")

@@ -24,8 +24,7 @@ from k8slite.lab.scenario.steps import Wait
 from k8slite.lab.search.private_files import Collector
 from k8slite.lab.search.run import identity_of
 from k8slite.lab.service_tests.suite import Suite
-from k8slite.lab.suites.base import scenario_of
-from k8slite.lab.suites.plans import SuiteTest
+from k8slite.lab.suites.plans import SuiteTest, scenario_of
 from k8slite.lab.worlds.light import _hide_values
 from tests.k8slite.lab.preflight.samples import SERVICE, deployment, named, reading
 

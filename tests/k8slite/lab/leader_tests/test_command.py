@@ -8,7 +8,7 @@ from k8slite.cli.main import main
 from k8slite.lab.journal.verdict import Check, Measurement, Result, Verdict
 from k8slite.lab.leader_tests.results import LeaderRow
 from k8slite.lab.leader_tests.scenarios import QUESTIONS, Controller, Options, Replicas, plan_tests
-from k8slite.lab.suites.base import scenario_of
+from k8slite.lab.suites.plans import scenario_of
 from k8slite.lab.targets.pods import PodInfo
 
 PODS = [PodInfo("x", name, obj={"spec": {}}) for name in "abc"]

@@ -10,6 +10,7 @@ import attrs
 import pytest
 
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.experiments import capacity
 from k8slite.lab.experiments.experiment import plan
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.scenario.files import read_scenario
@@ -85,8 +86,9 @@ def test_idle_processors_make_room_for_another_trial_before_one_ends(
         return perform(series, trial, known)
 
     monkeypatch.setattr(module, "IDLE_SECONDS", 0.1)
-    idle = idle_share * module.cores()
-    monkeypatch.setattr(module, "_idle_seconds", lambda: idle * time.monotonic())
+    idle = idle_share * len(os.sched_getaffinity(0))
+    monkeypatch.setattr(capacity, "sample_cpus", lambda: (t := time.monotonic(), idle * t))
+    monkeypatch.setattr(capacity, "available_memory", lambda: capacity.CLUSTER_BYTES)
     with contextlib.closing(Workers(until_told, 1, 3)) as workers:
         workers.start(planned(starved=0.3), frozenset())
         workers.wait((tmp_path / "told").touch)
@@ -115,7 +117,8 @@ def test_sigterm_interrupts_the_trials_and_waits_for_their_cleanup(tmp_path):
 @pytest.mark.parametrize(
     ("volume", "is_alone"), [("emptyDir: {}", False), ("hostPath: {path: /srv}", True)]
 )
-def test_trials_that_share_files_of_the_machine_run_alone(volume, is_alone, tmp_path):
+def test_trials_that_share_files_of_the_machine_run_alone(volume, is_alone, tmp_path, monkeypatch):
+    monkeypatch.setattr(capacity, "available_memory", lambda: 2 * capacity.CLUSTER_BYTES)
     pod = f"{{containers: [{{name: c, image: busybox}}], volumes: [{{name: v, {volume}}}]}}"
     (tmp_path / "s.yaml").write_text(
         "apiVersion: k8slite.io/v1\nkind: Scenario\nspec:\n  setup:\n"

@@ -1,0 +1,76 @@
+"""Decides how many clusters can run side by side, for searches and suites."""
+
+from __future__ import annotations
+
+import math
+import os
+import time
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from k8slite.lab.experiments.experiment import Experiment
+from k8slite.lab.scenario.format import mapping_of
+from raftkv.base.linux.limits import available_memory, cpu_quota
+
+CLUSTER_BYTES: Final = 1 << 30
+"""The memory to allow for a cluster, half of which is for the user's pods."""
+UPSTREAM_BYTES: Final = 2 << 30
+SHARED: Final = ("hostPath", "hostPort", "hostNetwork")
+
+CpuSample = tuple[float, float]
+"""A monotonic time, and the seconds for which this process's CPUs had been idle by then."""
+
+
+def usable_cpus() -> float:
+    return min(len(os.sched_getaffinity(0)), cpu_quota())
+
+
+def clusters_max(per_cpu: int, *, is_upstream: bool) -> int:
+    """Return how many clusters the CPUs and the available memory allow, but at least one."""
+    fitting = available_memory() / (UPSTREAM_BYTES if is_upstream else CLUSTER_BYTES)
+    return max(1, int(min(per_cpu * usable_cpus(), fitting)))
+
+
+def sample_cpus() -> CpuSample:
+    ours = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+    with open("/proc/stat") as file:
+        ticks = sum(int(row[4]) for row in map(str.split, file) if row[0] in ours)
+    return time.monotonic(), ticks / os.sysconf("SC_CLK_TCK")
+
+
+def has_room(before: CpuSample, after: CpuSample, clusters: int, enough: float = math.inf) -> bool:
+    """Whether another cluster fits beside so many, which ran between the two samples.
+
+    It needs memory, and as many idle CPUs as each of the others kept busy, or `enough` of them.
+    """
+    idle = (after[1] - before[1]) / (after[0] - before[0])
+    busy = len(os.sched_getaffinity(0)) - idle
+    return idle >= min(busy / clusters, enough) and available_memory() >= CLUSTER_BYTES
+
+
+def why_alone(experiment: Experiment) -> str:
+    """Say what two clusters of this experiment could share on the host, or return ""."""
+    spec = experiment.spec
+    scenario = experiment.scenario
+    if spec is None or not experiment.is_new:
+        return "no cluster is started"
+    if spec.publish or spec.etcd_servers or scenario.cluster.options.get("port"):
+        return "the cluster uses fixed ports"
+    if spec.runtime != "oci" and scenario.setup:
+        return "pods are not containers"
+    document = mapping_of(scenario)
+    return next((f"the manifests use {word}" for word in SHARED if mentions(document, [word])), "")
+
+
+def mentions(data: object, words: Sequence[str]) -> bool:
+    """Whether a document sets a field with one of these names, or a command in it has the word."""
+    if isinstance(data, Mapping):
+        if data.get("kind") == "CustomResourceDefinition":
+            return False  # a schema that embeds a pod's names every field
+        return any(
+            (key in words and value is not False) or mentions(value, words)
+            for key, value in data.items()
+        )
+    if isinstance(data, list | tuple):
+        return any(mentions(item, words) for item in data)
+    return isinstance(data, str) and any(word in data for word in words)
