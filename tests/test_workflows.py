@@ -34,6 +34,15 @@ spec:
   load: [store: {rate: 20}]
   steps: [wait: 1s, run: exit 1]
 """
+# Its pod cannot start, so that the suite ends early, with a report.
+UNSTARTABLE = """\
+{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {a: b}, ports: [port: 80]}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: web, labels: {a: b}}
+spec: {containers: [{name: web, image: "absent:1", imagePullPolicy: Never}]}
+"""
 
 
 @pytest.mark.tool("actionlint")
@@ -67,6 +76,7 @@ def runner_in(home: Path) -> dict[str, str]:
         "HOME": str(home),
         "PATH": f"{home}/tools:{home}/python/bin:{os.defpath}:/usr/sbin:/sbin",
         "GITHUB_RUN_NUMBER": "7",
+        "GITHUB_STEP_SUMMARY": str(home / "summary"),
         "PIP_NO_INDEX": "1",
         "PIP_NO_DEPS": "1",
         "PIP_NO_BUILD_ISOLATION": "0",  # pip reads 0 as turning the isolation off
@@ -82,6 +92,8 @@ def test_the_steps_install_k8slite_fail_with_the_scenario_and_leave_the_reports(
     (checkout := tmp_path / "checkout").mkdir()
     (checkout / "my scenario.yaml").write_text(UNMET)
     own = {"K8SLITE_URL": ROOT.as_uri(), "SCENARIO": "my scenario.yaml", "SEARCH_FOR": "1s"}
+    (checkout / "my web.yaml").write_text(UNSTARTABLE)
+    own |= {"SERVICE": "web", "MANIFESTS": "my web.yaml"}
     assert own.keys() == workflow["env"].keys()
     env = runner_in(tmp_path) | own
 
@@ -92,6 +104,8 @@ def test_the_steps_install_k8slite_fail_with_the_scenario_and_leave_the_reports(
         return ran.returncode
 
     codes = {name: run(step["run"]) for name, step in steps.items() if "run" in step}
+    assert codes.pop("Run the suite") == 3
+    assert "## INCONCLUSIVE default/web" in (tmp_path / "summary").read_text()
     assert codes.pop("Run the scenario") == 1
     assert codes.pop("Search for a failure") == 3, "one second is too short for a trial"
     assert set(codes.values()) == {0}
@@ -101,7 +115,7 @@ def test_the_steps_install_k8slite_fail_with_the_scenario_and_leave_the_reports(
     kept, shown = steps["Keep the reports"], steps["Show the checks in the job's summary"]
     assert kept["if"] == "always()"
     pages = (checkout / kept["with"]["path"].split()[0]).glob("*/report.html")
-    assert {page.parent.name for page in pages} == {"scenario", "search"}
+    assert {page.parent.name for page in pages} == {"suite", "scenario", "search"}
     junit = {f.parent.name: ElementTree.parse(f) for f in checkout.glob(shown["with"]["paths"])}
     assert junit["scenario"].find(".//failure") is not None
     assert junit["search"].find(".//testcase") is not None
