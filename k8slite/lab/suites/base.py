@@ -16,7 +16,8 @@ import attrs
 import trio
 
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.host import requirements
+from k8slite.cluster.layout import Layout, find
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.termination import terminating_like_ctrl_c
@@ -219,6 +220,8 @@ class BaseSuite(ABC):
         if self._deployment is None:
             yield None
             return
+        if problem := requirements.why_no_start(find(spec.name), spec):
+            raise WorldError(f"cluster {spec.name!r} could not be started: {problem}")
         with open_shared_images(uses_user_namespace=spec.user_namespace) as images:
             for archive in self.archives:
                 say(f"loading {'standard input' if archive.is_stdin else archive.path}")
