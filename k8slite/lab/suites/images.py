@@ -81,7 +81,8 @@ class SharedImages:
         def load() -> None:
             source = sys.stdin.buffer if archive.is_stdin else archive.path
             try:
-                self._store.load(source, name=archive.name)
+                # A store unpacks layers only if it was opened as root, so in the user namespace.
+                ImageStore(self._store.directory).load(source, name=archive.name)
             except (BadArchive, InvalidReference) as error:
                 raise OSError(str(error)) from None  # no other error leaves the user namespace
 
@@ -118,7 +119,7 @@ class SharedImages:
 
     def _link(self, source: ImageStore, target: ImageStore) -> None:
         if source.images():
-            self._as_cluster(lambda: ImageStore(target.directory).link_images(source))
+            self._as_cluster(lambda: target.link_images(source))
 
     def _as_cluster(self, work: Callable[[], None]) -> None:
         """Run a function where an image's files have the owners that containers see."""

@@ -12,6 +12,7 @@ import yaml
 
 from k8slite.cli import chaos_leader, chaos_suites
 from k8slite.cli.main import main
+from k8slite.cluster.host import user_namespace
 from k8slite.cluster.layout import find
 from k8slite.kubelet.images.export import write_archive
 from k8slite.kubelet.images.store import ImageStore
@@ -89,6 +90,16 @@ def test_clusters_get_an_image_without_reading_its_archive_again():
         assert "no pod in the manifests uses" in next(images.warnings(["app:2"]))
     store = ImageStore(find("a").images)
     assert store.is_whole(store.resolve("app:1"))
+
+
+def test_the_files_are_unpacked_for_a_rootless_cluster_too(home):
+    if user_namespace.is_needed() and user_namespace.probe_containers(home):
+        pytest.skip("needs user namespaces")
+    with open_shared_images(uses_user_namespace=True) as images:
+        images.load(ImageArchive.parse("my app.tar"))
+        images.copy_to(find("a"))
+    (layer,) = ImageStore(find("a").images).resolve("app:1").layers
+    assert (layer / "hello").read_text() == "world"
 
 
 @pytest.mark.long
