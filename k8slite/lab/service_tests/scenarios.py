@@ -30,7 +30,7 @@ QUESTIONS: Final = {
     "drain": "Does draining its nodes in turn drop requests, or never finish?",
     "rollout": "Does a rolling update drop requests?",
 }
-"""The tests in the order in which they run. Those that move pods come last, so that the others
+"""The tests in their order on a shared cluster. Those that move pods come last, so that the others
 find the pods where the user's manifests have put them."""
 APP: Final = "service"
 MEASURED_SECONDS: Final = 7.0
