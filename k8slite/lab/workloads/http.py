@@ -177,6 +177,10 @@ class HttpLoad(w.Workload):
         return record._replace(options=options)
 
     def why_not(self, cluster: w.Abilities) -> str:
+        if cluster.simulated and self.protocol != "http":
+            return f"simulated pods serve only plain HTTP, and not {PROTOCOLS[self.protocol]}"
+        if cluster.simulated and self.via:
+            return "simulated pods run no programs, so a proxy cannot forward requests"
         return "" if cluster.services else NO_SERVICES
 
     async def open(self, context: w.LoadContext) -> w.LoadClient:
