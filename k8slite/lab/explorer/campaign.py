@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from math import inf
@@ -29,6 +28,7 @@ from k8slite.lab.explorer.trial import Manifests, open_trial, setup_of, slowness
 from k8slite.lab.scenario.steps import Action, Step, StopSteps
 from k8slite.lab.world import WorldError
 from k8slite.network.egress import egress_unavailable_reason
+from raftkv.base.linux.limits import available_memory
 from raftkv.base.nursery import open_background
 
 __all__ = ["Campaign", "default_jobs"]
@@ -48,9 +48,8 @@ def default_jobs() -> int:
 
 def _runs_that_fit() -> int:
     """How many runs fit into half of the available memory."""
-    with open("/proc/meminfo") as file:
-        available = re.search(r"MemAvailable:\s*(\d+)", file.read())
-    return int(available[1]) * 1024 // 2 // RUN_BYTES if available else LEARNING_RUNS
+    available = available_memory()
+    return int(available / 2 / RUN_BYTES) if available < inf else LEARNING_RUNS
 
 
 async def _for_each(count: int, at_once: int, work: Callable[[int], Awaitable[None]]) -> None:
