@@ -11,8 +11,12 @@ SPARED_WORK_RATIO: Final = 3.0
 """How many times less the processes run, and therefore wait, without load on the control plane."""
 
 
+def is_starved(sample: ProcessorTime, spares_control_plane: bool) -> bool:
+    """Whether a sample shows a busy machine, however little work the run gives its cluster."""
+    ratio = SPARED_WORK_RATIO if spares_control_plane else 1.0
+    return sample._replace(longest=ratio * sample.longest).starved
+
+
 def starved_samples(journal: Journal) -> list[ProcessorTime]:
-    """List the samples that show a busy machine, however little work the run gave its cluster."""
-    ratio = SPARED_WORK_RATIO if spared_control_plane(journal) else 1.0
-    samples = journal.of(ProcessorTime)
-    return [s for s in samples if s._replace(longest=ratio * s.longest).starved]
+    is_spared = spared_control_plane(journal)
+    return [sample for sample in journal.of(ProcessorTime) if is_starved(sample, is_spared)]

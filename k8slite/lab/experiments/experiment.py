@@ -177,7 +177,9 @@ class Experiment:
             async with open_background() as nursery:
                 if ending_signals():
                     await nursery.start(_cancel_at_signal, nursery.cancel_scope)
-                nursery.start_soon(observe_starvation, journal, holder(world.layout.lock))
+                supervisor = holder(world.layout.lock)
+                is_spared = self.scenario.spares_control_plane
+                nursery.start_soon(observe_starvation, journal, supervisor, is_spared)
                 options: dict[str, Any] = {"command": self.command, "about": about}
                 options["timings"] = world.spec.timings
                 # The series removes the run's objects, or the whole cluster.

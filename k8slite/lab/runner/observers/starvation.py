@@ -14,6 +14,7 @@ from typing import Final, Literal
 
 import trio
 
+from k8slite.lab.checkers.processor_times import is_starved
 from k8slite.lab.journal import JournalWriter, Note, ProcessorTime
 from raftkv.base.starvation import Times, times_of
 
@@ -24,7 +25,9 @@ NOTE_SAMPLES: Final = 3
 """The user is told when so many samples in a row were starved."""
 
 
-async def observe_starvation(journal: JournalWriter, supervisor: int) -> None:
+async def observe_starvation(
+    journal: JournalWriter, supervisor: int, spares_control_plane: bool = False
+) -> None:
     """Record the waits for a CPU each second, until cancelled. `supervisor` is a pid."""
 
     def read() -> dict[Literal["cluster", "runner"], dict[int, Times]]:
@@ -42,7 +45,8 @@ async def observe_starvation(journal: JournalWriter, supervisor: int) -> None:
         samples = [sample(t, end, group, before[group], after[group]) for group in after]
         for each in samples:
             journal.write(each)
-        in_a_row = in_a_row + 1 if any(each.starved for each in samples) else 0
+        is_busy = any(is_starved(times, spares_control_plane) for times in samples)
+        in_a_row = in_a_row + 1 if is_busy else 0
         if in_a_row >= NOTE_SAMPLES and not noted:
             noted, text = True, "this machine is busy: processes are waiting for a CPU"
             journal.write(Note(end, f"note: {text}, so timing checks may be inconclusive"))

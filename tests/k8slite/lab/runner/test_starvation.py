@@ -29,6 +29,22 @@ def test_processes_that_sleep_or_get_their_turn_are_not_starved(times):
     assert not ProcessorTime(0.0, 1.0, "cluster", *times).starved
 
 
+@pytest.mark.parametrize("is_spared", [False, True])
+async def test_the_note_needs_less_waiting_without_load_on_the_control_plane(
+    is_spared, monkeypatch, autojump_clock
+):
+    def times_of(pid=0):
+        return Times(0.01 * trio.current_time(), 0.1 * trio.current_time())
+
+    monkeypatch.setattr(starvation, "times_of", times_of)
+    records = []
+    journal = JournalWriter(io.BytesIO(), trio.current_time)
+    journal.listeners.append(records.append)
+    with trio.move_on_after(5):
+        await observe_starvation(journal, -1, is_spared)
+    assert (Note in map(type, records)) == is_spared
+
+
 SPINNERS = """
 import os
 os.sched_setaffinity(0, [min(os.sched_getaffinity(0))])
