@@ -7,7 +7,8 @@
 | `joined` | a member that joined a store |
 
 The archive of a6465597 (1.4.0) has the journals and verdicts of `app-leader`, and of a rollout of
-both versions of examples/service.
+both versions of examples/service. That of db6b8a38 (1.5.0) has one test of each suite, and the
+scenarios from `chaos leader --save`.
 
 The keys in the backup protect nothing. Its certificate authority expires in 2036.
 """
@@ -27,6 +28,8 @@ from k8slite.cluster.options.description import document_of
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal import read_journal
 from k8slite.lab.report.updates import whole_run
+from k8slite.lab.scenario.files import read_scenario
+from k8slite.lab.scenario.format import yaml_of
 from raftkv.cli.joining import read_joined
 from tests.k8slite.cluster.real import cluster
 from tests.ports import free_port
@@ -35,7 +38,7 @@ from tests.ports import free_port
 @pytest.fixture(scope="module")
 def old(tmp_path_factory):
     directory = tmp_path_factory.mktemp("released")
-    for name in ("data-of-464416b3", "journals-of-a6465597"):
+    for name in ("data-of-464416b3", "journals-of-a6465597", "suites-of-db6b8a38"):
         with tarfile.open(Path(__file__).parent / f"release/{name}.tar.xz") as archive:
             archive.extraction_filter = getattr(tarfile, "data_filter", None)
             archive.extractall(directory)
@@ -83,6 +86,20 @@ def test_a_journal_without_observed_pods_keeps_its_results(old, capsys, run, cau
     assert [
         found["cause"] for violation in violations for found in violation["diagnoses"]
     ] == causes
+
+
+@pytest.mark.parametrize("run", ["leader-suite", "service-suite"])
+def test_a_suites_journal_keeps_its_results(old, run):
+    journal = read_journal(old / run / "journal.jsonl")
+    assert not journal.holes
+    assert {check.name: check.result for check in judge(journal).checks} == results_then(old, run)
+
+
+def test_a_saved_scenario_describes_the_same_run_and_keeps_its_api_load(old):
+    scenarios = {path.stem: read_scenario(path) for path in (old / "saved").iterdir()}
+    assert [scenario.spares_control_plane for scenario in scenarios.values()] == [False] * 6
+    recorded = read_journal(old / "leader-suite/journal.jsonl").run.scenario
+    assert yaml.safe_load(yaml_of(scenarios["rollout"])) == recorded
 
 
 def test_a_member_knows_what_it_has_joined(old):

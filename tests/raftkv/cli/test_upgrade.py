@@ -1,4 +1,4 @@
-"""Rolling upgrades from releases 1.0 to 1.4, whose `raftkv/` are archives of `git archive`."""
+"""Rolling upgrades from releases 1.0 to 1.5, whose `raftkv/` are archives of `git archive`."""
 
 import contextlib
 import itertools
@@ -132,7 +132,8 @@ def test_members_are_replaced_under_load_and_an_old_one_then_stops(tmp_path, old
         pytest.param("107bb467", id="1.1", marks=pytest.mark.campaign),
         pytest.param("62dec9b9", id="1.2", marks=pytest.mark.campaign),
         pytest.param("daa44686", id="1.3", marks=pytest.mark.campaign),
-        pytest.param("a6465597", id="1.4"),
+        pytest.param("a6465597", id="1.4", marks=pytest.mark.campaign),
+        pytest.param("db6b8a38", id="1.5"),
     ],
 )
 def test_members_with_users_are_replaced_under_load_and_can_come_back(tmp_path, commit):
