@@ -188,6 +188,31 @@ def test_requests_in_flight_and_frozen_leaders_have_limited_allowances(records, 
     assert bool(notes(SUCCESSOR, records)) == (result == "pass")
 
 
+@pytest.mark.parametrize("shown", [work, lines])
+@pytest.mark.parametrize("pod", [A, C])
+def test_a_new_process_may_not_keep_doing_the_leaders_work(pod, shown):
+    started = [PodProcess(18, pod, "started")]
+    assert outcome(SUCCESSOR, started, shown(pod, 21, 24)) == "pass"
+    (found,) = checked(SUCCESSOR, started, shown(pod, 21, 25)).violation.diagnoses
+    assert found.cause == "workWithoutLease"
+    assert ("random suffix" in found.fix) == (pod == A)
+
+
+@pytest.mark.parametrize(
+    ("started", "records", "words"),
+    [
+        (18, work(A, 18, 28, "secrets"), "as it starts"),
+        (30.2, [*FROZEN, *work(A, 30, 38)], "needs time to notice"),
+        (18, [*fault("partition"), InFlight(22, A, 6), *work(A, 41, 46)], "in flight"),
+    ],
+    ids=["installation", "sidecar", "connections of the dead process"],
+)
+def test_a_restart_does_not_end_the_other_excuses(started, records, words):
+    story = SUCCESSOR, [PodProcess(started, A, "started")], records
+    assert outcome(*story) == "pass"
+    assert words in notes(*story)
+
+
 def test_releasing_the_successors_lease_is_blamed_on_the_pod_that_released_it():
     story = [leading(B, 22, 40), holding(A, 41, 41, holder=""), leading(C, 42)]
     assert outcome(*story, work(B, 40, 50)) == "releasesOthersLease"

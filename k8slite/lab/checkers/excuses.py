@@ -12,7 +12,7 @@ from k8slite.lab.checkers.processor_times import starved_samples
 from k8slite.lab.journal import FaultSpan
 from k8slite.lab.journal.leaders import node_of
 from k8slite.lab.journal.traits import Trait
-from k8slite.lab.journal.work import LOGGED, Act, LateWork, Work, bursts_of
+from k8slite.lab.journal.work import LOGGED, START_UP_BURSTS_MAX, Act, LateWork, Work, bursts_of
 from k8slite.lab.journal.work_records import InFlight
 
 DELIVERY_SECONDS: Final = 1.0
@@ -30,7 +30,9 @@ class Excuse(NamedTuple):
 
 def _is_start_up(late: LateWork, work: Work) -> bool:
     """Programs may write as they start, for example to install their CRDs."""
-    return late.own_term is None and len(_lines(late)) < 2 and late.seconds <= work.lease_seconds
+    if late.own_term or _repeats_leaders_work(late, work):
+        return False
+    return len(_lines(late)) < 2 and late.seconds <= work.lease_seconds
 
 
 def _was_in_flight(late: LateWork, work: Work) -> bool:
@@ -91,7 +93,9 @@ def _was_delivered_late(late: LateWork, work: Work) -> bool:
 
 
 def _has_no_deadline(late: LateWork, work: Work) -> bool:
-    return not (late.own_term and work.lease) and late.seconds <= work.lease_seconds
+    if work.lease and (late.own_term or _repeats_leaders_work(late, work)):
+        return False
+    return late.seconds <= work.lease_seconds
 
 
 EXCUSES: Final = (
@@ -107,13 +111,27 @@ EXCUSES: Final = (
 
 
 def excuse_of(late: LateWork, work: Work) -> Excuse | None:
-    return next((excuse for excuse in EXCUSES if excuse.applies(late, work)), None)
+    # Perhaps only a sidecar has restarted, or the former process had already sent the requests.
+    for reading in filter(None, [late, work.without_restart(late)]):
+        for excuse in EXCUSES:
+            if excuse.applies(reading, work):
+                return excuse
+    return None
 
 
 def real_late_work(work: Work) -> list[LateWork]:
     """Return what pods certainly did without leading, whether or not it is excused."""
     judged = ((late, excuse_of(late, work)) for late in work.late_work)
     return [late for late, excuse in judged if excuse is None or excuse.is_real]
+
+
+def _repeats_leaders_work(late: LateWork, work: Work) -> bool:
+    """Whether a pod did again and again what the leader had done before the first fault."""
+    usual = {LOGGED, *(act.kind for act in work.acts if act.t < work.calm_until)}
+    return any(
+        len(bursts_of(act for act in late.acts if act.kind == kind)) > START_UP_BURSTS_MAX
+        for kind in usual
+    )
 
 
 def _lines(late: LateWork) -> list[Act]:

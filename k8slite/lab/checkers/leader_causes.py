@@ -83,6 +83,9 @@ CAUSES: Final = {
         "let standbys pass the readiness probe too",
     ),
 }
+RESTART_FIX: Final = (
+    "add a random suffix to the identity, or a restarted process may take the old Lease for its own"
+)
 MISSED_RENEWALS_MIN: Final = 3
 """A leader that exits after so many retry periods without a renewal has given up its Lease."""
 
@@ -113,9 +116,11 @@ def violation_of(late: LateWork, work: Work) -> Violation:
         cause = "releasesEarly" if work.was_released(term) else "stopsLate"
     kinds = Counter(act.kind for act in late.acts).most_common(5)
     details = [f"{count} x {kind}" for kind, count in kinds]
-    causes = [diagnosis(cause, late.pod)]
+    found = diagnosis(cause, late.pod)
+    if work.without_restart(late):
+        found = Diagnosis(cause, found.text, f"{found.fix}; {RESTART_FIX}")
     return Violation(
-        late.start, late_text(late, work), details, cause=Cause.TWO_HOLDERS, diagnoses=causes
+        late.start, late_text(late, work), details, cause=Cause.TWO_HOLDERS, diagnoses=[found]
     )
 
 

@@ -272,6 +272,14 @@ class Work:
         found = (late for pod in sorted(self.pods) for late in self._late_work_of(pod))
         return sorted(found, key=lambda late: late.start)
 
+    def without_restart(self, late: LateWork) -> LateWork | None:
+        """Attribute the work of a restarted pod to the term of its former process, if that led."""
+        begun = [term for term in self.terms_of(late.pod) if term.start <= late.start]
+        if late.own_term or not begun:
+            return None
+        events = [event for event in self.journal.of(PodProcess) if event.pod == late.pod]
+        return self._after_term(max(begun, key=lambda term: term.end), list(late.acts), events)
+
     def _acts_without_lease(self, pod: str) -> Iterator[Act]:
         """A Lease for which nobody competes covers only the kinds of work that nobody else does."""
         shared = {act.kind for act in self.acts if act.pod != pod}

@@ -72,6 +72,15 @@ ARGOCD = Program(
 JAVA = "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp /package:/package/flink.jar"
 PYTHON = f"env PYTHONPATH=/package LD_LIBRARY_PATH=/package {packages.PYTHON.runtime}"
 FABRIC8 = Program("fabric8", packages.FABRIC8, f"{JAVA} Fabric8")
+# With the longer Lease, the JVM has restarted before the standby takes over.
+SUFFIXED = FABRIC8._replace(name="fabric8-fixed", switches=("WATCHDOG", "SUFFIX"), lease_seconds=15)
+RESTARTING = SUFFIXED._replace(
+    name="fabric8-watchdog",
+    switches=("WATCHDOG",),
+    tests=("renewal",),
+    fixed_by=SUFFIXED.name,
+    advice=(("workWithoutLease", "add a random suffix to the identity"),),
+)
 THREADS = Program("python", packages.PYTHON, f"{PYTHON} /drivers/python_threads.py")
 ASYNCIO = Program("asyncio", packages.PYTHON, f"{PYTHON} /drivers/python_asyncio.py")
 NPM = Program("npm", packages.NODE, "env NODE_PATH=/package/node_modules node /drivers/node.cjs")
@@ -83,7 +92,9 @@ PROGRAMS = {
         RELEASING,
         HANDOVER,
         ARGOCD,
-        *with_fixed_variant(FABRIC8, "WATCHDOG"),
+        FABRIC8._replace(fixed_by=SUFFIXED.name, advice=(FIXES["WATCHDOG"],)),
+        RESTARTING,
+        SUFFIXED,
         *with_fixed_variant(THREADS, "WATCHDOG"),
         *with_fixed_variant(ASYNCIO, "WATCHDOG"),
         *with_fixed_variant(NPM, "WATCHDOG", "CAMPAIGN", "STOP_FIRST"),

@@ -8,10 +8,12 @@ import org.apache.flink.kubernetes.shaded.io.fabric8.kubernetes.client.extended.
 import java.io.*;
 import java.time.Duration;
 import java.util.Locale;
+import java.util.UUID;
 import java.util.concurrent.*;
 
 public class Fabric8 {
     static final String POD = System.getenv("POD");
+    static final String IDENTITY = System.getenv("SUFFIX") == null ? POD : POD + "_" + UUID.randomUUID();
     static final ScheduledExecutorService TIMERS = Executors.newScheduledThreadPool(2);
     static PrintStream log;
     static Future<?> watchdog;
@@ -19,7 +21,7 @@ public class Fabric8 {
     /** Logs the writes that succeed, because the library has no callback for them. */
     static class RecordingLock extends LeaseLock {
         RecordingLock() {
-            super("default", "controller", POD);
+            super("default", "controller", IDENTITY);
         }
 
         @Override
@@ -42,7 +44,7 @@ public class Fabric8 {
     }
 
     static void recordWrite(LeaderElectionRecord lease) {
-        record(POD.equals(lease.getHolderIdentity()) ? "renewed" : "released");
+        record(IDENTITY.equals(lease.getHolderIdentity()) ? "renewed" : "released");
         if (watchdog != null) {
             watchdog.cancel(false);
         }

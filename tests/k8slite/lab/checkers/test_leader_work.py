@@ -113,7 +113,7 @@ def test_a_second_worker_fails_with_its_cause(records, cause):
         ),
         pytest.param(writes(A, times(8), "default/ctl-a-status"), id="its own object"),
         pytest.param(writes(A, times(8), status=403), id="denied writes"),
-        pytest.param([RESTARTED, *writes(A, times(9.5, 11))], id="start-up"),
+        pytest.param([RESTARTED, *writes(A, times(9.5, 10.5))], id="start-up"),
         pytest.param(
             [*writes(B, [1], "default/peer-1f3"), *writes(A, times(0), "default/peer-9c2")],
             id="what a standby wrote before",
