@@ -35,6 +35,7 @@ class Program(NamedTuple):
 
 FIXES = {
     "WATCHDOG": ("stopsLate", "exit from a timer when no renewal has succeeded"),
+    "SUFFIX": ("workWithoutLease", "add a random suffix to the identity"),
     "CAMPAIGN": ("standbyIdle", "retry the election every few seconds"),
     "STOP_FIRST": (
         "releasesEarly",
@@ -44,7 +45,7 @@ FIXES = {
 
 
 def with_fixed_variant(program, *switches):
-    fixed = program._replace(name=f"{program.name}-fixed", switches=switches)
+    fixed = program._replace(name=f"{program.name}-fixed", switches=program.switches + switches)
     advice = tuple(FIXES[switch] for switch in switches)
     return program._replace(fixed_by=fixed.name, advice=advice), fixed
 
@@ -72,14 +73,9 @@ ARGOCD = Program(
 JAVA = "java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp /package:/package/flink.jar"
 PYTHON = f"env PYTHONPATH=/package LD_LIBRARY_PATH=/package {packages.PYTHON.runtime}"
 FABRIC8 = Program("fabric8", packages.FABRIC8, f"{JAVA} Fabric8")
-# With the longer Lease, the JVM has restarted before the standby takes over.
-SUFFIXED = FABRIC8._replace(name="fabric8-fixed", switches=("WATCHDOG", "SUFFIX"), lease_seconds=15)
-RESTARTING = SUFFIXED._replace(
-    name="fabric8-watchdog",
-    switches=("WATCHDOG",),
-    tests=("renewal",),
-    fixed_by=SUFFIXED.name,
-    advice=(("workWithoutLease", "add a random suffix to the identity"),),
+# With a long Lease, even a slow JVM has restarted before the standby takes over.
+RESTARTING = FABRIC8._replace(
+    name="fabric8-watchdog", switches=("WATCHDOG",), tests=("renewal",), lease_seconds=45
 )
 THREADS = Program("python", packages.PYTHON, f"{PYTHON} /drivers/python_threads.py")
 ASYNCIO = Program("asyncio", packages.PYTHON, f"{PYTHON} /drivers/python_asyncio.py")
@@ -92,9 +88,8 @@ PROGRAMS = {
         RELEASING,
         HANDOVER,
         ARGOCD,
-        FABRIC8._replace(fixed_by=SUFFIXED.name, advice=(FIXES["WATCHDOG"],)),
-        RESTARTING,
-        SUFFIXED,
+        *with_fixed_variant(FABRIC8, "WATCHDOG", "SUFFIX"),
+        *with_fixed_variant(RESTARTING, "SUFFIX"),
         *with_fixed_variant(THREADS, "WATCHDOG"),
         *with_fixed_variant(ASYNCIO, "WATCHDOG"),
         *with_fixed_variant(NPM, "WATCHDOG", "CAMPAIGN", "STOP_FIRST"),

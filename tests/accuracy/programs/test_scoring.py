@@ -9,7 +9,7 @@ from tests.accuracy.programs.truth import Truth, truth_of
 
 PASSING = Truth("pass", {})
 LATE = Truth("fail", {"stopsLate": 3})
-TESTED_FIXES = dict(PROGRAMS["fabric8"].advice)
+TESTED_FIXES = dict(PROGRAMS["python"].advice)
 
 
 def truth_after(log, test):
@@ -41,15 +41,15 @@ def test_the_truth_names_each_broken_rule(test, log, result, causes):
 @pytest.mark.parametrize(
     ("program", "truth", "answer", "outcome"),
     [
-        ("fabric8", LATE, Answer("fail", TESTED_FIXES), "right"),
-        ("fabric8", LATE, Answer("pass", {}), "wrong PASS"),
-        ("fabric8", PASSING, Answer("fail", TESTED_FIXES), "wrong FAIL"),
-        ("fabric8", LATE, Answer("fail", {}), "wrong cause"),
-        ("fabric8", LATE, Answer("fail", {**TESTED_FIXES, "earlyTakeover": ""}), "wrong cause"),
-        ("fabric8", PASSING, Answer("inconclusive", {"standbyIdle": ""}), "wrong cause"),
-        ("fabric8", PASSING, Answer("inconclusive", {}), "inconclusive"),
-        ("fabric8", LATE, Answer("fail", {"stopsLate": "try harder"}), "untested advice"),
-        ("fabric8-fixed", LATE, Answer("fail", TESTED_FIXES), "fix failed"),
+        ("python", LATE, Answer("fail", TESTED_FIXES), "right"),
+        ("python", LATE, Answer("pass", {}), "wrong PASS"),
+        ("python", PASSING, Answer("fail", TESTED_FIXES), "wrong FAIL"),
+        ("python", LATE, Answer("fail", {}), "wrong cause"),
+        ("python", LATE, Answer("fail", {**TESTED_FIXES, "earlyTakeover": ""}), "wrong cause"),
+        ("python", PASSING, Answer("inconclusive", {"standbyIdle": ""}), "wrong cause"),
+        ("python", PASSING, Answer("inconclusive", {}), "inconclusive"),
+        ("python", LATE, Answer("fail", {"stopsLate": "try harder"}), "untested advice"),
+        ("python-fixed", LATE, Answer("fail", TESTED_FIXES), "fix failed"),
     ],
 )
 def test_each_kind_of_disagreement_has_its_score(program, truth, answer, outcome):
