@@ -1,5 +1,6 @@
 """The pod inspector finds the container and the text that a leader rule names."""
 
+import json
 import os
 from pathlib import Path
 from types import SimpleNamespace
@@ -25,26 +26,46 @@ def test_a_leaders_text_is_found_anywhere_in_a_long_output(before, after, size, 
     assert kept.endswith(b"end")
 
 
-async def test_a_sidecar_is_found_when_it_restarts_beside_a_running_container(monkeypatch, nursery):
+POD = {
+    "metadata": {"namespace": "default", "name": "app", "uid": "1"},
+    "spec": {"nodeName": "node-1", "containers": [{"name": "main"}]},
+    "status": {},
+}
+
+
+@pytest.fixture
+def running():
+    """The processes below the shim of each container, by the container's name."""
+    return {"main": [os.getpid()]}
+
+
+@pytest.fixture
+def inspect(running, monkeypatch, tmp_path):
     def containers_of(pod):
-        return [SimpleNamespace(name=name, id=name, pids=[os.getpid()]) for name in running]
+        return [SimpleNamespace(name=name, id=name, pids=pids) for name, pids in running.items()]
 
     table = SimpleNamespace(containers_of=containers_of)
     monkeypatch.setattr(inspector, "ProcessTable", lambda *_: table)
     context = SimpleNamespace(
-        layout=SimpleNamespace(node=Path, nodes=None),
+        layout=SimpleNamespace(node=tmp_path.joinpath, nodes=None),
         spec=SimpleNamespace(runtime="oci", bridged=False),
     )
-    pod = {
-        "metadata": {"namespace": "default", "name": "app", "uid": "1"},
-        "spec": {"nodeName": "node-1", "containers": [{"name": "main"}]},
-        "status": {},
-    }
-    inspect = inspector._Inspector(context, nursery).inspect
-    running = ["main"]
-    assert (await inspect(InspectPod(pod, "elector"))).state == "stopped"
-    running.append("elector")
-    assert (await inspect(InspectPod(pod, "elector"))).state == "running"
+    return inspector._Inspector(context, None).inspect
+
+
+async def test_a_sidecar_is_found_when_it_restarts_beside_a_running_container(inspect, running):
+    assert (await inspect(InspectPod(POD, "elector"))).state == "stopped"
+    running["elector"] = [os.getpid()]
+    assert (await inspect(InspectPod(POD, "elector"))).state == "running"
+
+
+async def test_only_its_main_process_makes_a_container_run(inspect, running, tmp_path):
+    directory = tmp_path / "node-1/runtime/containers/main"
+    directory.mkdir(parents=True)
+    (directory / "state.json").write_text(json.dumps({"pid": 1}))
+    assert (await inspect(InspectPod(POD, "main"))).state == "stopped"
+    running["main"].append(1)
+    assert (await inspect(InspectPod(POD, "main"))).state == "running"
 
 
 def test_send_queues_are_counted_again_after_traffic_and_until_they_are_empty(monkeypatch):
