@@ -198,6 +198,34 @@ def test_a_new_process_may_not_keep_doing_the_leaders_work(pod, shown):
     assert ("random suffix" in found.fix) == (pod == A)
 
 
+def reconciling(pod, start, names):
+    return [work(pod, t, t + 1, "widgets", name)[0] for t, name in enumerate(names.split(), start)]
+
+
+@pytest.mark.parametrize(("leader", "start"), [(A, 1), (B, 30)])
+@pytest.mark.parametrize(
+    ("by_leader", "by_new_process", "result"),
+    [
+        ("oak elm ash fir", "oak elm ash fir", "workWithoutLease"),
+        ("oak elm ash fir", "yew pine palm plum", "workWithoutLease"),
+        ("oak elm", "oak elm oak elm", "workWithoutLease"),
+        ("oak elm ash fir", "oak elm ash", "pass"),
+        ("oak elm ash", "yew pine palm plum", "pass"),
+    ],
+)
+def test_work_on_many_objects_is_no_start_up(leader, start, by_leader, by_new_process, result):
+    restarted = [PodProcess(18, A, "started"), *reconciling(A, 21, by_new_process)]
+    assert outcome(SUCCESSOR, reconciling(leader, start, by_leader), restarted) == result
+
+
+@pytest.mark.parametrize(("identity", "is_advised"), [("ctl-a", True), ("ctl-a_0c9f31d7", False)])
+def test_a_random_suffix_is_advised_only_for_an_identity_without_one(identity, is_advised):
+    restarted = [PodProcess(58, A, "started"), *work(A, 61, 66)]
+    story = leading(B, 22, 30), holding(A, 42, 50, holder=identity), leading(B, 62), restarted
+    (found,) = checked(*story).violation.diagnoses
+    assert ("random suffix" in found.fix) == is_advised
+
+
 @pytest.mark.parametrize(
     ("started", "records", "words"),
     [

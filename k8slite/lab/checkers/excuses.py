@@ -5,6 +5,7 @@ An excuse looks only at the pod that worked, and at the time from its last renew
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
@@ -19,6 +20,8 @@ DELIVERY_SECONDS: Final = 1.0
 """How long a request or a log line may take to reach us if no fault delays it."""
 BACKLOG_SECONDS: Final = 2.0
 """How long a resumed API server may take to read the requests that have waited for it."""
+FIXED_NAMES_MAX: Final = 3
+"""How many objects of one resource a leader may write before their names stop mattering."""
 
 
 class Excuse(NamedTuple):
@@ -126,12 +129,24 @@ def real_late_work(work: Work) -> list[LateWork]:
 
 
 def _repeats_leaders_work(late: LateWork, work: Work) -> bool:
-    """Whether a pod did again and again what the leader had done before the first fault."""
-    usual = {LOGGED, *(act.kind for act in work.acts if act.t < work.calm_until)}
-    return any(
-        len(bursts_of(act for act in late.acts if act.kind == kind)) > START_UP_BURSTS_MAX
-        for kind in usual
+    """Whether a pod kept doing what it had done before the fault, or what another leader did."""
+    usual = {LOGGED}
+    for act in work.acts:
+        if act.t < work.calm_until or (act.pod != late.pod and work.is_by_leader(act)):
+            usual.add(act.kind)
+    # If leaders write many objects of a resource, one more name is the same work.
+    names = Counter(map(_without_name, usual))
+    repeated = (
+        act
+        for act in late.acts
+        if act.kind in usual or names[_without_name(act.kind)] > FIXED_NAMES_MAX
     )
+    return len(bursts_of(repeated)) > START_UP_BURSTS_MAX
+
+
+def _without_name(kind: str) -> tuple[str, ...]:
+    """Return the verb and the resource of a kind of write."""
+    return tuple(kind.split()[:2])
 
 
 def _lines(late: LateWork) -> list[Act]:

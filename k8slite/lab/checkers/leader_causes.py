@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final
@@ -86,6 +87,7 @@ CAUSES: Final = {
 RESTART_FIX: Final = (
     "add a random suffix to the identity, or a restarted process may take the old Lease for its own"
 )
+RANDOM_PART: Final = re.compile(r"[\da-f]{8}")
 MISSED_RENEWALS_MIN: Final = 3
 """A leader that exits after so many retry periods without a renewal has given up its Lease."""
 
@@ -105,6 +107,13 @@ def usual_failover(work: Work, term: Term) -> float:
     return failover_limit(term.duration or DEFAULT_LEASE_SECONDS, retry)
 
 
+def _may_reuse_identity(late: LateWork, work: Work) -> bool:
+    """Whether a restarted process may have the identity with which its pod had held the Lease."""
+    former = work.without_restart(late)
+    identity = former.own_term.identity if former and former.own_term else ""
+    return bool(identity) and not RANDOM_PART.search(identity.replace(name_of(late.pod), ""))
+
+
 def violation_of(late: LateWork, work: Work) -> Violation:
     """Describe late work, with its cause."""
     term = late.own_term
@@ -117,7 +126,7 @@ def violation_of(late: LateWork, work: Work) -> Violation:
     kinds = Counter(act.kind for act in late.acts).most_common(5)
     details = [f"{count} x {kind}" for kind, count in kinds]
     found = diagnosis(cause, late.pod)
-    if work.without_restart(late):
+    if _may_reuse_identity(late, work):
         found = Diagnosis(cause, found.text, f"{found.fix}; {RESTART_FIX}")
     return Violation(
         late.start, late_text(late, work), details, cause=Cause.TWO_HOLDERS, diagnoses=[found]
