@@ -1,6 +1,5 @@
 """The pod inspector finds the container and the text that a leader rule names."""
 
-import json
 import os
 from pathlib import Path
 from types import SimpleNamespace
@@ -35,7 +34,7 @@ POD = {
 
 @pytest.fixture
 def running():
-    """The processes below the shim of each container, by the container's name."""
+    """The processes of each container, by the container's name."""
     return {"main": [os.getpid()]}
 
 
@@ -57,15 +56,6 @@ async def test_a_sidecar_is_found_when_it_restarts_beside_a_running_container(in
     assert (await inspect(InspectPod(POD, "elector"))).state == "stopped"
     running["elector"] = [os.getpid()]
     assert (await inspect(InspectPod(POD, "elector"))).state == "running"
-
-
-async def test_only_its_main_process_makes_a_container_run(inspect, running, tmp_path):
-    directory = tmp_path / "node-1/runtime/containers/main"
-    directory.mkdir(parents=True)
-    (directory / "state.json").write_text(json.dumps({"pid": 1}))
-    assert (await inspect(InspectPod(POD, "main"))).state == "stopped"
-    running["main"].append(1)
-    assert (await inspect(InspectPod(POD, "main"))).state == "running"
 
 
 def test_send_queues_are_counted_again_after_traffic_and_until_they_are_empty(monkeypatch):

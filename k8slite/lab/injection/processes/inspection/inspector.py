@@ -27,7 +27,7 @@ from k8slite.lab.base.sighting import ANSWER_SECONDS, ENDED, LOOP, Sighting, exc
 from k8slite.lab.injection.processes.inspection.pod_request import InspectPod
 from k8slite.lab.injection.processes.inspection.requests import inspector_socket
 from k8slite.lab.injection.processes.pods.channel import stopped_processes
-from k8slite.lab.injection.processes.pods.processes import Container, ProcessTable
+from k8slite.lab.injection.processes.pods.processes import ProcessTable
 from k8slite.lab.targets.pods import PodInfo
 from raftkv.base.host import Address
 from raftkv.base.http.client import Connection, ConnectionLost, encode_request
@@ -100,9 +100,9 @@ class _Inspector:
             home = self._layout.node(pod.node) / "runtime" / "containers"
             table = ProcessTable(self._layout.nodes, self._spec.runtime)
             found = [
-                running
+                _Container(container.name, home / container.id, container.pids[0], start)
                 for container in table.containers_of(pod)
-                if (running := _with_main_process(container, home / container.id))
+                if (start := start_time(container.pids[0])) is not None
             ]
         if found:
             self._containers[pod.uid] = found
@@ -216,17 +216,6 @@ class _Inspector:
         )
         self._nursery.start_soon(reap)
         return shell
-
-
-def _with_main_process(container: Container, directory: Path) -> _Container | None:
-    """Find a container's main process, or return None if that has ended.
-
-    The shim then runs the OCI runtime to clean up, which must not look like a restart.
-    """
-    state = read_json(directory / "state.json")  # CRI runtimes have none
-    pid = state["pid"] if state else container.pids[0]
-    start = start_time(pid) if pid in container.pids else None
-    return None if start is None else _Container(container.name, directory, pid, start)
 
 
 def _exited(code: int, output: bytes) -> _Result:

@@ -170,7 +170,7 @@ class PodDisks:
         """The pods with this volume that have a running container."""
         table = ProcessTable(self._layout.nodes, self._spec.runtime)
         others = [pod for pod in self._pods() if volume.claim in _claims_of(pod)]
-        return [pod for pod in (owner, *others) if table.containers_of(pod)]
+        return [pod for pod in (owner, *others) if table.has_processes(pod)]
 
     def _discard_unused(self) -> None:
         """Discard the disks whose directories are gone, as an emptyDir goes with its pod."""

@@ -21,11 +21,18 @@ CRI_ID: Final = re.compile(r"[\w-]+://[0-9a-f]{64}")
 
 
 class Container(NamedTuple):
-    """A running container. Among its processes, parents come before their children."""
+    """A running container. Its main process comes first, and parents precede their children."""
 
     id: str
     name: str
     pids: tuple[int, ...]
+
+
+class _Shim(NamedTuple):
+    container_id: str
+    container_name: str
+    pid: int
+    main_pid: int
 
 
 class _Scan:
@@ -49,7 +56,7 @@ class ProcessTable:
     def __init__(self, nodes: Path, runtime: str) -> None:
         self._nodes = nodes
         self._runtime = runtime
-        self._shims: dict[str, dict[str, list[tuple[str, str, int]]]] = {}
+        self._shims: dict[str, dict[str, list[_Shim]]] = {}
 
     @functools.cached_property
     def _scan(self) -> _Scan:
@@ -75,6 +82,12 @@ class ProcessTable:
         found = self._by_cgroup(pod) if self._runtime == "cri" else self._by_shim(pod)
         return [each for each in found if each.pids]
 
+    def has_processes(self, pod: PodInfo) -> bool:
+        """Whether any process of a pod's containers is left, even if its main process has ended."""
+        if self._runtime == "cri":
+            return bool(self.containers_of(pod))
+        return any(shim.pid in self._scan.children for shim in self._shims_in(pod))
+
     def has_started(self, pod: PodInfo, since: float) -> bool:
         """Whether a container of a pod has started after this time, even if it has ended."""
         runtime = self._nodes / pod.node / "runtime"
@@ -96,11 +109,18 @@ class ProcessTable:
                 found.append(state["pid"])
         return found
 
-    def _by_shim(self, pod: PodInfo) -> list[Container]:
+    def _shims_in(self, pod: PodInfo) -> list[_Shim]:
         if pod.node not in self._shims:
             self._shims[pod.node] = _shims_of(self._nodes / pod.node / "runtime")
-        shims = self._shims[pod.node].get(pod.obj["metadata"]["uid"], ())
-        return [Container(key, name, tuple(self._descendants(pid))) for key, name, pid in shims]
+        return self._shims[pod.node].get(pod.obj["metadata"]["uid"], [])
+
+    def _by_shim(self, pod: PodInfo) -> Iterator[Container]:
+        for shim in self._shims_in(pod):
+            pids = list(self._descendants(shim.pid))
+            # After the main process, the shim runs the OCI runtime to clean up. That is no restart.
+            if shim.main_pid in pids:
+                pids.remove(shim.main_pid)
+                yield Container(shim.container_id, shim.container_name, (shim.main_pid, *pids))
 
     def _descendants(self, pid: int) -> Iterator[int]:
         for child in self._scan.children.get(pid, ()):
@@ -135,16 +155,16 @@ def _read(pid: int, name: str) -> bytes:
         return b""
 
 
-def _shims_of(runtime: Path) -> dict[str, list[tuple[str, str, int]]]:
-    """The id, name and shim of each running container of our own runtimes, by the pod's uid."""
-    found: dict[str, list[tuple[str, str, int]]] = {}
+def _shims_of(runtime: Path) -> dict[str, list[_Shim]]:
+    """The shim of each running container of our own runtimes, by the pod's uid."""
+    found: dict[str, list[_Shim]] = {}
     for directory in runtime.glob("containers/*"):
         state = read_json(directory / "state.json")
         stored = read_json(directory / "config.json")
         if state and stored and alive(state["shim"], state["shim_start"]):
             sandbox = read_json(runtime / "sandboxes" / stored["sandbox_id"] / "config.json")
-            entry = (directory.name, stored["config"]["name"], state["shim"])
-            found.setdefault(sandbox["config"]["pod_uid"] if sandbox else "", []).append(entry)
+            shim = _Shim(directory.name, stored["config"]["name"], state["shim"], state["pid"])
+            found.setdefault(sandbox["config"]["pod_uid"] if sandbox else "", []).append(shim)
     return found
 
 

@@ -108,7 +108,7 @@ class VolumeFaults(PodMechanism[VolumeEffect]):
     async def _wait_until_down(self, pods: Sequence[PodInfo]) -> None:
         """Wait until the killed containers have ended. Raises NoTarget if they do not in time."""
         with trio.move_on_after(END_SECONDS):
-            while any(map(self.cluster.list_processes().containers_of, pods)):
+            while any(map(self.cluster.list_processes().has_processes, pods)):
                 await trio.sleep(POLL_SECONDS)
             return
         raise NoTarget("the containers have not ended after SIGKILL, so no file was changed")
