@@ -21,6 +21,8 @@ class Package(NamedTuple):
     tools: tuple[str, ...] = ()
     runtime: str = ""
     """The host program that the image needs besides busybox."""
+    compiled: str = ""
+    """The driver that `install` compiles."""
 
 
 def call(*words, **variables):
@@ -78,16 +80,17 @@ def _argocd(directory):
 
 PYTHON = Package("python", _python, runtime=os.path.realpath(sys.executable))
 NODE = Package("node", _node, ("npm", "node"), "node")
-CLIENT_GO = Package("client-go", _client_go, ("mmdebstrap",))
-FABRIC8 = Package("fabric8", _fabric8, ("javac", "java"), "java")
+CLIENT_GO = Package("client-go", _client_go, ("mmdebstrap",), compiled="client_go.go")
+FABRIC8 = Package("fabric8", _fabric8, ("javac", "java"), "java", "Fabric8.java")
 ARGOCD = Package("argocd", _argocd, ("micromamba",), "tee")  # tee brings the dynamic loader
 
 
 def installed(package, cache):
-    """Return the package's directory. Delete it to install or compile the package again."""
+    """Return the package's directory. It is installed again if its driver has changed."""
     directory = cache / package.name
     stamp = directory / "installed"
-    if stamp.exists():
+    source = (DRIVERS / package.compiled).read_text() if package.compiled else ""
+    if stamp.exists() and stamp.read_text() == source:
         return directory
     for tool in package.tools:
         if not shutil.which(tool):
@@ -96,5 +99,5 @@ def installed(package, cache):
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir(parents=True)
     package.install(directory)
-    stamp.touch()
+    stamp.write_text(source)
     return directory

@@ -6,6 +6,7 @@ import threading
 
 from tests.accuracy.programs.__main__ import main
 from tests.accuracy.programs.catalog import ALL_TESTS
+from tests.accuracy.programs.packages import CLIENT_GO, DRIVERS
 
 
 def test_clusters_run_side_by_side_and_never_share_their_logs(tmp_path, monkeypatch):
@@ -17,7 +18,7 @@ def test_clusters_run_side_by_side_and_never_share_their_logs(tmp_path, monkeypa
         all_started.wait()
 
     (tmp_path / "client-go").mkdir()
-    (tmp_path / "client-go/installed").touch()
+    (tmp_path / "client-go/installed").write_text((DRIVERS / CLIENT_GO.compiled).read_text())
     flags = ["--jobs=3", "--programs=client-go", f"--k8slite={sys.executable}"]
     places = [f"--packages={tmp_path}", f"--output={tmp_path}/runs"]
     monkeypatch.setattr(sys, "argv", ["programs", *flags, *places])
