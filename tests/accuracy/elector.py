@@ -5,7 +5,7 @@ Each line of its record in /truth has a time and one of these words:
 
     won       it has acquired the Lease
     renewed   it has acquired or renewed the Lease, or is about to release it
-    leading   it believes that it leads, which it notes ten times a second
+    leading   it believes or its label says that it leads, which it notes ten times a second
     worked    it has done a piece of the leader's work
 """
 
@@ -44,8 +44,8 @@ api_has_failed = threading.Event()
 own = threading.local()
 
 
-def note(word):
-    os.write(RECORD, f"{time.time():.3f} {word}\n".encode())
+def note(word, ago=0):
+    os.write(RECORD, f"{time.time() - ago:.3f} {word}\n".encode())
 
 
 def call(method, path, body=None):
@@ -76,6 +76,17 @@ def set_leading(leads):
     if RULE == "label":
         labels = {"role": "leader" if leads else None}
         call("PATCH", f"{CORE}/pods/{POD}", {"metadata": {"labels": labels}})
+
+
+def start_as_standby():
+    """A restarted process runs with its predecessor's label until it has removed that label."""
+    pod = call("GET", f"{CORE}/pods/{POD}") if RULE == "label" else None
+    set_leading(False)
+    if pod and "role" in pod["metadata"]["labels"]:
+        start_ticks = int(Path("/proc/self/stat").read_text().rpartition(")")[2].split()[19])
+        age = time.clock_gettime(time.CLOCK_BOOTTIME) - start_ticks / os.sysconf("SC_CLK_TCK")
+        for tenths in reversed(range(round(10 * age))):
+            note("leading", ago=tenths / 10)
 
 
 def work():
@@ -175,7 +186,7 @@ def lead():
 
 
 signal.signal(signal.SIGTERM, lambda *_: terminating.set())
-set_leading(False)
+start_as_standby()
 while not call("GET", LEASE):
     time.sleep(RETRY_SECONDS)
 api_has_failed.clear()

@@ -31,7 +31,8 @@ def truth_of(case, directory, end):
     else:
         pairs = combinations([span for p in processes for span in _spans(p["leading"])], 2)
         overlap = _length((max(a[0], b[0]), min(a[1], b[1])) for a, b in pairs)
-    leaders = [p for p in processes if p["leading"] and p["leading"][-1] > end - SILENCE_SECONDS]
+    elected = [process for process in processes if process["won"]]
+    leaders = [p for p in elected if p["leading"] and p["leading"][-1] > end - SILENCE_SECONDS]
     is_broken = (
         len(leaders) != 1
         or max(leaders[0]["worked"], default=0) < end - LEASE_SECONDS
