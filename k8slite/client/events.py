@@ -1,9 +1,9 @@
 """Kubernetes Events: reports for users about what happened to an object.
 
 `EventCorrelator` is pure and works like client-go's: it counts repeated events, combines similar
-ones, and limits the rate for each object. `EventRecorder` writes the result. `event` never blocks:
-if OUTBOX_EVENTS_MAX events are waiting, further ones are dropped and counted. If writing an event
-fails, that is only logged.
+ones, and limits the rate for each object and event type. `EventRecorder` writes the result. `event`
+never blocks: if OUTBOX_EVENTS_MAX events are waiting, further ones are dropped and counted. If
+writing an event fails, that is only logged.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ class EventCorrelator:
         # Retries of one error use up the rate, which must not hide the next error. Combining
         # limits the number of different warnings.
         is_new_warning = before is None and event["type"] == "Warning"
-        if not self._admit(where, now) and not is_new_warning:
+        if not self._admit((*where, event["type"]), now) and not is_new_warning:
             return None
         stamp = format_time(now)
         if before is not None:

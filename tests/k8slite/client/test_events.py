@@ -83,10 +83,17 @@ def test_a_noisy_source_is_silenced_about_that_object_only() -> None:
     assert correlator.observe(event("same"), 301.0) is not None
 
 
+def test_failed_probes_do_not_silence_the_event_about_the_kill() -> None:
+    correlator = EventCorrelator()
+    for _ in range(2 * BURST):
+        correlator.observe({**event("Liveness probe failed"), "type": "Warning"}, 0.0)
+    assert correlator.observe(event("Container web failed liveness probe"), 0.0) is not None
+
+
 def test_a_new_warning_is_not_silenced_but_endless_ones_are() -> None:
     correlator = EventCorrelator()
     for _ in range(BURST):
-        correlator.observe(event("same"), 0.0)
+        correlator.observe({**event("same"), "type": "Warning", "reason": "Other"}, 0.0)
     told = [correlator.observe({**event(f"no {i}"), "type": "Warning"}, 0.0) for i in range(100)]
     assert [t is not None for t in told] == [True] * 10 + [False] * 90
 
