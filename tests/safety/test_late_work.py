@@ -198,6 +198,23 @@ def test_a_new_process_may_not_keep_doing_the_leaders_work(pod, shown):
     assert ("random suffix" in found.fix) == (pod == A)
 
 
+@pytest.mark.parametrize(
+    ("t", "pod", "lease", "resource", "result"),
+    [
+        (21, A, "x/lock", "configmaps", "workWithoutLease"),
+        (21, A, "x/lock", "secrets", "pass"),
+        (21, A, "x/other", "configmaps", "pass"),
+        (21, C, "x/lock", "configmaps", "pass"),
+        (17, A, "x/lock", "configmaps", "pass"),
+        (26, A, "x/lock", "configmaps", "pass"),
+    ],
+)
+def test_a_failed_attempt_to_lead_ends_the_start_up(t, pod, lease, resource, result):
+    attempt = PodWrite(t, t + 5, pod, "update", LEASES, lease, 504)
+    restarted = [PodProcess(18, A, "started"), attempt, *work(A, 23, 25, resource)]
+    assert outcome(SUCCESSOR, restarted) == result
+
+
 def reconciling(pod, start, names):
     return [work(pod, t, t + 1, "widgets", name)[0] for t, name in enumerate(names.split(), start)]
 

@@ -14,7 +14,7 @@ from k8slite.lab.journal import FaultSpan
 from k8slite.lab.journal.leaders import node_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.work import LOGGED, START_UP_BURSTS_MAX, Act, LateWork, Work, bursts_of
-from k8slite.lab.journal.work_records import InFlight
+from k8slite.lab.journal.work_records import LEASES, InFlight, PodWrite
 
 DELIVERY_SECONDS: Final = 1.0
 """How long a request or a log line may take to reach us if no fault delays it."""
@@ -33,7 +33,7 @@ class Excuse(NamedTuple):
 
 def _is_start_up(late: LateWork, work: Work) -> bool:
     """Programs may write as they start, for example to install their CRDs."""
-    if late.own_term or _repeats_leaders_work(late, work):
+    if late.own_term or _acts_as_leader(late, work):
         return False
     return len(_lines(late)) < 2 and late.seconds <= work.lease_seconds
 
@@ -96,7 +96,7 @@ def _was_delivered_late(late: LateWork, work: Work) -> bool:
 
 
 def _has_no_deadline(late: LateWork, work: Work) -> bool:
-    if work.lease and (late.own_term or _repeats_leaders_work(late, work)):
+    if work.lease and (late.own_term or _acts_as_leader(late, work)):
         return False
     return late.seconds <= work.lease_seconds
 
@@ -128,20 +128,36 @@ def real_late_work(work: Work) -> list[LateWork]:
     return [late for late, excuse in judged if excuse is None or excuse.is_real]
 
 
-def _repeats_leaders_work(late: LateWork, work: Work) -> bool:
-    """Whether a pod kept doing what it had done before the fault, or what another leader did."""
+def _acts_as_leader(late: LateWork, work: Work) -> bool:
+    """Whether a process did the leader's work repeatedly, or after a failed attempt to lead."""
+    acts = _usual_work(late, work)
+    if len(bursts_of(acts)) > START_UP_BURSTS_MAX:
+        return True
+    return bool(acts) and _follows_failed_attempt(acts[-1], work)
+
+
+def _follows_failed_attempt(act: Act, work: Work) -> bool:
+    started = work.process_start(act)
+    return any(
+        (write.pod, write.resource, write.name) == (act.pod, LEASES, work.lease)
+        for write in work.journal.of(PodWrite)
+        if started < write.t < act.t and not write.succeeded
+    )
+
+
+def _usual_work(late: LateWork, work: Work) -> list[Act]:
+    """Return the late acts that resemble the work before the fault, or another leader's work."""
     usual = {LOGGED}
     for act in work.acts:
         if act.t < work.calm_until or (act.pod != late.pod and work.is_by_leader(act)):
             usual.add(act.kind)
     # If leaders write many objects of a resource, one more name is the same work.
     names = Counter(map(_without_name, usual))
-    repeated = (
+    return [
         act
         for act in late.acts
         if act.kind in usual or names[_without_name(act.kind)] > FIXED_NAMES_MAX
-    )
-    return len(bursts_of(repeated)) > START_UP_BURSTS_MAX
+    ]
 
 
 def _without_name(kind: str) -> tuple[str, ...]:

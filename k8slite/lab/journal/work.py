@@ -160,6 +160,12 @@ class Work:
     def is_by_leader(self, act: Act) -> bool:
         return bool(self.held_by(act))
 
+    def process_start(self, act: Act) -> float:
+        """When the process that did an act started, or minus infinity if before the run."""
+        events = (event for event in self.journal.of(PodProcess) if event.pod == act.pod)
+        starts = (event.t for event in events if event.event == "started" and 0 < event.t <= act.t)
+        return max(starts, default=-math.inf)
+
     def was_terminated(self, term: Term, end: float) -> bool:
         """Whether a term's pod was told to shut down between the term's start and `end`."""
         records = self.journal.of(PodTerminating)
@@ -307,9 +313,7 @@ class Work:
 
     def _own_term(self, act: Act) -> Term | None:
         """Return the last term of the process that did an act, if it had led by then."""
-        events = (event for event in self.journal.of(PodProcess) if event.pod == act.pod)
-        starts = (event.t for event in events if event.event == "started" and 0 < event.t <= act.t)
-        started = max(starts, default=-math.inf)
+        started = self.process_start(act)
         begun = (term for term in self.terms_of(act.pod) if term.start <= act.t)
         led = (term for term in begun if term.renewed >= started)
         return max(led, key=lambda term: term.end, default=None)

@@ -80,6 +80,12 @@ RESTARTING = FABRIC8._replace(
 THREADS = Program("python", packages.PYTHON, f"{PYTHON} /drivers/python_threads.py")
 ASYNCIO = Program("asyncio", packages.PYTHON, f"{PYTHON} /drivers/python_asyncio.py")
 NPM = Program("npm", packages.NODE, "env NODE_PATH=/package/node_modules node /drivers/node.cjs")
+NPM_RESTARTING = NPM._replace(
+    name="npm-watchdog",
+    switches=("WATCHDOG", "CAMPAIGN", "STOP_FIRST"),
+    tests=("renewal",),
+    lease_seconds=21,
+)
 
 PROGRAMS = {
     program.name: program
@@ -92,6 +98,7 @@ PROGRAMS = {
         *with_fixed_variant(RESTARTING, "SUFFIX"),
         *with_fixed_variant(THREADS, "WATCHDOG"),
         *with_fixed_variant(ASYNCIO, "WATCHDOG"),
-        *with_fixed_variant(NPM, "WATCHDOG", "CAMPAIGN", "STOP_FIRST"),
+        *with_fixed_variant(NPM, "WATCHDOG", "CAMPAIGN", "STOP_FIRST", "SUFFIX"),
+        *with_fixed_variant(NPM_RESTARTING, "SUFFIX"),
     )
 }

@@ -1,10 +1,11 @@
 // A controller that works between the elector's two events. See ../logs.py for its log.
+const { randomUUID } = require("node:crypto");
 const fs = require("node:fs");
 const https = require("node:https");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Elector, EVENTS } = require("@codedependant/kubernetes-leader-election");
 
-const { POD, LEASE, DEADLINE, RETRY, WATCHDOG, CAMPAIGN, STOP_FIRST } = process.env;
+const { POD, LEASE, DEADLINE, RETRY, WATCHDOG, CAMPAIGN, STOP_FIRST, SUFFIX } = process.env;
 const ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount";
 const PATCH = {
   host: process.env.KUBERNETES_SERVICE_HOST,
@@ -57,6 +58,7 @@ async function campaign() {
 
 record("started");
 const elector = new Elector({
+  identity: SUFFIX ? `${POD}_${randomUUID()}` : undefined,
   lease_name: "controller",
   lease_duration_sec: Number(LEASE),
   renew_interval_ms: RETRY * 1000,
