@@ -215,6 +215,13 @@ def test_a_failed_attempt_to_lead_ends_the_start_up(t, pod, lease, resource, res
     assert outcome(SUCCESSOR, restarted) == result
 
 
+@pytest.mark.parametrize(
+    ("start", "stop", "result"), [(14, 20, "pass"), (19, 22, "pass"), (18, 22, "workWithoutLease")]
+)
+def test_work_under_the_former_process_lease_uses_up_the_start_up(start, stop, result):
+    assert outcome(SUCCESSOR, [PodProcess(13, A, "started")], work(A, start, stop)) == result
+
+
 def reconciling(pod, start, names):
     return [work(pod, t, t + 1, "widgets", name)[0] for t, name in enumerate(names.split(), start)]
 

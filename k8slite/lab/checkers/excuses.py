@@ -130,10 +130,13 @@ def real_late_work(work: Work) -> list[LateWork]:
 
 def _acts_as_leader(late: LateWork, work: Work) -> bool:
     """Whether a process did the leader's work repeatedly, or after a failed attempt to lead."""
-    acts = _usual_work(late, work)
-    if len(bursts_of(acts)) > START_UP_BURSTS_MAX:
-        return True
-    return bool(acts) and _follows_failed_attempt(acts[-1], work)
+    if not (acts := _usual_work(late, work)):
+        return False
+    # Work under its predecessor's unexpired Lease was not late, but shows that it has started up.
+    started = work.process_start(acts[0])
+    earlier = (act for act in work.acts if act.pod == late.pod and started < act.t < late.start)
+    bursts = bursts_of([*filter(work.is_by_leader, earlier), *acts])
+    return len(bursts) > START_UP_BURSTS_MAX or _follows_failed_attempt(acts[-1], work)
 
 
 def _follows_failed_attempt(act: Act, work: Work) -> bool:
