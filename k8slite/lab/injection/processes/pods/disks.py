@@ -167,7 +167,7 @@ class PodDisks:
         return Disk(self._home, volume.directory)
 
     def _users(self, volume: Volume, owner: PodInfo) -> list[PodInfo]:
-        """The pods with this volume that have a running container."""
+        """The pods with this volume that still have a process."""
         table = ProcessTable(self._layout.nodes, self._spec.runtime)
         others = [pod for pod in self._pods() if volume.claim in _claims_of(pod)]
         return [pod for pod in (owner, *others) if table.has_processes(pod)]
