@@ -82,6 +82,21 @@ def test_each_update_has_one_transition(second, expected):
     assert terms(by("a", 0), second) == expected
 
 
+@pytest.mark.parametrize(
+    ("renewals", "takeover", "first_term"),
+    [
+        ([0, 4], by("b", 16), ("a", 0, 14, "expired")),
+        ([0, 4], by("b", 13), ("a", 0, 13, "taken")),
+        ([0, 4], by("b", 16, duration=0), ("a", 0, 16, "taken")),
+        ([0], by("b", 16), ("a", 0, 16, "taken")),
+    ],
+)
+def test_a_renewed_lease_without_a_duration_gets_the_successors(renewals, takeover, first_term):
+    updates = [*(by("a", t, duration=0) for t in renewals), takeover]
+    assert terms(*updates)[0] == first_term
+    assert Lease(updates).terms[-1].early == 0
+
+
 def test_a_holder_from_before_the_audit_log_is_known_by_its_later_renewals():
     assert terms(watched(0, "id97"), by("a", 2)) == [("a", 0, 12, "expired")]
 

@@ -16,8 +16,12 @@ time, changes the current term as follows:
     a term    + another holder or another pod      taken: the next term begins
 
 Deleting the Lease is an update without a holder. A pod that renews its own expired Lease begins a
-new term, because any other pod could have led in between. A Lease without a duration never expires.
-An update that changes only metadata renews nothing.
+new term, because any other pod could have led in between. An update that changes only metadata
+renews nothing.
+
+Some libraries create the Lease without a duration, and write one only when they take it over. Such
+a term gets its successor's duration, if its holder renewed it and then stopped for that long.
+Otherwise, a Lease without a duration never expires.
 
 A holder knows when its term expires or is released, so it must have stopped working by then. It
 cannot know at once that its Lease was cleared or taken, which is the mistake of whoever did that.
@@ -169,6 +173,10 @@ class Lease:
             self.terms.append(new)
         elif term.pod == pod and (pod or term.identity == new.identity):
             self.terms[-1] = new._replace(start=term.start, early=term.early)
+        elif self._reveals_expiry(term, update):
+            expired = term.renewed + update.duration
+            self.terms[-1] = term._replace(end=expired, duration=update.duration)
+            self.terms.append(new)
         else:
             self.terms[-1] = term._replace(end=update.t, ending="taken", ended_by=pod)
             self.terms.append(new._replace(early=self._early(term, update)))
@@ -177,6 +185,12 @@ class Lease:
         if update.pod and self.renewals:  # a timestamp from before the previous renewal is wrong
             self._began = max(self._began, self.renewals[-1].t)
         self.renewals.append(update._replace(pod=pod))
+
+    def _reveals_expiry(self, term: Term, takeover: LeaseUpdated) -> bool:
+        """Whether a takeover has the duration that the term lacks, and comes after it ran out."""
+        was_renewed = self.renewals[-1].t > term.start
+        silence = takeover.t - term.renewed
+        return was_renewed and not term.duration and 0 < takeover.duration < silence
 
     def _pod_of(self, identity: str) -> str:
         named = (pod for pod in self._pods if name_pattern(pod).search(identity))

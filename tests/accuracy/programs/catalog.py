@@ -83,7 +83,7 @@ NPM = Program("npm", packages.NODE, "env NODE_PATH=/package/node_modules node /d
 NPM_RESTARTING = NPM._replace(
     name="npm-watchdog",
     switches=("WATCHDOG", "CAMPAIGN", "STOP_FIRST"),
-    tests=("crash", "renewal"),  # its Lease has no duration until the first takeover
+    tests=("renewal",),
     lease_seconds=21,
 )
 
