@@ -71,6 +71,7 @@ def test_a_former_module_runs_as_a_program(module, tmp_path):
         "from bench import promises as a; import raftkv.bench.scenarios.targets as b",
     ],
 )
+@pytest.mark.mostly_long(1)
 def test_a_former_benchmark_is_the_present_one_without_another_import_first(imports, tmp_path):
     (tmp_path / "bench/cluster/__pycache__").mkdir(parents=True)  # as git leaves it in a checkout
     ran = run(sys.executable, "-c", f"{imports}; assert a is b", cwd=tmp_path)

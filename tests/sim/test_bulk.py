@@ -16,7 +16,7 @@ from tests.sim.members import cluster
 CI_SEEDS = 12
 
 
-@pytest.mark.parametrize("seeds", batches(seeds_of("BULK_SEEDS", "0:200"), 2, short=2, ci=CI_SEEDS))
+@pytest.mark.parametrize("seeds", batches(seeds_of("BULK_SEEDS", "0:200"), 2, short=0, ci=CI_SEEDS))
 def test_thresholds_change_no_result(seeds, pool):
     played = list(pool.play("bulk", seeds))
     if failures := [each.failure for each in played if each.failure]:

@@ -43,7 +43,7 @@ SOMETIMES = (
 """What a campaign must have met, or it tests less than it seems to."""
 
 
-@pytest.mark.parametrize("seeds", batches(SEEDS, 10, short=10, ci=160))
+@pytest.mark.parametrize("seeds", batches(SEEDS, 5, short=5, ci=160))
 def test_seeds(seeds: range, pool: Pool) -> None:
     failures = []
     for played in pool.play("kv", seeds):

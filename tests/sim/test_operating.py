@@ -23,6 +23,7 @@ def test_seeds(seeds, pool):
         pytest.fail("\n".join(failures), pytrace=False)
 
 
+@pytest.mark.long
 def test_a_leader_that_trusts_earlier_answers_is_caught(monkeypatch):
     monkeypatch.setattr(leader, "_is_alive", lambda peer, probed: peer.active)
 

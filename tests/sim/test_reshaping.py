@@ -18,7 +18,7 @@ REACHED: Counter[str] = Counter()
 SOMETIMES = ("members added", "members promoted", "members removed", "snapshots installed")
 
 
-@pytest.mark.parametrize("seeds", batches(SEEDS, 5, short=5, ci=15))
+@pytest.mark.parametrize("seeds", batches(SEEDS, 2, short=2, ci=16))
 def test_seeds(seeds: range, pool: Pool) -> None:
     failures = []
     for played in pool.play("reshaping", seeds):

@@ -65,5 +65,6 @@ def test_starved_components_keep_their_leaders_and_nodes():
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_they_would_not_with_their_usual_timeouts():
     assert changes_in_starvation(1.0) >= {"scheduler", "controller-manager"}

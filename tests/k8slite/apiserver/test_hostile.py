@@ -275,6 +275,7 @@ OPERATION = st.fixed_dictionaries(
 )
 
 
+@pytest.mark.long
 @given(VALUES, st.lists(OPERATION, max_size=6) | VALUES)
 def test_patches(obj: Any, patch: Any) -> None:
     old = {"metadata": {"name": "x"}, "spec": obj}

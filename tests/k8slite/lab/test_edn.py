@@ -102,6 +102,7 @@ def test_usual_operations_need_no_parser(monkeypatch):
     assert min(at for _, at, *_ in parsed) == len(text) - len(line)
 
 
+@pytest.mark.long
 def test_damaged_texts_are_read_as_the_parser_alone_reads_them(monkeypatch):
     chance, forms = random.Random(0), [*FORMS, *["[[:append 1 2] [:r 3 nil]]"] * 20]
     pieces = [*'[](){}#:;,"\\ \n_1.e-\0\1\x1c\xa0', "nil", "#{", "} {", "NaN", '"map":', "#a"]

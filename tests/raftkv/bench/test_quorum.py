@@ -39,6 +39,7 @@ def members_below(directory: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
+@pytest.mark.mostly_long(1)
 def test_nothing_is_left_when_it_is_ended(how: signal.Signals, tmp_path: Path) -> None:
     command = [*COMMAND, "--sizes", "3", "--seconds", "30", "--latency", "1", "--dir"]
     process = subprocess.Popen(
@@ -154,6 +155,7 @@ def test_beside_etcd(tmp_path: Path) -> None:
     assert ours["ratio"] > 0
 
 
+@pytest.mark.long
 def test_without_fsync(tmp_path: Path) -> None:
     grid = Grid([1], [2], LoadOptions(seconds=0.2), directory=str(tmp_path), fsync=False)
     assert trio.run(measure, grid)["fsync"] is False

@@ -165,6 +165,7 @@ def test_a_member_whose_peers_are_all_https_never_connects_without_tls(tmp_path)
         assert "connected to peer" not in store.log("m1") + store.log("m2")
 
 
+@pytest.mark.long
 def test_a_member_that_was_restored_with_https_does_not_start_without_tls(tmp_path):
     files = Authority(tmp_path / "pki").files("member")
     with open_store(tmp_path / "old", 1) as store:

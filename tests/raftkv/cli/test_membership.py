@@ -23,6 +23,7 @@ from tests.raftkv.etcd.processes import etcdctl
 from tests.raftkv.server.support import free_addresses, open_cluster
 
 
+@pytest.mark.long
 def test_grow_move_shrink(tmp_path: Path) -> None:
     ports = free_addresses(2)
     first = Member(tmp_path / "m1", "--name", "m1", "--peers", f"m1={ports[0]}")

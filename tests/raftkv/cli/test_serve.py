@@ -10,6 +10,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
+import pytest
 import trio
 
 from raftkv.base.host import parse_address
@@ -141,6 +142,7 @@ def test_without_fsync_only_when_called_unsafe(tmp_path: Path) -> None:
     assert "acknowledged writes are lost if this machine stops" in member.log.read_text()
 
 
+@pytest.mark.long
 def test_tls_without_client_certificates_and_a_plain_port_for_probes(tmp_path: Path) -> None:
     ca, certificate, key = Authority(tmp_path / "pki").files("member")
     peers, clients, probes = (each := free_addresses(6))[:2], each[2:4], each[4:]

@@ -67,6 +67,7 @@ def test_sentinel_loses_what_an_isolated_primary_took():
 
 
 @real("redis-server", "mkfs.ext4")
+@pytest.mark.campaign
 def test_redis_survives_a_power_loss_only_if_it_syncs_each_write():
     failure = failure_that_is_cured("redis-power-loss", "sync=always", "set")
     assert re.search(r"redis lost [\d,]+ of .* before .*power.loss", failure)

@@ -94,6 +94,7 @@ def test_overlapping_faults_on_every_leader_pass(chaos_run):
     assert roles == {"raft", "kube-scheduler", "kube-controller-manager"}
 
 
+@pytest.mark.long
 def test_a_write_that_is_acknowledged_after_a_timeout_is_lost(chaos_run, monkeypatch):
     commit = RaftkvStore.commit
 

@@ -156,6 +156,7 @@ def simulated(roles, *steps, app=APP):
 
 
 @pytest.mark.slow
+@pytest.mark.long
 def test_targets_are_resolved_when_their_step_fires():
     swap = {"apply": [pod(0, "replica"), pod(2, "primary")]}
     kills = [{"kill": f"{which}:db"} for which in ("leader", "followers", "app")]

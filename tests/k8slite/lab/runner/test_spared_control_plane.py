@@ -46,6 +46,7 @@ def test_a_listed_api_load_is_checked_without_background_load():
         ("slow-disk", {"target": "raftkv-1", "by": "7s"}),
     ],
 )
+@pytest.mark.mostly_long(1)
 def test_an_api_outage_is_seen_without_load(fault, options):
     journal = run({fault: {**options, "for": "7s"}}, {"wait": "12s"}).journal
     (span,) = journal.faults

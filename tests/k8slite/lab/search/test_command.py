@@ -105,6 +105,7 @@ def test_it_finds_a_planted_bug_which_its_file_repeats_until_it_is_fixed(
     assert chaos("run failure.yaml --simulate")[0] == 0
 
 
+@pytest.mark.long
 def test_finding_nothing_says_what_was_covered_and_left_out(chaos, modelled):
     code, printed = chaos(SEARCH, "--trials 31 --for 10h")
     assert code == 0

@@ -29,6 +29,7 @@ def run(bug, *steps, **more):
 
 
 @pytest.mark.long
+@pytest.mark.campaign
 def test_the_search_finds_the_point_and_its_file_passes_after_the_fix(tmp_path):
     flags = {"faults": ["kill"], "jobs": 2, "shrink_seconds": 0}
     for seed in (1, 2, 3):  # A kill at a random time can meet the gap first, which ends a search.

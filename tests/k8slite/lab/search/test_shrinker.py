@@ -59,6 +59,7 @@ def test_targets_are_narrowed_and_times_shortened(shrunk):
     assert failure.rate() == (5, 5)
 
 
+@pytest.mark.long
 def test_another_kind_of_violation_does_not_count():
     first = trial(failing()[0], True)
 
@@ -94,6 +95,7 @@ def test_the_limit_holds_and_leaves_time_to_measure_the_rate(shrunk):
         assert failure.rate()[1] >= 2
 
 
+@pytest.mark.long
 def test_a_run_that_shows_nothing_does_not_clear_a_schedule():
     seen = set()
 

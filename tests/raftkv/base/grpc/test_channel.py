@@ -128,6 +128,7 @@ async def test_calls_of_all_shapes(channel: Channel) -> None:
         assert [answer async for answer in call] == []
 
 
+@pytest.mark.long
 async def test_many_calls_at_once(channel: Channel) -> None:
     """Large and small calls on one connection, next to an open stream that is not read."""
     size = 9_000_000
