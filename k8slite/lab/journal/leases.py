@@ -19,9 +19,9 @@ Deleting the Lease is an update without a holder. A pod that renews its own expi
 new term, because any other pod could have led in between. An update that changes only metadata
 renews nothing.
 
-Some libraries create the Lease without a duration, and write one only when they take it over. Such
-a term gets its successor's duration, if its holder renewed it and then stopped for that long.
-Otherwise, a Lease without a duration never expires.
+Some libraries create the Lease without a duration, and write one only when they take it over.
+Replicas normally share their settings, so such a term expires by its successor's duration. A holder
+that never renewed may have been elected for life, so its term does not expire.
 
 A holder knows when its term expires or is released, so it must have stopped working by then. It
 cannot know at once that its Lease was cleared or taken, which is the mistake of whoever did that.
