@@ -67,16 +67,21 @@ class LogFilter:
         self._since = options.since.encode().removesuffix(b"Z")
         self._stream = options.stream.lower().encode()
         self._inside = False
-        self.full = options.limit_bytes == 0
+        # The container may write more between the search for the tail and the read.
+        self._lines_left = None if options.follow else options.tail_lines
+        self.full = 0 in (options.limit_bytes, self._lines_left)
 
     def feed(self, data: bytes) -> bytes:
         lines = (self._rest + data).split(b"\n")
         self._rest = lines.pop()
+        if self._lines_left is not None:
+            del lines[self._lines_left :]
+            self._lines_left -= len(lines)
         out = b"".join(self._show(line) for line in lines)
         if self._left is not None:
             out = out[: self._left]
             self._left -= len(out)
-            self.full = self._left == 0
+        self.full = 0 in (self._left, self._lines_left)
         return out
 
     def _show(self, raw: bytes) -> bytes:
@@ -92,18 +97,14 @@ class LogFilter:
 
 
 def tail_offset(file: BinaryIO, lines: int) -> int:
-    """Return the offset of the last `lines` lines."""
-    end = file.seek(0, os.SEEK_END)
-    if lines <= 0:
-        return end
-    position, missing = end, lines + 1
+    """Return the offset of the last `lines` lines. A line that is still being written is extra."""
+    position = file.seek(0, os.SEEK_END)
+    missing = max(lines, 0) + 1
     while position > 0:
         size = min(CHUNK_BYTES, position)
         position -= size
         file.seek(position)
         block = file.read(size)
-        if position + size == end and not block.endswith(b"\n"):
-            missing -= 1  # an incomplete line counts too
         count = block.count(b"\n")
         if count >= missing:
             at = len(block)

@@ -76,12 +76,11 @@ def test_any_cut_shows_the_same(cuts: list[int]) -> None:
 
 
 @given(st.lists(st.text("ab", max_size=5), max_size=12), st.integers(0, 15), st.booleans())
-def test_tail_is_the_end_of_all_lines(lines: list[str], count: int, ended: bool) -> None:
+def test_tail_counts_only_complete_lines(lines: list[str], count: int, ended: bool) -> None:
     text = "\n".join(lines) + ("\n" if ended and lines else "")
     data = text.encode()
     whole = data.split(b"\n")
-    pieces = [piece + b"\n" for piece in whole[:-1]] + ([whole[-1]] if whole[-1] else [])
-    expected = b"".join(pieces[max(0, len(pieces) - count) :] if count else [])
+    expected = b"\n".join(whole[-count - 1 :])
     assert data[tail_offset(io.BytesIO(data), count) :] == expected
 
 
@@ -107,6 +106,23 @@ async def test_reading_a_file(tmp_path: Path) -> None:
     assert await collect(path, LogOptions(tail_lines=0), []) == ""
     assert await collect(path, LogOptions(limit_bytes=3), []) == "one"
     assert await collect(path, LogOptions(limit_bytes=0), []) == ""
+
+
+@pytest.mark.parametrize("count", [0, 1, 2])
+@pytest.mark.parametrize("follow", [False, True])
+async def test_tail_omits_later_lines_unless_it_follows(tmp_path, monkeypatch, count, follow):
+    path = tmp_path / "0.log"
+    log = Log(str(path), 1 << 20, 3)
+    log.feed("stdout", b"a\nb\nc\n")
+
+    def find_tail_and_write(file, lines):
+        offset = tail_offset(file, lines)
+        log.feed("stdout", b"late\n")
+        return offset
+
+    monkeypatch.setattr("k8slite.kubelet.serving.logs.tail_offset", find_tail_and_write)
+    text = await collect(path, LogOptions(tail_lines=count, follow=follow), [])
+    assert text.split() == ["a", "b", "c"][3 - count :] + ["late"] * follow
 
 
 async def test_following_until_the_container_ends(
