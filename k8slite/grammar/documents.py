@@ -14,7 +14,7 @@ import yaml
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.grammar.fields import Invalid, Key
-from k8slite.grammar.json_stream import parse_objects
+from k8slite.grammar.json_stream import TooDeep, parse_objects
 from k8slite.text_files import decode_text
 
 __all__ = ["BadFile", "Document", "Unquoted", "parse_documents", "read_documents"]
@@ -64,7 +64,7 @@ class Document:
         node, mark = self._root, self._root.start_mark
         for key in path:
             if isinstance(node, yaml.MappingNode):
-                # Keys that were merged in come first, and those that override them last.
+                # Merge keys are expanded by now, and the last of equal keys counts.
                 pair = next((p for p in reversed(node.value) if p[0].value == key), None)
                 if pair is not None:
                     node, mark = pair[1], pair[0].start_mark
@@ -119,14 +119,17 @@ def read_text(file: IO[bytes], name: str) -> str:
         raise BadFile(f"{name}: {error}") from None
 
 
-def parse_documents(text: str, file: str, repeated: list[str] | None = None) -> list[Document]:
+def parse_documents(
+    text: str, file: str, repeated: list[str] | None = None, *, is_manifest: bool = False
+) -> list[Document]:
     """Parse a string's non-empty YAML documents or JSON objects. Raises BadFile.
 
     A repeated key is an error, unless there is a list to collect it. Its last value then counts.
+    With `is_manifest`, values mean what they mean to kubectl.
     """
     documents = []
     try:
-        for root, construct in _compose(text, file):
+        for root, construct in _compose(text, file, is_manifest):
             for key in _repeated_keys(root, set()):
                 line = key.start_mark.line + 1
                 if repeated is None:
@@ -144,15 +147,19 @@ def parse_documents(text: str, file: str, repeated: list[str] | None = None) -> 
     return [document for document in documents if document.data is not None]
 
 
-def _compose(text: str, file: str) -> Iterator[tuple[yaml.Node, Callable[[], Any]]]:
+def _compose(
+    text: str, file: str, is_manifest: bool
+) -> Iterator[tuple[yaml.Node, Callable[[], Any]]]:
     """Yield each document's syntax tree, with a function that returns its data."""
     try:
         objects = parse_objects(text)
+    except TooDeep:
+        raise
     except ValueError as error:
         # YAML would blame the second object of a stream, wherever the mistake is.
         if type(error) is json.JSONDecodeError and JSON_SEAM.search(text, 0, error.pos):
             raise _bad(file, text, error.lineno, f"not valid JSON: {error.msg}") from None
-        yield from yaml_codec.compose_all(text)
+        yield from yaml_codec.compose_all(text, is_manifest=is_manifest)
     else:
         yield from ((root, data.copy) for root, data in objects)
 

@@ -21,6 +21,10 @@ TAG: Final = "tag:yaml.org,2002:"
 SCALAR_TAGS: Final = {"null": "null", "true": "bool", "false": "bool"}
 
 
+class TooDeep(ValueError):
+    """The text is JSON, but exceeds the limit on nesting."""
+
+
 def parse_objects(text: str) -> list[tuple[yaml.Node, Any]]:
     """Return the syntax tree and the data of each object. Raises ValueError for any other text."""
     decoder = json.JSONDecoder()
@@ -32,9 +36,10 @@ def parse_objects(text: str) -> list[tuple[yaml.Node, Any]]:
         try:
             end = decoder.raw_decode(text, start)[1]
         except RecursionError:
-            raise ValueError(TOO_DEEP) from None
-        objects.append(orjson.loads(text[start:end]))  # rejects NaN and lone surrogates
-    return list(zip(_nodes(_tokens(text), 0), objects, strict=True))
+            raise TooDeep(TOO_DEEP) from None
+        objects.append(text[start:end])
+    nodes = list(_nodes(_tokens(text), 0))  # checks the depth, which orjson calls a syntax error
+    return list(zip(nodes, map(orjson.loads, objects), strict=True))  # rejects NaN
 
 
 def _tokens(text: str) -> Iterator[tuple[str, yaml.Mark]]:
@@ -49,7 +54,7 @@ def _tokens(text: str) -> Iterator[tuple[str, yaml.Mark]]:
 def _nodes(tokens: Iterator[tuple[str, yaml.Mark]], depth: int) -> Iterator[yaml.Node]:
     """Yield the keys and values of valid JSON, up to the next closing bracket."""
     if depth > DEPTH_MAX:
-        raise ValueError(TOO_DEEP)
+        raise TooDeep(TOO_DEEP)
     for token, mark in tokens:
         if token in "]}":
             return

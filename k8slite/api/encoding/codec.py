@@ -373,7 +373,9 @@ def _parse_yaml(
     from k8slite.api.encoding import yaml_codec
 
     try:
-        return yaml_codec.load(body, problems if field_validation != IGNORE else None)
+        return yaml_codec.load(
+            body, problems if field_validation != IGNORE else None, is_manifest=True
+        )
     except yaml_codec.YamlError as error:
         raise _unrecognized(expected, str(error), body, "") from None
 

@@ -2,13 +2,16 @@
 
 Dates remain text, keys become text, and duplicate keys are reported. PyYAML is imported on first
 use, as most processes never read YAML.
+
+Pass `is_manifest` for API objects, whose values must mean what they mean to kubectl (see
+`yaml_dialect.py`). In scenarios and configuration files, names such as `n` and `1e3` remain text.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator
-from functools import lru_cache, partial
+from functools import cache, partial
 from typing import Any
 
 YamlError = ValueError
@@ -23,20 +26,25 @@ NODE_LENGTH = 256
 """Longer texts count as several nodes."""
 
 
-@lru_cache(maxsize=1)
-def _loader() -> Any:
+@cache
+def _loader(is_manifest: bool) -> Any:
     import yaml
+
+    from k8slite.api.encoding.yaml_dialect import KubernetesDialect
 
     base: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
     class Loader(base):  # type: ignore[misc]  # the base is chosen at run time
         problems: list[str] | None = None
 
+        def construct_key(self, node: Any) -> str:
+            return _text_key(self.construct_object(node, deep=True))
+
         def construct_mapping(self, node: Any, deep: bool = False) -> dict[Any, Any]:
             self.flatten_mapping(node)
             found: dict[Any, Any] = {}
             for key_node, value_node in node.value:
-                key = _text_key(self.construct_object(key_node, deep=True))
+                key = self.construct_key(key_node)
                 if key in found and self.problems is not None:
                     line = key_node.start_mark.line + 1
                     self.problems.append(f'line {line}: key "{key}" already set in map')
@@ -55,11 +63,11 @@ def _loader() -> Any:
     )
     for tag in ("value", "merge"):  # as values, a bare `=` and `<<` are text
         Loader.add_constructor(f"tag:yaml.org,2002:{tag}", Loader.construct_yaml_str)
-    return Loader
+    return type("Loader", (KubernetesDialect, Loader), {}) if is_manifest else Loader
 
 
-@lru_cache(maxsize=1)
-def _redefining_loader() -> Any:
+@cache
+def _redefining_loader(is_manifest: bool) -> Any:
     """Return a slower loader that lets a document redefine an anchor, which PyYAML forbids."""
     from yaml.composer import Composer
     from yaml.events import AliasEvent
@@ -70,7 +78,7 @@ def _redefining_loader() -> Any:
                 self.anchors.pop(self.peek_event().anchor, None)
             return super().compose_node(parent, index)
 
-    base: Any = _loader()
+    base: Any = _loader(is_manifest)
 
     class Loader(Redefining, base):  # type: ignore[misc]  # the base is chosen at run time
         def __init__(self, text: bytes | str) -> None:
@@ -111,7 +119,7 @@ def _text_key(key: Any) -> str:
     return "null" if key is None else str(key)
 
 
-def _loader_for(text: bytes | str, events_max: float = EVENTS_MAX) -> Any:
+def _loader_for(text: bytes | str, is_manifest: bool, events_max: float = EVENTS_MAX) -> Any:
     """Return the loader class for a text.
 
     Raises YamlError if it is too deep, since libyaml's recursion could overflow the stack.
@@ -120,7 +128,7 @@ def _loader_for(text: bytes | str, events_max: float = EVENTS_MAX) -> Any:
 
     depth = 0
     anchors = []
-    for number, event in enumerate(yaml.parse(text, Loader=_loader())):
+    for number, event in enumerate(yaml.parse(text, Loader=_loader(is_manifest))):
         if number > events_max:
             raise YamlError("the document has too many parts; send it as JSON")
         if isinstance(event, yaml.CollectionStartEvent):
@@ -131,7 +139,8 @@ def _loader_for(text: bytes | str, events_max: float = EVENTS_MAX) -> Any:
             depth -= 1
         if isinstance(event, (yaml.ScalarEvent, yaml.CollectionStartEvent)) and event.anchor:
             anchors.append(event.anchor)
-    return _loader() if len(set(anchors)) == len(anchors) else _redefining_loader()
+    are_distinct = len(set(anchors)) == len(anchors)
+    return _loader(is_manifest) if are_distinct else _redefining_loader(is_manifest)
 
 
 def _check_size(root: Any) -> None:
@@ -158,12 +167,12 @@ def _check_size(root: Any) -> None:
         raise YamlError("the document contains excessive aliasing")
 
 
-def load(text: bytes | str, problems: list[str] | None = None) -> Any:
+def load(text: bytes | str, problems: list[str] | None = None, *, is_manifest: bool = False) -> Any:
     """Parse the first document. Raises YamlError (a ValueError) with the message of Go's parser."""
     import yaml
 
     try:
-        loader = _loader_for(text)(text)
+        loader = _loader_for(text, is_manifest)(text)
     except yaml.YAMLError as error:
         raise YamlError(_go_words(error)) from None
     loader.problems = problems
@@ -198,19 +207,19 @@ def load_all(text: bytes | str) -> list[Any]:
     import yaml
 
     try:
-        loaded = yaml.load_all(text, Loader=_loader_for(text))  # a safe loader
+        loaded = yaml.load_all(text, Loader=_loader_for(text, False))  # a safe loader
         return [document for document in loaded if document is not None]
     except yaml.YAMLError as error:
         raise YamlError(str(error)) from None
 
 
-def compose_all(text: str) -> Iterator[tuple[Any, Callable[[], Any]]]:
+def compose_all(text: str, *, is_manifest: bool = False) -> Iterator[tuple[Any, Callable[[], Any]]]:
     """Yield the syntax tree of each document, which knows its lines, with a function that gives its
     data.
 
     For a user's own files, which may be large. Raises YamlError, and the errors of PyYAML.
     """
-    loader = _loader_for(text, math.inf)(text)
+    loader = _loader_for(text, is_manifest, math.inf)(text)
     try:
         while loader.check_node():
             node = loader.get_node()
@@ -220,9 +229,20 @@ def compose_all(text: str) -> Iterator[tuple[Any, Callable[[], Any]]]:
         loader.dispose()
 
 
+@cache
+def dumper(*, is_fast: bool = False) -> Any:
+    """Return a safe dumper class whose output means the same to kubectl and to PyYAML."""
+    import yaml
+
+    from k8slite.api.encoding.yaml_dialect import Quoting
+
+    base = getattr(yaml, "CSafeDumper", yaml.SafeDumper) if is_fast else yaml.SafeDumper
+    return type("Dumper", (Quoting, base), {})
+
+
 def dump(value: Any) -> str:
     """Format a value as readable YAML, preserving key order."""
     import yaml
 
-    text: str = yaml.safe_dump(value, sort_keys=False, default_flow_style=False)
+    text: str = yaml.dump(value, Dumper=dumper(), sort_keys=False, default_flow_style=False)
     return text

@@ -120,7 +120,7 @@ def readable(body: bytes, content_type: str) -> Any:
             kind = {"kind": unknown.kind, "apiVersion": unknown.api_version}
             return kind if type_ is None else {**kind, **read_object(type_, unknown.raw)}
         if "yaml" in content_type:
-            return yaml_codec.load(body)
+            return yaml_codec.load(body, is_manifest=True)
         return orjson.loads(body) if "json" in content_type else None
     except (ValueError, RecursionError, ProtobufError):
         return None

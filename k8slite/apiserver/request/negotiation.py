@@ -15,6 +15,7 @@ import orjson
 import trio
 from attrs import frozen
 
+from k8slite.api.encoding import yaml_codec
 from k8slite.api.encoding.protobuf_writer import encode, message_type, write_message
 from k8slite.api.kinds import KIND, Kind
 from k8slite.api.meta import Obj, copy
@@ -354,7 +355,7 @@ def _as_protobuf(body: bytes) -> bytes | None:
 def _as_yaml(body: bytes) -> bytes | None:
     import yaml  # slow to import and rarely needed
 
-    dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
+    dumper = yaml_codec.dumper(is_fast=True)
     text: str = yaml.dump(orjson.loads(body), Dumper=dumper, sort_keys=True, allow_unicode=True)
     return text.encode()
 

@@ -227,7 +227,7 @@ def _load(body: bytes, repeated: list[str]) -> Any:
             check_depth(given, body)
             if not repetitions(body, given):
                 return given
-    return yaml_codec.load(body, repeated)
+    return yaml_codec.load(body, repeated, is_manifest=True)
 
 
 class Configuration:
