@@ -120,3 +120,22 @@ def test_a_benchmark_and_its_children_import_nothing_from_the_working_directory(
     )
     ran = run(SCRIPTS / "raftkv", "bench", *flags, cwd=tmp_path)
     assert ran.returncode == 0, ran.stderr
+
+
+def test_one_rule_forwards_every_module_of_a_moved_package(tmp_path):
+    for file in ("__init__", "new/__init__", "new/deep/__init__", "new/deep/kept", "left"):
+        path = tmp_path / f"shop/{file}.py"
+        path.parent.mkdir(exist_ok=True)
+        path.touch()
+    program = """if True:
+        import importlib.util
+        from raftkv.base import aliases
+        aliases.install({"shop.old": "shop.new", "shop.new.leaver": "shop.left"}, {})
+        from shop.old import leaver
+        import shop.old.deep.kept, shop.old.leaver, shop.new.deep.kept
+        assert shop.old.deep.kept.__name__ == "shop.new.deep.kept"
+        assert leaver is shop.old.leaver is shop.left
+        assert importlib.util.find_spec("shop.old.missing") is None
+    """
+    ran = run(sys.executable, "-c", program, cwd=tmp_path)
+    assert ran.returncode == 0, ran.stderr

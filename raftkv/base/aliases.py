@@ -26,7 +26,9 @@ def install(
     """Make former names importable.
 
     `modules` maps a former module to the present one, or to "" for a package that only held other
-    modules. `names` maps a present module to its former names, and each of those to the present
+    modules. An entry for a package covers everything in it. A module that has left a moved package
+    is listed under that package's present name, where `from package import module` looks for it.
+    `names` maps a present module to its former names, and each of those to the present
     name: `name`, or `module:name` if it has moved away.
     A former method or attribute is written `Class.name`.
     `gone` says what replaces a former `module` or `module:name`, for the error of its import.
@@ -44,6 +46,15 @@ def forward(name: str, module: str) -> None:
         sys.modules[name] = importlib.import_module(module)
 
 
+def present_name(modules: Mapping[str, str], name: str) -> str:
+    """Return the name that a module has now, after it or any of its packages has moved."""
+    if name in modules:
+        return modules[name] or name
+    package, _, last = name.rpartition(".")
+    present = package and present_name(modules, package)
+    return name if present == package else present_name(modules, f"{present}.{last}")
+
+
 class _Finder:
     def __init__(
         self,
@@ -58,24 +69,22 @@ class _Finder:
         for entry, replacement in gone.items():
             module, _, name = entry.partition(":")
             message = f"{entry.replace(':', '.')} was removed; use {replacement}"
-            self._errors.setdefault(modules.get(module, module), {})[name] = message
-            if not name:  # `from package import module` looks in the present package
-                package, _, last = module.rpartition(".")
-                self._errors[f"{modules.get(package, package)}.{last}"] = {"": message}
+            self._errors.setdefault(present_name(modules, module), {})[name] = message
 
     def find_spec(
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        errors = self._errors.get(name, {})
+        present_module = present_name(self._modules, name)
+        errors = self._errors.get(present_module, {})
         if "" in errors:
             # With a `name`, `from package import module` would replace the message by its own.
             raise ModuleNotFoundError(errors[""])
         if self._modules.get(name) == "":
             return ModuleSpec(name, None, is_package=True)
-        if name in self._modules:
-            present = importlib.util.find_spec(self._modules[name])
-            assert present is not None
-            assert present.origin is not None
+        if present_module != name:
+            present = importlib.util.find_spec(present_module)
+            if present is None or present.origin is None:
+                return None
             return ModuleSpec(name, _Moved(present.name, present.origin), origin=present.origin)
         if errors or name in self._names:
             spec = PathFinder.find_spec(name, path)
