@@ -20,9 +20,9 @@ from typing import Final, NamedTuple
 
 import attrs
 
-from k8slite.lab.search.results import Finding, SearchResult
-from k8slite.lab.search.run import Progress, Search, plan_search
-from k8slite.lab.search.terminal import summary
+from k8slite.lab.tools.search.results import Finding, SearchResult
+from k8slite.lab.tools.search.run import Progress, Search, plan_search
+from k8slite.lab.tools.search.terminal import summary
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.table import format_table
 from raftkv.bench.command import names_among

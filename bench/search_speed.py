@@ -21,16 +21,16 @@ import attrs
 from bench import journal_keeper
 from bench.compare.trees import ROOT, Tree, copy_checkout, copy_commit
 from k8slite.lab.journal import read_journal
-from k8slite.lab.search.directory import read_part
-from k8slite.lab.search.generator import FAIR
-from k8slite.lab.search.planned_fault import Seen
-from k8slite.lab.search.results import Part
-from k8slite.lab.search.run_summary import Phases, RunSummary
+from k8slite.lab.tools.search.directory import read_part
+from k8slite.lab.tools.search.generator import FAIR
+from k8slite.lab.tools.search.planned_fault import Seen
+from k8slite.lab.tools.search.results import Part
+from k8slite.lab.tools.search.run_summary import Phases, RunSummary
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.table import format_table
 from raftkv.bench.command import names_among
 
-LOG_SERVICE: Final = ROOT / "tests/k8slite/lab/search/log_service.yaml"
+LOG_SERVICE: Final = ROOT / "tests/k8slite/lab/tools/search/log_service.yaml"
 SEARCHES: Final = {
     "etcd": ("etcd-reads", "--set=reads=linearizable"),
     "redis": ("redis-power-loss", "--set=sync=always"),

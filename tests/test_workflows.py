@@ -12,7 +12,7 @@ from xml.etree import ElementTree
 import pytest
 import yaml
 
-from k8slite.lab.search.results import LOGS, VOLUMES
+from k8slite.lab.tools.search.results import LOGS, VOLUMES
 
 ROOT = Path(__file__).parents[1]
 WORKFLOW = ROOT / "examples/github-actions/chaos.yaml"

@@ -17,7 +17,7 @@ import time
 from pathlib import Path
 from typing import Final
 
-from k8slite.lab.clusters.light.cluster import LightCluster, Spare, open_light
+from k8slite.lab.worlds.light.cluster import LightCluster, Spare, open_light
 from raftkv.base.cli.parser import seconds
 from raftkv.base.cli.table import format_table
 

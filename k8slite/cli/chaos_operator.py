@@ -13,7 +13,7 @@ from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError, print_json
 
 if TYPE_CHECKING:
-    from k8slite.lab.explorer.subject import OperatorSpec
+    from k8slite.lab.tools.explorer.subject import OperatorSpec
 
 __all__ = ["add_commands", "is_plan", "repeat"]
 
@@ -86,8 +86,8 @@ def add_commands(actions: Any) -> None:
 
 def _run(arguments: argparse.Namespace) -> int:
     from k8slite.grammar.fields import Invalid, record
-    from k8slite.lab.explorer.subject import OperatorSpec
     from k8slite.lab.faults.options import loosely, options_of
+    from k8slite.lab.tools.explorer.subject import OperatorSpec
 
     values = {**vars(arguments), "run": arguments.operator}
     given = [(each, values[each.attribute]) for each in options_of(OperatorSpec)]
@@ -115,7 +115,7 @@ def is_plan(file: str) -> bool:
 def repeat(arguments: argparse.Namespace) -> int:
     """Rerun saved operator bugs for `k8slite chaos run`, and return the most severe exit code."""
     from k8slite.grammar.documents import BadFile
-    from k8slite.lab.explorer.plan_files import read_plan
+    from k8slite.lab.tools.explorer.plan_files import read_plan
 
     for flag in ("name", "simulate", "seed", "keep", "set", "vary", "repeat"):
         if getattr(arguments, flag) not in (None, False):
@@ -148,7 +148,7 @@ def _explore(spec: OperatorSpec, output: str, **options: Any) -> int:
     from k8slite.api.status import ApiError
     from k8slite.cluster.launcher.start import CannotStart
     from k8slite.grammar.fields import Invalid
-    from k8slite.lab.explorer.exploring import Options, explore
+    from k8slite.lab.tools.explorer.exploring import Options, explore
     from k8slite.lab.world import WorldError
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)

@@ -113,8 +113,8 @@ def _has_search(path: Path) -> bool:
 
 def _merge(arguments: argparse.Namespace) -> int:
     from k8slite.grammar.documents import BadFile
-    from k8slite.lab.search.directory import merge, parts_in, write_reports
-    from k8slite.lab.search.terminal import summary
+    from k8slite.lab.tools.search.directory import merge, parts_in, write_reports
+    from k8slite.lab.tools.search.terminal import summary
 
     # A shard that never ran has no directory. It is then missing, which is a result.
     paths: list[Path] = [arguments.journal, *arguments.more]

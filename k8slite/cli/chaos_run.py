@@ -207,7 +207,7 @@ def _run(arguments: argparse.Namespace) -> int:
 
 def _run_shard(arguments: argparse.Namespace) -> int:
     from k8slite.grammar.documents import BadFile
-    from k8slite.lab.search.seeds import run_shard
+    from k8slite.lab.tools.search.seeds import run_shard
 
     seeds, shard, (file, *more) = arguments.seeds, arguments.shard, arguments.files
     if not (seeds and arguments.report) or arguments.vary or more:
@@ -254,7 +254,7 @@ def _scenarios(arguments: argparse.Namespace) -> int:
 
 def _client(arguments: argparse.Namespace) -> int:
     from k8slite.grammar.fields import unknown
-    from k8slite.lab.clients import READY_MADE
+    from k8slite.lab.workloads.clients import READY_MADE
 
     if arguments.name not in READY_MADE:
         raise UsageError(unknown("client", arguments.name, READY_MADE))

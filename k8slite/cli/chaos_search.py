@@ -17,8 +17,8 @@ from k8slite.cli.chaos_run import (
 )
 from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError, error_message, print_json
-from k8slite.lab.search.fault_kinds import FAIR, IO_ERROR, KINDS
 from k8slite.lab.targets.tasks import KUBERNETES_TASKS
+from k8slite.lab.tools.search.fault_kinds import FAIR, IO_ERROR, KINDS
 
 __all__ = ["add_commands"]
 
@@ -185,8 +185,8 @@ def _run(arguments: argparse.Namespace) -> int:
     from k8slite.cluster.layout import NoSuchCluster
     from k8slite.grammar.documents import BadFile
     from k8slite.grammar.fields import Invalid
-    from k8slite.lab.search.run import plan_search
-    from k8slite.lab.search.terminal import TerminalProgress, summary
+    from k8slite.lab.tools.search.run import plan_search
+    from k8slite.lab.tools.search.terminal import TerminalProgress, summary
 
     progress = TerminalProgress()
     code = None

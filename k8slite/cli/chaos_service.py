@@ -124,10 +124,10 @@ def _run(arguments: argparse.Namespace) -> int:
     if arguments.rate is not None and arguments.rate < RATE_MIN:
         raise UsageError(f"--rate must be at least {RATE_MIN:g}, or short outages would be missed")
     from k8slite.grammar.fields import Invalid
-    from k8slite.lab.journal.hiding import Passwords
-    from k8slite.lab.service_tests.request import read_load
-    from k8slite.lab.service_tests.scenarios import PROPAGATION_DELAY, Demands
-    from k8slite.lab.service_tests.suite import Suite
+    from k8slite.lab.journal.secrets.hiding import Passwords
+    from k8slite.lab.tools.suites.service.request import read_load
+    from k8slite.lab.tools.suites.service.scenarios import PROPAGATION_DELAY, Demands
+    from k8slite.lab.tools.suites.service.suite import Suite
     from k8slite.lab.workloads.http import NO_WEBSOCKETS
     from k8slite.proxy.propagation import DELAY_SECONDS_MAX
 

@@ -55,11 +55,11 @@ def _of_laboratory(command: str, argument: str, word: str) -> Iterable[str] | No
     """List completions from the chaos lab's tables, importing only the table that is needed."""
     match command, argument:
         case "chaos client", "NAME":
-            from k8slite.lab.clients import READY_MADE
+            from k8slite.lab.workloads.clients import READY_MADE
 
             return READY_MADE
         case "chaos search", "--faults":
-            from k8slite.lab.search.generator import KINDS
+            from k8slite.lab.tools.search.generator import KINDS
 
             return _last_of_list(word, ["fair", *KINDS])
         case "chaos check", "--workload":
@@ -137,7 +137,7 @@ def _targets(cluster: str, word: str) -> Iterator[str]:
 
 def _objects(layout: Layout, kind: str) -> list[str]:
     """The targets of one kind that the API server knows: pods, their labels, or Leases."""
-    from k8slite.lab.clusters.base.rest import Rest
+    from k8slite.lab.worlds.fixtures.rest import Rest
 
     if not layout.is_running():  # Another cluster may have its port now.
         return []

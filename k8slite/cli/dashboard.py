@@ -129,7 +129,7 @@ def _run(arguments: argparse.Namespace) -> int:
 async def _serve(arguments: argparse.Namespace, layout: Layout, loads: Sequence[Workload]) -> None:
     import trio
 
-    from k8slite.lab.dashboard.session import open_dashboard
+    from k8slite.lab.tools.dashboard.session import open_dashboard
 
     scenario = _scenario(arguments)
     named = "" if arguments.name == DEFAULT_NAME else arguments.name

@@ -52,7 +52,7 @@ def add_commands(commands: Any) -> None:
 def _doctor(arguments: argparse.Namespace) -> int:
     from k8slite.cluster.host.doctor import Report, examine
     from k8slite.cluster.host.facts import machine_facts
-    from k8slite.lab.doctor.faults import examine_faults
+    from k8slite.lab.tools.doctor.faults import examine_faults
 
     for number in (signal.SIGTERM, signal.SIGHUP):  # so that the trials clean up
         if signal.getsignal(number) is signal.SIG_DFL:
@@ -61,7 +61,7 @@ def _doctor(arguments: argparse.Namespace) -> int:
     runtime, findings = examine(directory)
     findings += examine_faults(directory, runtime)
     if arguments.full and runtime:
-        from k8slite.lab.doctor.full import try_everything
+        from k8slite.lab.tools.doctor.full import try_everything
 
         findings = try_everything(Report(runtime, findings), directory, _print_progress)
     is_ok = all(finding.status != "error" for finding in findings)

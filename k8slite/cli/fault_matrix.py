@@ -8,7 +8,7 @@ import logging
 from typing import Any
 
 from k8slite.cli.output import print_json
-from k8slite.lab.matrix.cases import FAULTS, TARGETS, TIMINGS, Case, Result
+from k8slite.lab.tools.matrix.cases import FAULTS, TARGETS, TIMINGS, Case, Result
 
 __all__ = ["add_command"]
 
@@ -43,7 +43,7 @@ def add_command(actions: Any) -> None:
 
 
 def _run(arguments: argparse.Namespace) -> int:
-    from k8slite.lab.matrix.run import run_row
+    from k8slite.lab.tools.matrix.run import run_row
 
     logging.disable(logging.CRITICAL)  # the simulated components complain about the faults
     faults = [arguments.fault] if arguments.fault else list(FAULTS)

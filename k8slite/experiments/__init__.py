@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from k8slite.lab.checkers import Checker, judge
     from k8slite.lab.checkers.histories.history import HistoryChecker, proof
     from k8slite.lab.experiments.experiment import Outcome, run_scenario
-    from k8slite.lab.explorer import Bug, Exploration, explore_operator
     from k8slite.lab.faults.scripted import FaultContext, ScriptedFault
     from k8slite.lab.journal import Call, Journal, Observation, Op, read_journal
     from k8slite.lab.journal.traits import Trait
@@ -35,9 +34,10 @@ if TYPE_CHECKING:
         Verdict,
         Violation,
     )
-    from k8slite.lab.search.results import SearchResult
-    from k8slite.lab.search.run import search_scenario
     from k8slite.lab.targets.notation import TARGET, Target
+    from k8slite.lab.tools.explorer import Bug, Exploration, explore_operator
+    from k8slite.lab.tools.search.results import SearchResult
+    from k8slite.lab.tools.search.run import search_scenario
     from k8slite.lab.workloads.application.load import ApplicationLoad, Driver, option_of
     from k8slite.lab.workloads.application.pool import Client
     from k8slite.lab.workloads.application.protocol import (

@@ -12,18 +12,18 @@ from raftkv.base.exports import lazily
 
 if TYPE_CHECKING:
     from k8slite.api.status import ApiError
-    from k8slite.lab.clusters.base.cluster import Cluster, CommandError
-    from k8slite.lab.clusters.base.objects import WaitFailed
-    from k8slite.lab.clusters.base.operators import Operator
-    from k8slite.lab.clusters.light.cluster import LightCluster, open_light
-    from k8slite.lab.clusters.processes import ProcessCluster, open_processes
-    from k8slite.lab.clusters.simulated.cluster import (
+    from k8slite.lab.faults.methods import ActiveFault
+    from k8slite.lab.worlds.fixtures.cluster import Cluster, CommandError
+    from k8slite.lab.worlds.fixtures.objects import WaitFailed
+    from k8slite.lab.worlds.fixtures.operators import Operator
+    from k8slite.lab.worlds.light.cluster import LightCluster, open_light
+    from k8slite.lab.worlds.processes.fixture import ProcessCluster, open_processes
+    from k8slite.lab.worlds.simulation.cluster import (
         ClusterConfig,
         SimCluster,
         open_cluster,
         run_cluster,
     )
-    from k8slite.lab.faults.methods import ActiveFault
 else:
     __getattr__ = lazily(__name__)
 

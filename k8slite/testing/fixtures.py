@@ -17,8 +17,8 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 import trio.testing
 
-from k8slite.lab.clusters.simulated.cluster import ClusterConfig, SimCluster, open_cluster
-from k8slite.lab.clusters.simulated.explanation import chosen_seed
+from k8slite.lab.worlds.simulation.cluster import ClusterConfig, SimCluster, open_cluster
+from k8slite.lab.worlds.simulation.explanation import chosen_seed
 from netsim.determinism import seeded_scheduler
 
 __all__ = ["cluster", "cluster_config", "cluster_seed", "seeded_trio"]

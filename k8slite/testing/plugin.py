@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING, Any, Final
 import pytest
 
 if TYPE_CHECKING:
-    from k8slite.lab.clusters.light.cluster import Spare
-    from k8slite.lab.clusters.processes import ProcessCluster, ServedCluster
+    from k8slite.lab.worlds.light.cluster import Spare
+    from k8slite.lab.worlds.processes.fixture import ProcessCluster, ServedCluster
 
 __all__ = [
     "k8slite",
@@ -96,8 +96,8 @@ def _open(
     config: pytest.Config, options: dict[str, Any]
 ) -> contextlib.AbstractContextManager[ServedCluster]:
     from k8slite.cluster.options.reading import is_upstream, with_config
-    from k8slite.lab.clusters.light.cluster import Spare, is_light
-    from k8slite.lab.clusters.processes import open_processes
+    from k8slite.lab.worlds.light.cluster import Spare, is_light
+    from k8slite.lab.worlds.processes.fixture import open_processes
 
     if not is_light(options := with_config(options)):
         runtime = {"runtime": "auto"} if is_upstream(options) else {}  # it needs containers
@@ -126,7 +126,7 @@ def k8slite_cluster(k8slite_config: dict[str, Any]) -> Iterator[ProcessCluster]:
     Objects stay from test to test. The faults and operators of a test end with it.
     """
     _need_linux()
-    from k8slite.lab.clusters.processes import open_processes
+    from k8slite.lab.worlds.processes.fixture import open_processes
 
     with open_processes(**k8slite_config) as cluster:
         yield cluster
@@ -193,7 +193,7 @@ def pytest_runtest_makereport(
 
 def _clusters_of(item: pytest.Item) -> list[ServedCluster]:
     """Find the clusters among a test's fixture values, including user-defined fixtures."""
-    module = sys.modules.get("k8slite.lab.clusters.processes")
+    module = sys.modules.get("k8slite.lab.worlds.processes.fixture")
     if module is None:
         return []
     values = {id(value): value for value in getattr(item, "funcargs", {}).values()}

@@ -10,10 +10,10 @@ from pathlib import Path
 import attrs
 import trio
 
-from k8slite.lab.store_checkers.history import History, Outcome
-from k8slite.lab.store_checkers.leases import check_lease
-from k8slite.lab.store_checkers.linearizable import check_linearizable
-from k8slite.lab.store_checkers.revisions import Change, check_revisions
+from k8slite.lab.checkers.store.history import History, Outcome
+from k8slite.lab.checkers.store.leases import check_lease
+from k8slite.lab.checkers.store.linearizable import check_linearizable
+from k8slite.lab.checkers.store.revisions import Change, check_revisions
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
 from raftkv.client import KvClient, open_client

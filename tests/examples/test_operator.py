@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from k8slite.lab.clusters.base.isolation.namespaces import why_no_namespaces
+from k8slite.lab.worlds.fixtures.isolation.namespaces import why_no_namespaces
 from tests.k8slite.testing.test_plugin import run
 
 pytestmark = pytest.mark.machine

@@ -3,7 +3,7 @@
 Results are kept in build/mutants until an area's source or test files change, so you can interrupt
 a run and continue it.
 
-`--without-safety` leaves out tests/safety, and `--seconds 0` runs nothing else.
+`--without-safety` leaves out the safety tests, and `--seconds 0` runs nothing else.
 """
 
 import argparse
@@ -115,7 +115,7 @@ def main():
     parser.add_argument("--seed", type=int, default=0, help="selects the sample (0)")
     parser.add_argument("--count", type=int, default=40, help="mutants in each area (40)")
     parser.add_argument("--seconds", type=float, default=5, help="of other tests per mutant (5)")
-    parser.add_argument("--without-safety", action="store_true", help="leave out tests/safety")
+    parser.add_argument("--without-safety", action="store_true", help="skip the safety tests")
     options = parser.parse_args()
     if unknown := [name for name in options.areas if name not in AREAS]:
         parser.error(f"there is no area {unknown[0]}; choose from {', '.join(AREAS)}")

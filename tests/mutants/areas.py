@@ -72,7 +72,7 @@ AREAS = {
     "verdicts": Area(
         within("k8slite/lab", "checkers/verdicts checkers/checker journal/verdict")
         + within("k8slite/lab/checkers", "control_plane/* run/*"),
-        "tests/safety/test_verdict*.py",
+        "tests/k8slite/lab/checkers/test_verdict*.py",
         "tests/k8slite/lab/checkers/test_*.py",
         ignored="*json seconds show __str__ Failover _in_context _first_difference _sum_text",
     ),
@@ -142,8 +142,8 @@ AREAS = {
     "cleanup": Area(
         within("k8slite/lab/objects", "cleanup cleanup_plan ownership provenance removal")
         + within("k8slite/cluster", "creation_log"),
-        within("tests/safety", "test_cleanup*"),
-        within("tests/k8slite/lab", "test_ownership"),
+        within("tests/k8slite/lab/objects", "test_cleanup*"),
+        within("tests/k8slite/lab/objects", "test_ownership"),
     ),
     "backups": Area(
         within("k8slite/cluster/backup", "archive contents manifest objects relocation restoring")
@@ -157,19 +157,19 @@ AREAS = {
         + within("k8slite/lab/checkers/transactions", "analysis appends cycles dependencies")
         + within("k8slite/lab/checkers/transactions", "graph levels lists unread")
         + within("k8slite/lab/checkers", "changes linearizability"),
-        within("tests/safety", "test_histories*"),
+        within("tests/k8slite/lab/checkers/histories", "test_histories*"),
         within("tests/k8slite/lab/checkers", "test_*histor* transactions/test_*"),
         ignored="shown when *describe* call_text _remarks _violation _absence",
     ),
     "leaders": Area(
-        within("k8slite/lab/journal", "leases lease_updates elections work")
+        within("k8slite/lab/journal/leadership", "leases lease_updates elections work")
         + within("k8slite/lab/checkers", "excuses"),
-        within("tests/safety", "test_lease_terms test_late_work"),
+        within("tests/k8slite/lab", "journal/leadership/test_lease_terms checkers/test_late_work"),
         within("tests/k8slite/lab", "checkers/test_leader_work runner/test_lease_holders"),
     ),
     "diagnoses": Area(
         within("k8slite/lab/checkers/diagnosis", "*"),
-        within("tests/safety", "test_diagnoses*"),
+        within("tests/k8slite/lab/checkers/diagnosis", "test_diagnoses*"),
         within("tests/k8slite/lab/checkers", "test_diagnoses test_notes test_outage_causes"),
         ignored="text who who_was short",
     ),

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import trio
 
 from k8slite.apiserver.nonresource.paths import PATHS
-from k8slite.lab.dashboard.routes import Routes
+from k8slite.lab.tools.dashboard.routes import Routes
 from raftkv.etcd.gateway_json import ROUTES
 from tests.k8slite.cluster.real import Cluster
 from tests.release.record import Fact

@@ -12,8 +12,8 @@ from functools import partial
 import pytest
 import trio
 
-from k8slite.lab.store_checkers.agreement import Agreement
-from k8slite.lab.store_checkers.leases import LeaseLife, check_lease
+from k8slite.lab.checkers.store.agreement import Agreement
+from k8slite.lab.checkers.store.leases import LeaseLife, check_lease
 from netsim.link import LinkSettings
 from netsim.seeds import stream
 from netsim.swarm import carry_out, core_only, draw_plan

@@ -13,7 +13,7 @@ from collections import Counter
 import attrs
 import trio
 
-from k8slite.lab.store_checkers.agreement import Agreement
+from k8slite.lab.checkers.store.agreement import Agreement
 from netsim.hosts import SimHost
 from netsim.world import World
 from raftkv.errors import Corrupt

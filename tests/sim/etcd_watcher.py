@@ -9,8 +9,8 @@ import contextlib
 import attrs
 import trio
 
-from k8slite.lab.store_checkers.replayed import Change
-from k8slite.lab.store_checkers.watches import WatchViolation, check_watch
+from k8slite.lab.checkers.store.replayed import Change
+from k8slite.lab.checkers.store.watches import WatchViolation, check_watch
 from raftkv.base.grpc.channel import open_channel, tcp
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError, Method

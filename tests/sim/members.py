@@ -16,8 +16,8 @@ from typing import Any
 import attrs
 import trio
 
-from k8slite.lab.store_checkers.agreement import Agreement
-from k8slite.lab.store_checkers.replayed import Replayed
+from k8slite.lab.checkers.store.agreement import Agreement
+from k8slite.lab.checkers.store.replayed import Replayed
 from netsim.hosts import SimHost
 from netsim.life import CURRENT_LIFE
 from netsim.world import World

@@ -15,10 +15,10 @@ from contextlib import AsyncExitStack
 import attrs
 import trio
 
-from k8slite.lab.store_checkers.agreement import Agreement
-from k8slite.lab.store_checkers.history import History
-from k8slite.lab.store_checkers.linearizable import check_linearizable
-from k8slite.lab.store_checkers.revisions import check_revisions
+from k8slite.lab.checkers.store.agreement import Agreement
+from k8slite.lab.checkers.store.history import History
+from k8slite.lab.checkers.store.linearizable import check_linearizable
+from k8slite.lab.checkers.store.revisions import check_revisions
 from netsim.link import LinkSettings
 from netsim.seeds import stream
 from netsim.swarm import Fault, carry_out, draw_plan

@@ -16,13 +16,13 @@ import attrs
 import pytest
 import trio
 
-from k8slite.lab.store_checkers.agreement import Agreement
-from k8slite.lab.store_checkers.history import History
-from k8slite.lab.store_checkers.history import Outcome as Told
-from k8slite.lab.store_checkers.leases import check_lease
-from k8slite.lab.store_checkers.linearizable import check_linearizable
-from k8slite.lab.store_checkers.replayed import Pair
-from k8slite.lab.store_checkers.revisions import check_revisions
+from k8slite.lab.checkers.store.agreement import Agreement
+from k8slite.lab.checkers.store.history import History
+from k8slite.lab.checkers.store.history import Outcome as Told
+from k8slite.lab.checkers.store.leases import check_lease
+from k8slite.lab.checkers.store.linearizable import check_linearizable
+from k8slite.lab.checkers.store.replayed import Pair
+from k8slite.lab.checkers.store.revisions import check_revisions
 from netsim.link import LinkSettings
 from netsim.seeds import stream
 from netsim.swarm import Fault, carry_out, core_only, draw_plan

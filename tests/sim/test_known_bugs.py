@@ -15,7 +15,7 @@ import attrs
 import pytest
 import trio
 
-from k8slite.lab.store_checkers.agreement import Agreement
+from k8slite.lab.checkers.store.agreement import Agreement
 from netsim.disk import SimDisk
 from netsim.world import World, run
 from raftkv.base.host import Address

@@ -8,7 +8,7 @@ import trio
 
 from k8slite.api.kinds import LEASES, NODES
 from k8slite.cluster.timings import FAST
-from k8slite.lab.clusters.simulated.cluster import ClusterConfig, run_cluster
+from k8slite.lab.worlds.simulation.cluster import ClusterConfig, run_cluster
 from raftkv.base.starvation import stretching
 
 ROLES = ("raft", "apiserver", "scheduler", "controller-manager")

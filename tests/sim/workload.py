@@ -11,10 +11,10 @@ from typing import Any, Protocol
 import attrs
 import trio
 
-from k8slite.lab.store_checkers.history import History, Operation
-from k8slite.lab.store_checkers.leases import LeaseLife
-from k8slite.lab.store_checkers.replayed import Change
-from k8slite.lab.store_checkers.watches import WatchViolation, check_watch
+from k8slite.lab.checkers.store.history import History, Operation
+from k8slite.lab.checkers.store.leases import LeaseLife
+from k8slite.lab.checkers.store.replayed import Change
+from k8slite.lab.checkers.store.watches import WatchViolation, check_watch
 from raftkv.client import KvClient, Watch, compare, put_op
 from raftkv.client.types import FROM_KEY
 from raftkv.errors import (

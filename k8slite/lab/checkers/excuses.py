@@ -11,9 +11,16 @@ from typing import Final, NamedTuple
 
 from k8slite.lab.checkers.processor_times import starved_samples
 from k8slite.lab.journal import FaultSpan
-from k8slite.lab.journal.leaders import node_of
+from k8slite.lab.journal.leadership.leaders import node_of
+from k8slite.lab.journal.leadership.work import (
+    LOGGED,
+    START_UP_BURSTS_MAX,
+    Act,
+    LateWork,
+    Work,
+    bursts_of,
+)
 from k8slite.lab.journal.traits import Trait
-from k8slite.lab.journal.work import LOGGED, START_UP_BURSTS_MAX, Act, LateWork, Work, bursts_of
 from k8slite.lab.journal.work_records import LEASES, InFlight, PodWrite
 
 DELIVERY_SECONDS: Final = 1.0

@@ -10,12 +10,16 @@ from typing import Final
 from k8slite.lab.checkers.unprovoked_outages import api_outages, disturbs_api
 from k8slite.lab.journal import Journal, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.elections import DEFAULT_LEASE_SECONDS, failover_limit, retry_period
 from k8slite.lab.journal.fault_records import TaskFailed
-from k8slite.lab.journal.leaders import node_of
-from k8slite.lab.journal.leases import Term
+from k8slite.lab.journal.leadership.elections import (
+    DEFAULT_LEASE_SECONDS,
+    failover_limit,
+    retry_period,
+)
+from k8slite.lab.journal.leadership.leaders import node_of
+from k8slite.lab.journal.leadership.leases import Term
+from k8slite.lab.journal.leadership.work import LOGGED, Act, LateWork, Work, work_of
 from k8slite.lab.journal.verdict import Cause, Violation, seconds
-from k8slite.lab.journal.work import LOGGED, Act, LateWork, Work, work_of
 from k8slite.lab.journal.work_records import PodProcess
 from k8slite.lab.targets.tasks import ROLLING_RESTART
 

@@ -14,8 +14,8 @@ from k8slite.cluster.timings import REALISTIC
 from k8slite.lab.checkers.limits.failover import LEASES
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.journal import FaultSpan, Journal, LoadStarted, PodEvent, Readiness, Step
-from k8slite.lab.journal.failovers import failovers
 from k8slite.lab.journal.fault_records import propagation_delay
+from k8slite.lab.journal.leadership.failovers import failovers
 from k8slite.lab.journal.leniency import Leniency, shortened
 from k8slite.lab.journal.realism_records import (
     ApiClients,

@@ -14,15 +14,15 @@ from operator import attrgetter
 from typing import Final
 
 from k8slite.lab.checkers.changes import Changes, Sighting, describe, time_of
-from k8slite.lab.journal import Op
-from k8slite.lab.journal.verdict import Violation
-from k8slite.lab.store_checkers.history import History
-from k8slite.lab.store_checkers.linearizable import (
+from k8slite.lab.checkers.store.history import History
+from k8slite.lab.checkers.store.linearizable import (
     ABSENT,
     NotLinearizable,
     Register,
     check_linearizable,
 )
+from k8slite.lab.journal import Op
+from k8slite.lab.journal.verdict import Violation
 
 __all__ = ["anomalies"]
 

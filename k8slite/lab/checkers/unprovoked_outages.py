@@ -10,7 +10,7 @@ from attrs import evolve
 from k8slite.lab.checkers.windows import Interval, merged
 from k8slite.lab.journal import FaultSpan, Journal, LoadStarted
 from k8slite.lab.journal.cluster_records import ApiOutage
-from k8slite.lab.journal.leaders import leases_of
+from k8slite.lab.journal.leadership.leaders import leases_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, seconds
 

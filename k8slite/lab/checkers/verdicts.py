@@ -33,8 +33,8 @@ from k8slite.lab.checkers.table import CHECKERS, always_applied, expect_entry, h
 from k8slite.lab.checkers.unprovoked_outages import unless_api_failed
 from k8slite.lab.journal import AppState, ClientStarted, Journal, LoadStarted, Readiness, Step
 from k8slite.lab.journal.contents import without_collector
-from k8slite.lab.journal.failovers import failovers
 from k8slite.lab.journal.fault_records import NeverServed
+from k8slite.lab.journal.leadership.failovers import failovers
 from k8slite.lab.journal.leniency import leniency_caveat
 from k8slite.lab.journal.service_records import PodSettings
 from k8slite.lab.journal.verdict import Cause, Check, Result, Subject, Verdict, Violation

@@ -28,7 +28,7 @@ from k8slite.lab.experiments.experiment import (
     problem_of,
 )
 from k8slite.lab.experiments.progress import close_with_progress, run_with_progress, several
-from k8slite.lab.journal.hiding import HIDDEN, Passwords
+from k8slite.lab.journal.secrets.hiding import HIDDEN, Passwords
 from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result, Verdict
 from k8slite.lab.report.directory import check_report
 from k8slite.lab.report.results import show_verdict

@@ -36,7 +36,7 @@ from k8slite.lab.checkers.verdicts import MACHINE_LIMIT
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.journal import Journal, JournalWriter, Note, Record, read_journal
-from k8slite.lab.journal.hiding import Passwords
+from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import Result, Verdict
 from k8slite.lab.report.directory import JOURNAL, RESULTS, check_report
 from k8slite.lab.report.results import write_results
@@ -144,7 +144,7 @@ class Experiment:
         with _open_journal(report, self.scenario) as file, extended(self.scenario.extensions):
             passwords = Passwords()
             if self.spec is None:
-                from k8slite.lab.worlds.simulation import simulate
+                from k8slite.lab.worlds.simulation.world import simulate
 
                 simulate(self.scenario, self.seed, file, self.command, listeners)
             else:
@@ -272,9 +272,9 @@ def plan(
         seed = 0 if simulate else secrets.randbelow(1_000_000)
     spec = None
     if simulate:
-        from k8slite.lab.worlds import simulation
+        from k8slite.lab.worlds.simulation import limits
 
-        simulation.check(scenario)
+        limits.check(scenario)
     else:
         spec = (
             clusters.find_running(name).read()[0]

@@ -18,6 +18,7 @@ import attrs
 
 from k8slite.lab.experiments.experiment import Experiment, directory_names
 from k8slite.lab.experiments.progress import say, several, show
+from k8slite.lab.experiments.shrinking import faults_of, shrink
 from k8slite.lab.faults.vocabulary import describe
 from k8slite.lab.journal.leniency import Leniency, leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result, Verdict
@@ -28,7 +29,6 @@ from k8slite.lab.scenario.format import dump, mapping_of
 from k8slite.lab.scenario.passwords import passwords_of
 from k8slite.lab.scenario.steps import expand
 from k8slite.lab.scenario.values import Scenario
-from k8slite.lab.worlds.simulation.shrinking import faults_of, shrink
 from k8slite.lab.worlds.simulation.workers import cores, in_parallel
 from k8slite.lab.worlds.simulation.world import warm_up
 from raftkv.base.cli.progress import bar

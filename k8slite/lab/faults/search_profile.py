@@ -40,7 +40,7 @@ class SearchProfile:
     """Whether the fault waits for the program to exit, which can take the whole grace period."""
     crashes_at_points: bool = False
     """Whether the fault is also injected at crash points. If so, it needs rows in the table
-    `tiers` of `lab/search/weights.py`."""
+    `tiers` of `lab/tools/search/weights.py`."""
     needs_disks: bool = False
     """Whether the fault must be skipped on a host that cannot put volumes on loop devices."""
     draw_options: Callable[[random.Random], dict[str, Any]] = lambda rng: {}

@@ -13,7 +13,7 @@ from k8slite.api.kinds import CONFIG_MAPS, LEASES, NODES, PODS
 from k8slite.api.meta import Obj, condition_is, name, resource_version
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.informer import Informer, open_informer
-from k8slite.lab.clusters.simulated.cluster import SimCluster
+from k8slite.lab.worlds.simulation.cluster import SimCluster
 from raftkv.base.nursery import open_background
 
 WRITE_PAUSE_SECONDS: Final = 0.5

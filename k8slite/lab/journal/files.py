@@ -12,8 +12,8 @@ from typing import IO, Final
 
 from k8slite.lab.journal.codec import decode, encode
 from k8slite.lab.journal.contents import Damage, Journal, without_collector
-from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.journal.records import VERSION, Call, Op, Record, Run, WatchEvent
+from k8slite.lab.journal.secrets.hiding import Passwords
 
 __all__ = ["JournalError", "JournalWriter", "read_journal", "read_records"]
 

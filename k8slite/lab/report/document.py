@@ -10,8 +10,8 @@ import yaml
 
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.journal import AppState, FaultSpan, Journal, LoadStarted, LogLine, Op, Unsent
-from k8slite.lab.journal.hiding import Passwords
 from k8slite.lab.journal.replies import Failure
+from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import (
     Check,
     Measurement,

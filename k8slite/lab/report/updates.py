@@ -11,9 +11,9 @@ from k8slite.lab.checkers.excuses import real_late_work
 from k8slite.lab.journal import Journal, LogLine, Member, Record
 from k8slite.lab.journal.causes import up_to_date
 from k8slite.lab.journal.component_records import LeaseExpiry
+from k8slite.lab.journal.leadership.work import bursts_of, work_of
 from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.journal.verdict import Failover, Verdict
-from k8slite.lab.journal.work import bursts_of, work_of
 from k8slite.lab.report.calls import Lanes
 from k8slite.lab.report.requests import Requests
 

@@ -22,7 +22,7 @@ from k8slite.lab.base.user_code import first_error, user_error
 from k8slite.lab.checkers.table import CHECKERS, always_applied
 from k8slite.lab.faults.world import FaultWorld
 from k8slite.lab.journal import End, JournalWriter, Phase, Run, Step
-from k8slite.lab.journal.hiding import Passwords
+from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
 from k8slite.lab.runner.first_start import open_first_start
 from k8slite.lab.runner.nemesis import open_nemesis

@@ -19,7 +19,7 @@ from k8slite.grammar.fields import TEXT, Invalid, at, choice, list_of, mapping
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import as_invalid, is_ours
 from k8slite.lab.checkers.table import CHECKERS
-from k8slite.lab.clusters.base.manifests import SUFFIXES, ManifestFile, UnrenderedChart, read_files
+from k8slite.lab.objects.manifests import SUFFIXES, ManifestFile, UnrenderedChart, read_files
 from k8slite.lab.scenario.format import scenario_from
 from k8slite.lab.scenario.headers import hide_headers
 from k8slite.lab.scenario.manifests import written_title

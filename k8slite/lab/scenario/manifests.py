@@ -11,7 +11,7 @@ from k8slite.api import schema
 from k8slite.api.kinds import KINDS, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import TEXT, Invalid, at, list_of, mapping, option, shown, unknown
-from k8slite.lab.clusters.base.manifests import flatten
+from k8slite.lab.objects.manifests import flatten
 
 __all__ = ["CHAOS_MESH", "is_chaos_mesh", "objects_of"]
 

@@ -17,7 +17,7 @@ import attrs
 from k8slite.api.encoding import yaml_codec
 from k8slite.grammar.documents import Unquoted
 from k8slite.grammar.fields import Invalid, Key, Type, at, key_of, mapping, shown, unknown
-from k8slite.lab.journal.passwords import is_password_name
+from k8slite.lab.journal.secrets.passwords import is_password_name
 
 __all__ = ["PARAMETERS", "Parameters", "allowing_references", "text_of"]
 

@@ -17,15 +17,15 @@ from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, Component, components
 from k8slite.controllers.manager import ControllerManagerConfig, open_controller_manager
 from k8slite.controllers.table import selected
-from k8slite.lab.clusters.light.components import (
+from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from k8slite.lab.worlds.light.components import (
     OPENERS,
     LightContext,
     inner_addresses,
     serve_components,
 )
-from k8slite.lab.clusters.light.network import LightNet
-from k8slite.lab.clusters.light.process import place_of
-from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from k8slite.lab.worlds.light.network import LightNet
+from k8slite.lab.worlds.light.process import place_of
 
 __all__ = ["Choice", "open_with_controllers", "read_choice"]
 

@@ -126,7 +126,7 @@ def test_all_offered_targets_are_targets():
 @pytest.mark.machine
 @pytest.mark.slow
 def test_pods_labels_and_leases_come_from_a_cluster_that_answers(monkeypatch):
-    from k8slite.lab.clusters.base.rest import Rest
+    from k8slite.lab.worlds.fixtures.rest import Rest
 
     monkeypatch.setattr("k8slite.cli.completion.API_SECONDS", PATIENCE_SECONDS)
     program = [sys.executable, "-m", "k8slite.cli.main"]

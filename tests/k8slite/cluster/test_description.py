@@ -22,13 +22,13 @@ from k8slite.cluster.options.reading import new_spec, parse_flags, parse_options
 from k8slite.cluster.ports import check_distinct, parse_port, parse_ports
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
 from k8slite.grammar.fields import Invalid
-from k8slite.lab.clusters.light.cluster import is_light
 from k8slite.lab.faults.kinds.network import Partition
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.injection.processes.links import switch_rules
 from k8slite.lab.scenario.format import mapping_of, scenario_from
 from k8slite.lab.targets.notation import parse_target
 from k8slite.lab.targets.resolution import Process, Snapshot
+from k8slite.lab.worlds.light.cluster import is_light
 from k8slite.lab.worlds.processes.clusters import plan_cluster
 from k8slite.lab.worlds.simulation import limits
 

@@ -8,7 +8,7 @@ import pytest
 
 from k8slite.cluster.host import doctor, requirements, systemd, user_namespace
 from k8slite.cluster.host.user_namespace import KernelFeature, ProbeFailed
-from k8slite.lab.doctor import faults
+from k8slite.lab.tools.doctor import faults
 from k8slite.network import firewall
 
 MANAGER = "user.slice/user-1000.slice/user@1000.service"

@@ -12,8 +12,8 @@ from k8slite.cluster.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.timings import REALISTIC
 from k8slite.controllers.storage.volume_provisioner import STANDARD, ZONE, volume_for
 from k8slite.experiments import Invalid
-from k8slite.lab.clusters.light.cluster import is_light
 from k8slite.lab.scenario.values import Scenario, WantedCluster
+from k8slite.lab.worlds.light.cluster import is_light
 from k8slite.lab.worlds.processes.clusters import check
 from tests.k8slite.cluster.real import cluster
 from tests.waiting import eventually

@@ -19,7 +19,7 @@ from k8slite.cluster.launcher.cleanup import leftovers
 from k8slite.cluster.launcher.start import CannotStart
 from k8slite.cluster.layout import Layout, known
 from k8slite.kubelet.images.store import ImageStore
-from k8slite.lab.clusters.processes import open_processes
+from k8slite.lab.worlds.processes.fixture import open_processes
 from tests.k8slite.kubelet.archives import docker_archive, member, tar
 from tests.waiting import eventually
 
@@ -125,7 +125,7 @@ def test_a_name_that_is_taken_is_refused_and_stays() -> None:
 def test_it_stops_when_who_holds_it_is_killed(home: Path) -> None:
     code = """\
     import time
-    from k8slite.lab.clusters.processes import open_processes
+    from k8slite.lab.worlds.processes.fixture import open_processes
     with open_processes(name="held", control_planes=1, nodes=0, runtime="fake"):
         print("ready", flush=True)
         time.sleep(600)

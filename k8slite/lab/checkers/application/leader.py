@@ -13,15 +13,15 @@ from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.limits.two_leaders import blind_times
 from k8slite.lab.checkers.windows import merged
 from k8slite.lab.journal import AppState, Journal
-from k8slite.lab.journal.leaders import (
+from k8slite.lab.journal.leadership.leaders import (
     is_elected_by_lease,
     states_of,
     successions,
     time_with,
     vacancies,
 )
+from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Violation, seconds
-from k8slite.lab.journal.work import work_of
 
 
 class ApplicationLeader(Checker):

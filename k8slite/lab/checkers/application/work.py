@@ -30,11 +30,11 @@ from k8slite.lab.checkers.leader_causes import (
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.windows import Interval, merged
 from k8slite.lab.journal import Health, Journal
-from k8slite.lab.journal.leaders import leaders_of, leases_of, node_of
-from k8slite.lab.journal.leases import Term, holds
+from k8slite.lab.journal.leadership.leaders import leaders_of, leases_of, node_of
+from k8slite.lab.journal.leadership.leases import Term, holds
+from k8slite.lab.journal.leadership.work import LOGGED, LateWork, Work, bursts_of, work_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
-from k8slite.lab.journal.work import LOGGED, LateWork, Work, bursts_of, work_of
 
 ONLY_ELECTION: Final = "no work of {} was seen, so only its election was checked"
 STEADY_BURSTS_MIN: Final = 3

@@ -8,7 +8,7 @@ from itertools import groupby
 from typing import Final
 
 from k8slite.lab.checkers.leader_causes import name_of
-from k8slite.lab.journal.work import NEVER_WORK, Act, Work
+from k8slite.lab.journal.leadership.work import NEVER_WORK, Act, Work
 from k8slite.lab.journal.work_records import UnattributedWrite
 
 NAMES_MAX: Final = 6

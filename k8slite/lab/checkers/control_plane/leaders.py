@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.store.agreement import Agreement, Disagreement
 from k8slite.lab.journal import Journal, Member, RoleChanged
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
-from k8slite.lab.store_checkers.agreement import Agreement, Disagreement
 
 
 class Leaders(Checker):

@@ -9,9 +9,9 @@ from typing import Final
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.journal import Journal, LeaseHeld, LeaseWrite
+from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
-from k8slite.lab.journal.work import work_of
 
 EARLY_SECONDS: Final = 1.0
 """By how much a Lease may seem to be taken early: some clients write their times in seconds."""

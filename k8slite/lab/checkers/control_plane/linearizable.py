@@ -5,9 +5,9 @@ from __future__ import annotations
 from k8slite.lab.checkers.changes import SPARED, all_changes, spared_control_plane
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.linearizability import anomalies
+from k8slite.lab.checkers.store.linearizable import SearchTooLong
 from k8slite.lab.journal import Journal
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
-from k8slite.lab.store_checkers.linearizable import SearchTooLong
 
 
 class Linearizable(Checker):

@@ -16,10 +16,10 @@ from k8slite.lab.checkers.changes import (
     time_of,
 )
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.store.replayed import Change
+from k8slite.lab.checkers.store.watches import WatchViolation, check_watch
 from k8slite.lab.journal import Journal, WatchEvent, WatchStarted
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
-from k8slite.lab.store_checkers.replayed import Change
-from k8slite.lab.store_checkers.watches import WatchViolation, check_watch
 
 _encoded: Final = lru_cache(maxsize=4096)(str.encode)
 """Encodes a key. The cache lets all changes of a key share one bytes object."""

@@ -14,8 +14,8 @@ from k8slite.lab.checkers.processor_times import starved_samples
 from k8slite.lab.checkers.windows import Expectation, Interval, intervals, window_text, without
 from k8slite.lab.journal import FaultSpan, Journal, LeaseHeld, RoleChanged
 from k8slite.lab.journal.component_records import LeaseExpiry
-from k8slite.lab.journal.failovers import failovers, isolates
-from k8slite.lab.journal.leaders import (
+from k8slite.lab.journal.leadership.failovers import failovers, isolates
+from k8slite.lab.journal.leadership.leaders import (
     leaders_of,
     leases_of,
     node_of,

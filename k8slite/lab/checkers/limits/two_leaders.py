@@ -18,10 +18,15 @@ from k8slite.lab.checkers.windows import (
     without,
 )
 from k8slite.lab.journal import AppState, Journal
-from k8slite.lab.journal.leaders import is_elected_by_lease, node_of, states_of, unobserved
+from k8slite.lab.journal.leadership.leaders import (
+    is_elected_by_lease,
+    node_of,
+    states_of,
+    unobserved,
+)
+from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
-from k8slite.lab.journal.work import work_of
 
 ONE_HOLDER = "a Lease has one holder, and no work was seen: give the leader work, or set `logs`"
 

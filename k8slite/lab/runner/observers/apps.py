@@ -28,11 +28,11 @@ from k8slite.lab.journal import (
     Note,
     Record,
 )
-from k8slite.lab.journal.lease_updates import update_of
-from k8slite.lab.journal.leases import Lease
+from k8slite.lab.journal.leadership.lease_updates import update_of
+from k8slite.lab.journal.leadership.leases import Lease
+from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.journal.verdict import Cause
-from k8slite.lab.journal.work import work_of
 from k8slite.lab.journal.work_records import (
     InFlight,
     PodProcess,

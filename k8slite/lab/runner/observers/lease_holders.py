@@ -7,8 +7,8 @@ from collections.abc import Collection
 from typing import Final
 
 from k8slite.lab.journal import Journal, Record
-from k8slite.lab.journal.lease_updates import updates_of
-from k8slite.lab.journal.leases import Lease
+from k8slite.lab.journal.leadership.lease_updates import updates_of
+from k8slite.lab.journal.leadership.leases import Lease
 from k8slite.lab.journal.work_records import LeaseUpdated, PodWrite
 
 RECORDS_MAX: Final = 90

@@ -15,8 +15,8 @@ from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.journal import JournalWriter, LeaseHeld, Readiness
 from k8slite.lab.journal.component_records import LeaseExpiry
-from k8slite.lab.journal.lease_updates import update_of
-from k8slite.lab.journal.leases import Lease
+from k8slite.lab.journal.leadership.lease_updates import update_of
+from k8slite.lab.journal.leadership.leases import Lease
 from k8slite.lab.journal.work_records import LeaseUpdated
 from k8slite.lab.runner.observers.api_outages import ApiObserver
 from k8slite.lab.runner.observers.availability import SLICES, ZONE, AvailabilityObserver

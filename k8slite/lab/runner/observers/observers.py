@@ -30,8 +30,8 @@ from k8slite.lab.journal import (
     Probe,
     Readiness,
     Record,
-    work,
 )
+from k8slite.lab.journal.leadership import work
 from k8slite.lab.runner.observers.application import ApplicationObserver
 from k8slite.lab.runner.observers.apps import AppObserver, nodes_target
 from k8slite.lab.runner.observers.components import Components, members_behind

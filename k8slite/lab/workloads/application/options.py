@@ -10,7 +10,7 @@ import attrs
 
 from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, at, choice, mapping, option, record
 from k8slite.lab.base.command_field import COMMAND, Command, arguments_of
-from k8slite.lab.clients import READY_MADE, command_of
+from k8slite.lab.workloads.clients import READY_MADE, command_of
 
 __all__ = ["CLIENT", "ClientProgram"]
 

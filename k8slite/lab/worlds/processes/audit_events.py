@@ -10,7 +10,7 @@ import orjson
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.lab.faults.api_requests import WRITES
-from k8slite.lab.journal.lease_updates import update_of
+from k8slite.lab.journal.leadership.lease_updates import update_of
 from k8slite.lab.journal.work_records import (
     LEASES,
     Audited,

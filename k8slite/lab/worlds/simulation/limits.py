@@ -10,7 +10,6 @@ from k8slite.grammar.fields import Invalid, Key
 from k8slite.lab.base.command_field import NOT_SIMULATED
 from k8slite.lab.checkers.conditions.command import CommandProbe
 from k8slite.lab.checkers.conditions.http import HttpProbe
-from k8slite.lab.clusters.simulated.config import ClusterConfig
 from k8slite.lab.faults.kinds.network import NetworkFault
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.values import Fault, Platform
@@ -32,6 +31,7 @@ from k8slite.lab.targets.notation import (
 from k8slite.lab.targets.resolution import Process, Snapshot
 from k8slite.lab.workloads.workload import Abilities
 from k8slite.lab.world import NO_SERVICES
+from k8slite.lab.worlds.simulation.config import ClusterConfig
 
 __all__ = ["check", "config_of"]
 

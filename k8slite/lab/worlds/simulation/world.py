@@ -21,14 +21,6 @@ from k8slite.client.client import Client, open_client
 from k8slite.cluster import tuning
 from k8slite.cluster.timings import DEFAULT
 from k8slite.lab.base.command_field import NOT_SIMULATED, Command
-from k8slite.lab.clusters.simulated.cluster import (
-    ClusterConfig,
-    SimCluster,
-    open_cluster,
-    run_cluster,
-)
-from k8slite.lab.clusters.simulated.config import ADMIN, CLIENTS_HOST
-from k8slite.lab.clusters.simulated.process import SimProcess
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import describe
@@ -39,7 +31,15 @@ from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.resolution import NoTarget, NotNow
 from k8slite.lab.world import CannotInject, CommandResult, Connect, Report, WorldError
 from k8slite.lab.worlds.services import service_address
+from k8slite.lab.worlds.simulation.cluster import (
+    ClusterConfig,
+    SimCluster,
+    open_cluster,
+    run_cluster,
+)
+from k8slite.lab.worlds.simulation.config import ADMIN, CLIENTS_HOST
 from k8slite.lab.worlds.simulation.limits import config_of
+from k8slite.lab.worlds.simulation.process import SimProcess
 from raftkv import client as store
 from raftkv.base.streams import only_error
 

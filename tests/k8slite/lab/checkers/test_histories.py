@@ -5,6 +5,8 @@ import random
 import pytest
 
 from k8slite.lab.checkers.control_plane import check_consistency
+from k8slite.lab.checkers.store.history import History
+from k8slite.lab.checkers.store.linearizable import NotLinearizable, check_linearizable
 from k8slite.lab.journal import (
     End,
     Journal,
@@ -16,8 +18,6 @@ from k8slite.lab.journal import (
     WatchEvent,
     WatchStarted,
 )
-from k8slite.lab.store_checkers.history import History
-from k8slite.lab.store_checkers.linearizable import NotLinearizable, check_linearizable
 
 KINDS = ("put", "put", "cas", "cas", "get", "get", "get", "delete")
 

@@ -17,8 +17,8 @@ from k8slite.lab.journal import (
     LoadStarted,
     Run,
 )
-from k8slite.lab.search.schedule import Schedule
-from k8slite.lab.search.trials import Trial, trial_of
+from k8slite.lab.tools.search.schedule import Schedule
+from k8slite.lab.tools.search.trials import Trial, trial_of
 from tests.k8slite.lab.checkers.test_client_histories import calls_of, check, in_turn
 from tests.k8slite.lab.workloads import test_applications as runs
 

@@ -20,10 +20,10 @@ from k8slite.lab.journal.leniency import leniency_caveat, shortened
 from k8slite.lab.journal.realism_records import ApiClients, VolumeMoved
 from k8slite.lab.report.results.junit import junit_xml
 from k8slite.lab.runner.observers.realism import record_settings
-from k8slite.lab.search.directory import merge, save_part
-from k8slite.lab.search.results import Part
-from k8slite.lab.search.schedule import Schedule
-from k8slite.lab.search.trials import Trial, trial_of
+from k8slite.lab.tools.search.directory import merge, save_part
+from k8slite.lab.tools.search.results import Part
+from k8slite.lab.tools.search.schedule import Schedule
+from k8slite.lab.tools.search.trials import Trial, trial_of
 from k8slite.testing.verdicts import LOGGER
 from tests.k8slite.lab.journals import RECORDS, judged
 

@@ -22,7 +22,7 @@ from k8slite.api.kinds import by_name
 from k8slite.api.status import ApiError
 from k8slite.lab.experiments.experiment import plan
 from k8slite.lab.journal import Note
-from k8slite.lab.suites.plans import scenario_of
+from k8slite.lab.tools.suites.shared.plans import scenario_of
 from k8slite.lab.worlds.processes.series import Series
 from k8slite.testing import open_light, open_processes
 from tests.waiting import eventually
@@ -318,6 +318,6 @@ UPSTREAM = pytest.param(True, marks=[pytest.mark.root, pytest.mark.tool("kube-ap
 @pytest.mark.parametrize("seed", [0, 1])
 def test_cleanup_spares_a_second_client_of_a_real_cluster(seed, upstream, tmp_path, monkeypatch):
     if seed:  # as with `k8slite up`, kube-apiserver must then restart to begin auditing
-        monkeypatch.setattr("k8slite.lab.clusters.base.options.AUDIT_POLICY", "")
+        monkeypatch.setattr("k8slite.lab.worlds.fixtures.options.AUDIT_POLICY", "")
     with open_processes(control_planes=1, nodes=1, upstream=upstream) as cluster:
         check_random_run(cluster, seed, tmp_path)

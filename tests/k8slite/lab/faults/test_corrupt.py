@@ -8,11 +8,11 @@ import pytest
 from k8slite.cluster.messages import from_json, to_json
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.grammar.fields import Invalid
-from k8slite.lab.dashboard.menu import offers
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.faults.values import Platform
 from k8slite.lab.faults.vocabulary import make_fault
 from k8slite.lab.injection.processes.targets import why_not
+from k8slite.lab.tools.dashboard.menu import offers
 from tests.k8slite.lab.faults.test_disks_and_stress import POD, ROOTLESS
 from tests.k8slite.lab.injection.test_pod_files import files_in
 

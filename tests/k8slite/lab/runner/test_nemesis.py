@@ -8,12 +8,12 @@ from k8slite.api.kinds import NODES
 from k8slite.experiments import TARGET, TEXT, ScriptedFault, Target, option
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.table import extended
-from k8slite.lab.dashboard.menu import offers
 from k8slite.lab.faults.effects import DiskState
 from k8slite.lab.faults.kinds.disks import DiskFault
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter
 from k8slite.lab.runner.nemesis import open_nemesis
+from k8slite.lab.tools.dashboard.menu import offers
 from k8slite.lab.worlds.simulation.world import SimWorld
 from k8slite.testing import ClusterConfig, run_cluster
 

@@ -8,8 +8,8 @@ import pytest
 import yaml
 
 from k8slite.experiments import run_scenario
-from k8slite.lab.clusters.processes import open_processes
 from k8slite.lab.journal import AppState
+from k8slite.lab.worlds.processes.fixture import open_processes
 from tests.browser import open_browser
 
 pytestmark = [pytest.mark.long, pytest.mark.root, pytest.mark.slow, pytest.mark.tool("busybox")]

@@ -13,8 +13,8 @@ from k8slite.lab.journal import End, FaultStarted, Health, Journal, Phase, Proce
 from k8slite.lab.journal.cluster_records import ApiOutage
 from k8slite.lab.scenario.format import dump, mapping_of, scenario_from
 from k8slite.lab.scenario.values import Scenario
-from k8slite.lab.search.run import plan_search
-from tests.k8slite.lab.leader_tests import test_command as leader
+from k8slite.lab.tools.search.run import plan_search
+from tests.k8slite.lab.tools.suites.leader import test_command as leader
 
 
 def run(*steps, **fields):

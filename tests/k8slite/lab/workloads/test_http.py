@@ -9,7 +9,7 @@ import trio.testing
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.delivery import current_delivery
 from k8slite.lab.journal import FaultEnded, FaultStarted, Readiness
-from k8slite.lab.journal.hiding import Passwords
+from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.service_records import REROUTED
 from k8slite.lab.workloads.connection_pool import ConnectionPool
 from k8slite.lab.workloads.http import POOL_SIZE

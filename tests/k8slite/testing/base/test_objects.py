@@ -6,7 +6,7 @@ import textwrap
 
 import pytest
 
-from k8slite.lab.clusters.base.manifests import read_manifests
+from k8slite.lab.objects.manifests import read_manifests
 from k8slite.lab.objects.states import Expectation
 from k8slite.testing import ApiError, CommandError, WaitFailed
 from tests.k8slite.testing.manifests import WIDGETS, deployment, obj, pod

@@ -2,10 +2,10 @@
 
 import pytest
 
-from k8slite.lab.clusters.base import manifests
-from k8slite.lab.clusters.base.manifests import read_manifests
-from k8slite.lab.clusters.base.projects import prepared_setup, webhook_ports, webhook_services
-from k8slite.lab.clusters.base.start_failures import cause_of, last_error
+from k8slite.lab.objects import manifests
+from k8slite.lab.objects.manifests import read_manifests
+from k8slite.lab.worlds.fixtures.projects import prepared_setup, webhook_ports, webhook_services
+from k8slite.lab.worlds.fixtures.start_failures import cause_of, last_error
 
 PROJECT = """
 apiVersion: admissionregistration.k8s.io/v1

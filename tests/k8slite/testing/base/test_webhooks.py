@@ -9,8 +9,8 @@ import sys
 
 import pytest
 
-from k8slite.lab.clusters.base import surroundings
-from k8slite.lab.clusters.base.isolation import namespaces
+from k8slite.lab.worlds.fixtures import surroundings
+from k8slite.lab.worlds.fixtures.isolation import namespaces
 from k8slite.testing import ApiError, WaitFailed, open_light
 from tests.ordinary import UID, as_user, make_home
 
@@ -134,7 +134,7 @@ except ConnectionResetError:
 """
 OUTSIDE = """
 import pathlib, subprocess, sys
-from k8slite.lab.clusters.base.isolation.namespaces import open_namespaces, why_no_namespaces
+from k8slite.lab.worlds.fixtures.isolation.namespaces import open_namespaces, why_no_namespaces
 here = pathlib.Path.cwd()
 (here / "file").write_text("mounted")
 if why_no_namespaces():

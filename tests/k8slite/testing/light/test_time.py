@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from k8slite.lab.clusters.light.clock import EXACT_END_SECONDS, jump_of
+from k8slite.lab.worlds.light.clock import EXACT_END_SECONDS, jump_of
 from k8slite.testing import CommandError
 from tests.k8slite.testing.manifests import cron_job, deployment, obj, pod, template
 

@@ -9,8 +9,8 @@ import yaml
 
 from k8slite.api.kinds import CONFIG_MAPS, DEPLOYMENTS, LEASES, NODES, PODS, SERVICES
 from k8slite.api.meta import condition_is
-from k8slite.lab.matrix.branches import Branches
 from k8slite.lab.targets.resolution import NoTarget
+from k8slite.lab.tools.matrix.branches import Branches
 from k8slite.testing import ClusterConfig, run_cluster
 from raftkv.base.host import Address
 from raftkv.base.streams import GONE

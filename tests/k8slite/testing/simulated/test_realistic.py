@@ -10,8 +10,8 @@ from k8slite.api.kinds import CONFIG_MAPS, ENDPOINT_SLICES
 from k8slite.api.status import ApiError
 from k8slite.client.client import open_client
 from k8slite.experiments import run_scenario
-from k8slite.lab.matrix.branches import BranchError, Branches
 from k8slite.lab.scenario.files import shipped
+from k8slite.lab.tools.matrix.branches import BranchError, Branches
 from k8slite.testing import ClusterConfig, run_cluster
 from raftkv.base.host import Address
 from tests.seeds import batches, seeds_of

@@ -15,9 +15,9 @@ import time
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal import read_journal
 from k8slite.lab.scenario.format import scenario_from, yaml_of
-from k8slite.lab.worlds.simulation import check, simulate
+from k8slite.lab.worlds.simulation.limits import check
 from k8slite.lab.worlds.simulation.workers import in_parallel
-from k8slite.lab.worlds.simulation.world import warm_up
+from k8slite.lab.worlds.simulation.world import simulate, warm_up
 
 WEB = "pods:default/app=web"
 MEMBERS = ("raft-leader", "raft-leader", "raft-follower", "raft-minority", "raft-majority")

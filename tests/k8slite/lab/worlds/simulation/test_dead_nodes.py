@@ -4,8 +4,8 @@ import pytest
 import trio
 
 from k8slite.api.kinds import PODS
-from k8slite.lab.clusters.simulated.cluster import ClusterConfig, run_cluster
 from k8slite.lab.faults.vocabulary import make_fault
+from k8slite.lab.worlds.simulation.cluster import ClusterConfig, run_cluster
 from k8slite.lab.worlds.simulation.world import SimWorld
 from raftkv.base.host import Address
 

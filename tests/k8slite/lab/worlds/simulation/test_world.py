@@ -15,7 +15,7 @@ from k8slite.kubelet.kubelet import Kubelet
 from k8slite.lab.experiments.experiment import run_scenario
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.scenario.format import scenario_from, yaml_of
-from k8slite.lab.worlds.simulation import check
+from k8slite.lab.worlds.simulation.limits import check
 from k8slite.lab.worlds.simulation.workers import in_parallel
 from tests.k8slite.lab.worlds.simulation import campaign
 

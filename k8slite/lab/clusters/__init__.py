@@ -1,1 +1,0 @@
-"""Clusters controlled from Python: lightweight, multi-process and simulated."""

@@ -1,0 +1,64 @@
+"""Finds out which pods hold which Leases, and chooses the Lease to test. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Final
+
+from k8slite.api import meta
+from k8slite.api.meta import Obj
+from k8slite.grammar.fields import Invalid
+from k8slite.lab.journal import Journal
+from k8slite.lab.journal.leadership.elections import is_heartbeat
+from k8slite.lab.journal.leadership.lease_updates import update_of, updates_of
+from k8slite.lab.journal.leadership.leases import Lease
+from k8slite.lab.journal.work_records import Audited
+
+NODE_LEASES: Final = "kube-node-lease"
+WITHOUT_LEASE: Final = (
+    "for an election without a Lease, write a scenario with a leader rule (docs/applications.md)"
+)
+
+
+def held_leases(
+    listed: Iterable[Obj], audited: Sequence[Audited], pods: Collection[str], now: float
+) -> dict[str, Lease]:
+    """Return the history of each listed Lease whose holder is one of these pods."""
+    latest = [update_of(lease, now) for lease in listed if meta.namespace(lease) != NODE_LEASES]
+    journal = Journal([*audited, *latest])
+    held = (update for update in latest if update.holder)
+    leases = {u.lease: Lease(updates_of(journal, u.lease, u.duration), pods) for u in held}
+    return {key: lease for key, lease in sorted(leases.items()) if lease.terms[-1].pod in pods}
+
+
+def elections_by_workload(
+    leases: Mapping[str, Lease], workloads: Mapping[str, str]
+) -> dict[str, list[str]]:
+    """Group the Leases that elect leaders, given the workload of each holder."""
+    found: dict[str, list[str]] = {}
+    for key, lease in leases.items():
+        if not is_heartbeat(lease):
+            found.setdefault(workloads[lease.terms[-1].pod], []).append(key)
+    return found
+
+
+def is_meant(
+    workload: str, deployed: Collection[str], writers: Collection[str], namespace: str
+) -> bool:
+    """Whether the user may mean this workload, given those of -f and those that may write Leases.
+
+    If no workload of -f may write a Lease, they are samples for a controller from --setup.
+    """
+    if any(name in writers for name in deployed):
+        return workload in deployed
+    return namespace in ("", workload.partition("/")[0])
+
+
+def choose_lease(elections: Mapping[str, Sequence[str]]) -> str:
+    """Return the first Lease of the only workload. Raises Invalid if there are several."""
+    if len(elections) > 1:
+        choices = (f"\n  {keys[0]} (held by {name})" for name, keys in sorted(elections.items()))
+        question = "several workloads elect a leader: add the Lease to test to the command"
+        raise Invalid(question + "".join(choices))
+    (keys,) = elections.values()
+    return keys[0]

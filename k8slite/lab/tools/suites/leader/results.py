@@ -1,0 +1,98 @@
+"""The figures and the finding of each leader test. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import attrs
+
+from k8slite.lab.checkers.application.work import ONLY_ELECTION
+from k8slite.lab.journal.verdict import Result, seconds
+from k8slite.lab.tools.suites.leader.scenarios import APP, QUESTIONS
+from k8slite.lab.tools.suites.shared.results import Row
+
+UNSEEN: Final = ONLY_ELECTION.format(APP)
+FINDINGS: Final = {
+    "crash": "a pod took over in time",
+    "node": "a pod on another node took over in time",
+    "freeze": "the former leader stopped, and could lead again",
+    "partition": "no late work was seen in the log of the leader that was cut off",
+    "renewal": "no late work was seen while the leader could not renew",
+    "rollout": "the update finished",
+    "control-plane": "a pod led again after the outages",
+}
+BLIND_PARTITION: Final = (
+    "a pod took over in time; work during the partition is visible only with --work-log"
+)
+
+
+@attrs.frozen
+class LeaderRow(Row):
+    subject = "lease"
+    questions = QUESTIONS
+    columns = ("No leader", "Overlap")
+
+    @classmethod
+    def caveat_of(cls, passed: Sequence[Row]) -> str:
+        names = [row.test.name for row in passed if _saw_no_work(row)]
+        where = "" if len(names) == len(passed) else f" in {', '.join(names)}"
+        text = (
+            f"no work was seen{where}, so only the election was checked: add --work or --work-log"
+        )
+        return text if names else ""
+
+    @property
+    def no_leader(self) -> float | None:
+        """The longest failover, or the whole time without a leader if nobody leads at the end."""
+        vacant = self._measured("leader", "none")
+        if vacant is None:
+            return None
+        totals = [failover.total for failover in self.verdict.failovers if failover.role == APP]
+        has_leader = self.verdict.check(f"leader/{APP}").result is Result.PASS
+        return max([*totals, 0.0 if has_leader else vacant])
+
+    @property
+    def overlap(self) -> float | None:
+        return self._measured("work", "two at once")
+
+    def _measured(self, check_name: str, name: str) -> float | None:
+        checks = (check for check in self.verdict.checks if check.name == f"{check_name}/{APP}")
+        return next(
+            (m.value for check in checks for m in check.measurements if m.name == name), None
+        )
+
+    @property
+    def figures(self) -> list[str]:
+        return [
+            "-" if value is None else seconds(value) for value in (self.no_leader, self.overlap)
+        ]
+
+    @property
+    def finding(self) -> str:
+        if self.result is not Result.PASS:
+            return super().finding
+        kind = self.test.kind
+        if _saw_no_work(self):
+            return "only the election was checked"
+        if kind == "partition" and not self._measured("work", "log lines"):
+            return BLIND_PARTITION
+        if kind in ("partition", "renewal") and self._measured("work", "late actions"):
+            return "all late work had an excuse"
+        return FINDINGS[kind]
+
+    @property
+    def notes(self) -> list[str]:
+        return [note for note in super().notes if note != UNSEEN]
+
+    def to_json(self) -> dict[str, Any]:
+        return {
+            **super().to_json(),
+            "noLeader": self.no_leader,
+            "overlap": self.overlap,
+            "lateWork": self._measured("work", "late work"),
+        }
+
+
+def _saw_no_work(row: Row) -> bool:
+    return row.verdict.check(f"work/{APP}").result is Result.SKIPPED

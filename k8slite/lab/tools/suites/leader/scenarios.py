@@ -1,0 +1,223 @@
+"""Builds the scenario of each leader test. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import attrs
+
+from k8slite.grammar.fields import duration_text
+from k8slite.lab.journal.leadership.elections import failover_limit
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.tools.suites.shared.plans import SuiteTest
+
+QUESTIONS: Final = {
+    "crash": "Does a pod take over in time when the leader dies?",
+    "node": "Does a pod take over in time when the leader's node dies?",
+    "freeze": "Does the former leader stop after it wakes up, and can it lead again?",
+    "partition": "Cut off from the API, does the leader stop before its Lease expires?",
+    "renewal": "If only its renewals stall, does the leader stop before its Lease expires?",
+    "rollout": "Does an update finish, and how long does nobody lead?",
+    "control-plane": "Does work resume after the store's leader dies, and after an API outage?",
+}
+APP: Final = "controller"
+LEADER: Final = f"leader:{APP}"
+LEADER_NODE: Final = f"leader-node:{APP}"
+BASELINE_SECONDS: Final = 7.0
+"""How long the pods are watched before a fault, to learn what the leader and standbys write."""
+STANDBY_AGE_MAX: Final = 30.0
+"""Some standbys give up after one Lease duration, so they get that long, up to this limit."""
+RECOVERY_SECONDS: Final = 60.0
+"""Enough for the back-offs of a restarted container and of client-go's watches."""
+
+Step = dict[str, Any]
+
+
+@attrs.frozen(kw_only=True)
+class Options:
+    """The flags that shape the scenarios."""
+
+    work: str = ""
+    logs: str = ""
+    max_failover: float | None = None
+    max_overlap: float | None = None
+
+
+@attrs.frozen
+class Replicas:
+    """A workload, as NAMESPACE/NAME, with its label selector and its pods."""
+
+    workload: str
+    selector: str = ""
+    pods: Sequence[PodInfo] = ()
+
+    @property
+    def namespace(self) -> str:
+        return self.workload.partition("/")[0]
+
+    @property
+    def selection(self) -> str:
+        return f"{self.namespace}/{self.selector}"
+
+
+@attrs.frozen(kw_only=True)
+class Controller:
+    """The controller under test and its surroundings."""
+
+    replicas: Replicas
+    lease: str
+    lease_seconds: float
+    nodes: int
+    control_planes: int
+    why_no_rollout: str = ""
+    runtime: str = "oci"
+    retry_seconds: float = 0.0
+    other_leases: Mapping[str, float] = attrs.field(factory=dict)
+    """The duration of each further Lease that its pods hold."""
+
+    @property
+    def standbys(self) -> int:
+        return len(self.replicas.pods) - 1
+
+    @property
+    def uses_host_network(self) -> bool:
+        return any(pod.obj["spec"].get("hostNetwork") for pod in self.replicas.pods)
+
+
+def plan_tests(
+    controller: Controller, options: Options, kinds: Sequence[str]
+) -> Iterator[SuiteTest]:
+    """Yield the tests of these kinds."""
+    rule = {"lease": controller.lease, "logs": options.logs, "busy": bool(options.work)}
+    app = {
+        "name": APP,
+        "pods": controller.replicas.selection,
+        "leader": {key: value for key, value in rule.items() if value},
+    }
+    usual = failover_limit(controller.lease_seconds, controller.retry_seconds)
+    for kind in (kind for kind in QUESTIONS if kind in kinds):
+        if reason := _why_not(kind, controller):
+            yield SuiteTest(kind, kind, skipped=reason)
+            continue
+        expect = []
+        # Nobody can lead while the API is down, or while the only replica cannot renew.
+        if kind != "control-plane" and (kind != "renewal" or controller.standbys):
+            limit = duration_text(options.max_failover or usual)
+            expect.append({"failover": {"of": APP, "max": limit}})
+        if kind == "freeze" and options.max_overlap is not None:
+            expect.append({"twoLeaders": {"of": APP, "max": duration_text(options.max_overlap)}})
+        steps = _Steps(controller, options, max(usual, options.max_failover or 0) + 2)
+        spec = {
+            "description": QUESTIONS[kind],
+            "apps": [app],
+            "load": [{"command": {"name": "work", "run": options.work}}] if options.work else [],
+            "steps": [_wait(BASELINE_SECONDS), *steps.of(kind)],
+            "expect": expect,
+            "recoveryTimeout": duration_text(max(RECOVERY_SECONDS, usual)),
+        }
+        given: dict[str, Any] = {key: value for key, value in spec.items() if value}
+        if kind != "control-plane":
+            given["backgroundLoad"] = False
+        yield SuiteTest(kind, kind, given)
+
+
+def _why_not(kind: str, controller: Controller) -> str:
+    if kind == "rollout":
+        return controller.why_no_rollout
+    if kind == "node" and controller.nodes < 2:
+        return "the cluster has only one node: create it with --nodes 3"
+    if kind in ("freeze", "partition") and not controller.standbys:
+        return "a single replica has no standby that could take over: run two"
+    if kind == "partition" and controller.runtime == "process":
+        return "pods are plain processes, without their own network: see `k8slite doctor`"
+    nodes = {pod.node for pod in controller.replicas.pods}
+    if kind == "partition" and controller.uses_host_network and len(nodes) < 2:
+        return "with hostNetwork, the whole node is cut off, and no standby runs on another node"
+    return ""
+
+
+@attrs.frozen
+class _Steps:
+    _controller: Controller
+    _options: Options
+    _patience: float
+    """How long to wait for a successor. That is just beyond the limit, which then fails."""
+
+    def of(self, kind: str) -> list[Step]:
+        standbys = self._controller.standbys
+        lease = self._controller.lease_seconds
+        aging = [_wait(min(lease, STANDBY_AGE_MAX))] if standbys else []
+        if kind == "crash" and not standbys:
+            return [{"kill": LEADER}, self._successor()]
+        if kind == "crash":  # the leader stays down, so that its restart cannot hide a failure
+            return [*aging, *self._depose("kill")]
+        if kind == "node":
+            return [*aging, *self._depose("kill", target=LEADER_NODE)]
+        if kind == "freeze":
+            # Killing one leader after another leaves the frozen pod no choice but to lead again.
+            others = [step for _ in range(standbys) for step in self._depose("kill")]
+            return [*self._disturb("pause", 0), _wait(lease * 4 / 3), self._working(), *others]
+        # These faults last for a fixed time, so that a quick standby does not change what is seen.
+        if kind == "partition":
+            target = LEADER_NODE if self._controller.uses_host_network else LEADER
+            cut = self._disturb("partition", lease * 3 / 2, target=target, peers="apiserver-all")
+            return [*cut, _wait(lease)]
+        if kind == "renewal":
+            return [*self._disturb("stall-leases", lease * 5 / 3), _wait(lease / 3)]
+        if kind == "rollout":
+            return [
+                {"maintenance": {"task": "rolling-restart", "timeout": self._rollout_timeout()}}
+            ]
+        return list(self._control_plane())
+
+    def _depose(self, fault: str, **options: str) -> list[Step]:
+        return [{fault: {"target": LEADER, **options, "for": "inf"}}, self._successor()]
+
+    def _disturb(self, fault: str, seconds: float, **options: str) -> Iterator[Step]:
+        """Hit the leader for at least so long, and until all of its Leases could change hands."""
+        retry = self._controller.retry_seconds
+        others = self._controller.other_leases.values()
+        seconds = max([seconds, *(failover_limit(duration, retry) for duration in others)])
+        yield {fault: {"target": LEADER, **options, "for": "inf"}}
+        if seconds:
+            yield _wait(seconds)
+        if self._controller.standbys:
+            yield self._successor(waited=seconds)
+        yield {"heal": "all"}
+
+    def _successor(self, waited: float = 0.0) -> Step:
+        timeout = duration_text(max(1.0, round(self._patience - waited, 1)))
+        return {"wait": {"until": {"failover": APP}, "timeout": timeout, "orStop": True}}
+
+    def _working(self) -> Step:
+        timeout = duration_text(max(RECOVERY_SECONDS, self._patience))
+        return {"wait": {"until": {"working": APP}, "timeout": timeout}}
+
+    def _rollout_timeout(self) -> str:
+        specs = (pod.obj["spec"] for pod in self._controller.replicas.pods)
+        graces = [spec.get("terminationGracePeriodSeconds", 30) for spec in specs]
+        return duration_text(RECOVERY_SECONDS + sum(grace + self._patience for grace in graces))
+
+    def _control_plane(self) -> Iterator[Step]:
+        """Yield failures that the leader outlasts, and then an outage that outlasts its Lease.
+
+        A leader that loses its Lease restarts, which would hide a worker that has died.
+        """
+        lease = self._controller.lease_seconds
+        healthy = {"wait": {"until": "healthy"}}
+        yield _wait(BASELINE_SECONDS)  # slow periodic work needs longer to show its period
+        yield {"kill": {"target": "raft-leader", "for": "5s"}}
+        yield healthy
+        servers = [f"apiserver-{n + 1}" for n in range(self._controller.control_planes)]
+        for group in filter(None, (servers[:-1], servers[-1:])):  # every connection breaks once
+            yield {"kill": {"target": ",".join(group), "for": "1s"}}
+            yield healthy
+        yield {"pause": {"target": "apiserver-all", "for": duration_text(lease / 3)}}
+        yield _wait(lease / 3 + 1)
+        yield self._working()
+        yield {"kill": {"target": "apiserver-all", "for": duration_text(lease)}}
+
+
+def _wait(seconds: float) -> Step:
+    return {"wait": duration_text(round(seconds, 1))}

@@ -1,0 +1,69 @@
+"""The suite of `k8slite chaos leader`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+
+import attrs
+
+from k8slite.api import meta
+from k8slite.cluster.layout import Layout
+from k8slite.lab.experiments.progress import say
+from k8slite.lab.objects.templates import templates_in
+from k8slite.lab.tools.suites.leader.results import LeaderRow
+from k8slite.lab.tools.suites.leader.scenarios import Options, plan_tests
+from k8slite.lab.tools.suites.leader.survey import SUBJECT, Survey, try_work
+from k8slite.lab.tools.suites.shared.base import BaseSuite, in_world
+from k8slite.lab.tools.suites.shared.deployment import from_directory
+from k8slite.lab.tools.suites.shared.plans import SuiteTest
+
+
+@attrs.frozen(kw_only=True)
+class LeaderSuite(BaseSuite):
+    """One `k8slite chaos leader`."""
+
+    row = LeaderRow
+    audits_pods = True
+    awaits_pods = False  # some standbys are never ready
+
+    lease: str
+    """The Lease, as NAMESPACE/NAME, or "" to discover it."""
+    options: Options
+    _discovered: list[str] = attrs.field(factory=list, init=False)
+
+    @property
+    def title(self) -> str:
+        return self.lease or next(iter(self._discovered), SUBJECT)
+
+    @property
+    def _sensitive(self) -> Sequence[str]:
+        return [self.options.work]
+
+    @property
+    def _creates_objects(self) -> bool:
+        return bool(self.options.work) and not self.save
+
+    def _needs_ha(self, test: SuiteTest) -> bool:
+        return test.kind == "control-plane"
+
+    def _plan(self, layout: Layout) -> tuple[Survey, list[SuiteTest]]:
+        objects = self._deployment.manifests.objects if self._deployment else ()
+        deployed = {
+            f"{template.namespace or 'default'}/{meta.name(template.owner)}"
+            for template in templates_in(objects)
+        }
+        survey = Survey(self.lease, layout.read()[0], self._waiter(), deployed, self.namespace)
+        say(f"waiting until a pod holds {self.lease or 'a Lease'}")
+        controller = in_world(layout, survey.find)
+        self._discovered.append(controller.lease)
+        if controller.other_leases or not self.lease:
+            held = ", ".join([controller.lease, *controller.other_leases])
+            first = "; the faults hit the holder of the first" if controller.other_leases else ""
+            say(f"the pods of {controller.replicas.workload} hold {held}{first}")
+        options = self.options
+        if self.save and options.work:
+            options = attrs.evolve(options, work=from_directory(self.save, options.work))
+        elif options.work:
+            in_world(layout, partial(try_work, options.work))
+        return survey, list(plan_tests(controller, options, self.kinds))

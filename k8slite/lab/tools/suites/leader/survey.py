@@ -1,0 +1,296 @@
+"""Finds the pods that compete for a Lease, and waits until they all run."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+import attrs
+import trio
+
+from k8slite.api import meta
+from k8slite.api.kinds import LEASES, PODS, by_gvk
+from k8slite.api.meta import Obj
+from k8slite.api.status import NOT_FOUND, ignoring
+from k8slite.client.client import Client
+from k8slite.cluster.spec import ClusterSpec
+from k8slite.grammar.fields import Invalid, unknown
+from k8slite.lab.journal.leadership.elections import DEFAULT_LEASE_SECONDS, retry_period
+from k8slite.lab.journal.leadership.leases import Lease
+from k8slite.lab.journal.verdict import Cause
+from k8slite.lab.journal.work_records import LEASES as LEASE_RESOURCE
+from k8slite.lab.journal.work_records import Audited, LeaseUpdated, PodWrite
+from k8slite.lab.objects.startup import RBAC, WORKLOADS, list_all
+from k8slite.lab.objects.states import why_not_started
+from k8slite.lab.objects.templates import (
+    creators_of,
+    startup_seconds,
+    templates_in,
+    wanted_replicas,
+)
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.system_pods import why_no_target
+from k8slite.lab.tools.suites.leader.discovery import (
+    WITHOUT_LEASE,
+    choose_lease,
+    elections_by_workload,
+    held_leases,
+    is_meant,
+)
+from k8slite.lab.tools.suites.leader.scenarios import Controller, Replicas
+from k8slite.lab.tools.suites.shared.rollback import Rollback
+from k8slite.lab.tools.suites.shared.waiting import Waiter
+from k8slite.lab.workloads import NotReady
+from k8slite.lab.world import InspectsPods, World
+
+POLL_SECONDS: Final = 0.5
+SUBJECT: Final = "the controller"
+WORK_SECONDS: Final = 30.0
+STANDBY_SECONDS: Final = 20.0
+"""How long a running pod may be unready, before it counts as a standby that never gets ready."""
+OTHER_RENEWALS_MAX: Final = 15
+"""If pods renew other Leases so often while ours does not exist, its name is probably wrong."""
+OTHER_ELECTIONS_SECONDS: Final = 15.0
+"""How long after the first election other workloads that may write Leases get to do so."""
+FIRST_LEASE_SECONDS: Final = 60.0
+"""How long running pods get to write a Lease, unless the user sets a timeout."""
+FORBIDDEN_SECONDS: Final = 15.0
+"""That time if RBAC lets none of them write one, and only other credentials could."""
+OPERATORS: Final = {
+    "In": "{} in ({})",
+    "NotIn": "{} notin ({})",
+    "Exists": "{}",
+    "DoesNotExist": "!{}",
+}
+
+
+@attrs.define
+class Survey:
+    """Looks at the controller behind a Lease. Call `find` first."""
+
+    _lease: str
+    """NAMESPACE/NAME, or "" until the Lease is discovered."""
+    _spec: ClusterSpec
+    _waiter: Waiter = attrs.Factory(Waiter)
+    _deployed: Collection[str] = ()
+    """The workloads in the user's manifests."""
+    _namespace: str = ""
+    """The namespace of -n."""
+    rollback: Rollback = attrs.Factory(Rollback)
+    _replicas: Replicas = attrs.Factory(lambda: Replicas(""))
+    _wanted: int = 1
+    _candidates: set[str] = attrs.Factory(set)
+    """The workloads that may turn out to be the controller."""
+    _may_write: bool = True
+    _running_since: float = math.inf
+    _elected_since: float = math.inf
+
+    async def find(self, world: World) -> Controller:
+        """Wait until a pod holds the Lease and its replicas run. Raises NotReady and Invalid."""
+        assert isinstance(world, InspectsPods)
+        inspector = await world.pod_inspector(needs_writes=True)
+        if inspector is None:
+            raise Invalid("this cluster's pods are fake, so no controller can run in them")
+        audited: list[Audited] = []
+
+        async def attempt() -> Controller:
+            audited.extend(filter(_concerns_lease, inspector.new_records()))
+            if not self._candidates:
+                await self._note_candidates(client)
+            return await self._read(client, world, audited)
+
+        async with world.open_api(2) as client:
+            return await self._waiter.until(attempt, client, self._is_awaited, subject=SUBJECT)
+
+    async def _note_candidates(self, client: Client) -> None:
+        objects = await list_all(client, (*WORKLOADS, *RBAC))
+        writers = creators_of(["leases"], objects)
+        self._may_write = bool(writers)
+        templates = writers or templates_in(objects)
+        self._candidates = {meta.key(template.owner) for template in templates}
+        self._waiter.startup = startup_seconds(templates)
+
+    def _is_awaited(self, workload: Obj) -> bool:
+        return meta.key(workload) in self._candidates
+
+    async def _read(self, client: Client, world: World, audited: Sequence[Audited]) -> Controller:
+        listed = (await client.list(LEASES)).items
+        objects = (pod for pod in (await client.list(PODS)).items if not why_no_target(pod))
+        pods = {pod.key: pod for pod in PodInfo.of(objects)}
+        now = world.host.now()
+        is_starting = not pods or any(why_not_started(pod.obj) for pod in pods.values())
+        self._running_since = math.inf if is_starting else min(self._running_since, now)
+        leases = held_leases(listed, audited, pods, now)
+        self._lease = self._lease or await self._discover(leases, pods, client, now)
+        if self._lease not in leases:
+            raise self._lack_of_holder(set(map(meta.key, listed)), audited, now)
+        lease = leases[self._lease]
+        duration = lease.duration or DEFAULT_LEASE_SECONDS
+        self._elected_since = min(self._elected_since, now)
+        await self._note_workload(pods[lease.terms[-1].pod], client)
+        await self._check_replicas(client, world)
+        # A few renewals show the retry period, and meanwhile the pods renew their other Leases.
+        renewals = sum(isinstance(r, PodWrite) and r.renews(self._lease) for r in audited)
+        if renewals < 3 and now < self._elected_since + duration / 2:
+            raise NotReady(f"{self._lease} has not been renewed yet")
+        replicas = {pod.key for pod in self._replicas.pods}
+        return Controller(
+            replicas=self._replicas,
+            lease=self._lease,
+            lease_seconds=duration,
+            retry_seconds=retry_period(lease),
+            other_leases={
+                key: other.duration
+                for key, other in leases.items()
+                if other is not lease and other.terms[-1].pod in replicas
+            },
+            nodes=self._spec.nodes,
+            runtime=self._spec.runtime,
+            control_planes=self._spec.control_planes,
+            why_no_rollout=await self.rollback.remember(self._replicas, client),
+        )
+
+    async def _discover(
+        self, leases: Mapping[str, Lease], pods: Mapping[str, PodInfo], client: Client, now: float
+    ) -> str:
+        """Return the Lease to test, or "" if no pod holds one. Raises NotReady and Invalid."""
+        holders = {lease.terms[-1].pod for lease in leases.values()}
+        workloads = {pod: meta.key(await _workload_of(pods[pod], client)) for pod in holders}
+        elections = elections_by_workload(leases, workloads)
+        elections = {name: keys for name, keys in elections.items() if self._is_meant(name)}
+        if not elections:
+            return ""
+        self._elected_since = min(self._elected_since, now)
+        pending = sorted(filter(self._is_meant, self._candidates - elections.keys()))
+        if pending and now < self._elected_since + OTHER_ELECTIONS_SECONDS:
+            raise NotReady(f"{pending[0]} may elect a leader too")
+        return choose_lease(elections)
+
+    def _is_meant(self, workload: str) -> bool:
+        return is_meant(workload, self._deployed, self._candidates, self._namespace)
+
+    def _lack_of_holder(
+        self, listed: Collection[str], audited: Sequence[Audited], now: float
+    ) -> Exception:
+        """Return the error to raise while no pod holds the Lease."""
+        if self._lease in listed:
+            return NotReady(f"no pod renews {self._lease}")
+        problem = f"there is no Lease {self._lease}" if self._lease else "its pods hold no Lease"
+        if self._running_since > now:
+            return NotReady(problem)
+        written = [r.name for r in audited if isinstance(r, PodWrite) and r.succeeded]
+        if self._lease and len(written) > OTHER_RENEWALS_MAX:
+            return Invalid(unknown("Lease", self._lease, dict.fromkeys(written)))
+        if written:
+            return NotReady(f"{problem}, but pods renew {', '.join(sorted(set(written)))}")
+        hint = "check that leader election is enabled, and look for denied requests in the logs"
+        patience = FIRST_LEASE_SECONDS + self._waiter.startup
+        if not self._may_write:
+            hint = "RBAC allows no workload to write Leases"
+            patience = FORBIDDEN_SECONDS
+        is_final = now > self._running_since + (self._waiter.timeout or patience)
+        cause = Cause.BROKEN if is_final else None
+        return NotReady(f"{problem}: {hint}; {WITHOUT_LEASE}", cause=cause)
+
+    async def _note_workload(self, holder: PodInfo, client: Client) -> None:
+        """Note how to select the holder's replicas: by its workload, or else by its labels."""
+        workload = await _workload_of(holder, client)
+        selector = _selector_text(
+            workload["spec"].get("selector") or {"matchLabels": holder.labels}
+        )
+        if not selector:
+            raise Invalid(
+                f"{holder.key} holds the Lease, but has no labels that select its replicas"
+            )
+        # A chart's other workloads, such as its webhook, may match the selector too.
+        matching = await client.list(PODS, holder.namespace, labels=selector)
+        for pod in PodInfo.of(matching.items if workload is not holder.obj else ()):
+            if meta.uid(await _workload_of(pod, client)) != meta.uid(workload):
+                others = sorted(pod.labels.items() - holder.labels.items())
+                if not others:
+                    raise Invalid(f"no label tells {pod.key} from the controller's pods: add one")
+                selector += ",{}!={}".format(*others[0])
+        self._replicas = Replicas(meta.key(workload), selector)
+        scheduled = workload.get("status", {}).get("desiredNumberScheduled", 1)
+        autoscalers = await list_all(client, ["horizontalpodautoscalers.autoscaling"])
+        is_scaled = "replicas" in workload["spec"]
+        self._wanted = wanted_replicas(workload, autoscalers) if is_scaled else scheduled
+        self._candidates = {meta.key(workload)}
+
+    async def _check_replicas(self, client: Client, world: World) -> None:
+        """Read the replicas. Raises NotReady unless they all run."""
+        listed = await client.list(PODS, self._replicas.namespace, labels=self._replicas.selector)
+        pods = [pod for pod in PodInfo.of(listed.items) if not pod.has_ended]
+        self._replicas = attrs.evolve(self._replicas, pods=pods)
+        if len(pods) < self._wanted:
+            raise NotReady(f"{self._replicas.workload} has {len(pods)} of {self._wanted} pods")
+        for pod in pods:
+            statuses = pod.obj["status"].get("containerStatuses") or ()
+            running = [status["state"].get("running") for status in statuses]
+            if not (pod.running and running and all(running)):
+                raise NotReady(f"{pod.name} is not running")
+            age = world.host.now() - max(meta.parse_time(state["startedAt"]) for state in running)
+            if age < STANDBY_SECONDS and not meta.condition_is(pod.obj, "Ready"):
+                raise NotReady(f"{pod.name} is not ready")
+
+    async def wait_until_serving(self, world: World) -> None:
+        async with world.open_api(2) as client:
+            attempt = partial(self._check_replicas, client, world)
+            await self._waiter.until(attempt, client, self._is_awaited, subject=SUBJECT)
+
+    async def reset(self, world: World) -> None:
+        """Replace all replicas, since a broken former leader would pass for a busy standby."""
+        async with world.open_api(2) as client:
+            with contextlib.suppress(NotReady):
+                await self._check_replicas(client, world)
+            for pod in self._replicas.pods:
+                if not _workload_above(pod.obj):
+                    raise NotReady(f"{pod.name} may be broken, and no workload would replace it")
+                with ignoring(NOT_FOUND):
+                    await client.delete(PODS, pod.name, pod.namespace, grace_period_seconds=1)
+
+
+def _concerns_lease(record: Audited) -> bool:
+    return isinstance(record, LeaseUpdated) or record.resource == LEASE_RESOURCE
+
+
+async def try_work(command: str, world: World) -> None:
+    """Raise Invalid unless the command succeeds twice in a row. A webhook may still be starting."""
+    successes = 0
+    problem = "it does not end"
+    with trio.move_on_after(WORK_SECONDS):
+        while successes < 2:
+            result = await world.run_command(command, ".")
+            successes = 0 if result.code else successes + 1
+            if result.code:
+                problem = result.output.strip().rpartition("\n")[2] or f"exit code {result.code}"
+                await trio.sleep(2 * POLL_SECONDS)
+        return
+    raise Invalid(f"--work runs every second, and must succeed each time: {problem}")
+
+
+async def _workload_of(pod: PodInfo, client: Client) -> Obj:
+    """Return the topmost built-in workload above a pod, or the pod itself if it has none."""
+    workload = pod.obj
+    while owner := _workload_above(workload):
+        kind = by_gvk(owner["apiVersion"], owner["kind"])
+        assert kind is not None
+        workload = await client.get(kind, owner["name"], pod.namespace)
+    return workload
+
+
+def _workload_above(obj: Obj) -> Obj | None:
+    owners: list[Obj] = obj["metadata"].get("ownerReferences") or []
+    return next((o for o in owners if o.get("controller") and o["apiVersion"] == "apps/v1"), None)
+
+
+def _selector_text(selector: Obj) -> str:
+    terms = [f"{key}={value}" for key, value in (selector.get("matchLabels") or {}).items()]
+    for term in selector.get("matchExpressions") or ():
+        terms.append(
+            OPERATORS[term["operator"]].format(term["key"], ",".join(term.get("values") or ()))
+        )
+    return ",".join(terms)

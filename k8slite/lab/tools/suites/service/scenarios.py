@@ -1,0 +1,335 @@
+"""Builds the scenario of each service test. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import attrs
+
+from k8slite.api.meta import Obj
+from k8slite.cluster.timings import Timings
+from k8slite.grammar.fields import duration_text
+from k8slite.lab.checkers.windows import PROPAGATION_SECONDS
+from k8slite.lab.objects.draining import controller_of, is_drained
+from k8slite.lab.objects.replacement import min_ready_seconds
+from k8slite.lab.objects.servers import has_ephemeral_data
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.tools.suites.service import waits
+from k8slite.lab.tools.suites.service.placement import unenforced_budget, unenforced_spread
+from k8slite.lab.tools.suites.shared.plans import SuiteTest
+from k8slite.lab.workloads.http import HttpLoad
+from k8slite.lab.workloads.table import LOAD
+
+QUESTIONS: Final = {
+    "crash": "Does the service stay up when one pod crashes?",
+    "node": "Does the service serve again once Kubernetes has noticed the loss of a node?",
+    "zone": "Does the service serve again once Kubernetes has noticed the loss of a zone?",
+    "dependency": "Does the service recover, without restarts, from an outage of a dependency?",
+    "drain": "Does draining its nodes in turn drop requests, or never finish?",
+    "rollout": "Does a rolling update drop requests?",
+}
+"""The tests in their order on a shared cluster. Those that move pods come last, so that the others
+find the pods where the user's manifests have put them."""
+APP: Final = "service"
+MEASURED_SECONDS: Final = 7.0
+PROPAGATION_DELAY: Final = 2.0
+"""Long enough for many requests, and well below the usual preStop sleep of 5 seconds."""
+RACING_CONNECTIONS: Final = 15
+"""How many new connections must meet a terminating pod, if each has an even chance to miss it."""
+ROUNDS_MAX: Final = 3
+RECOVERY_SECONDS: Final = 120.0
+STRAY_ERRORS: Final = "5%"
+"""After a node loss, conntrack still sends a few of the pods' own connections to dead pods."""
+NO_ERRORS: Final = {"load": "http", "max": "0%"}
+
+
+@attrs.frozen
+class Backends:
+    """A Service, as NAMESPACE/NAME, with its label selector and its pods."""
+
+    service: str
+    selector: str = ""
+    pods: Sequence[PodInfo] = ()
+    has_ended_pods: bool = False
+    """Whether the selector also matches pods that have ended, such as evicted ones."""
+
+    @property
+    def namespace(self) -> str:
+        return self.service.partition("/")[0]
+
+    @property
+    def selection(self) -> str:
+        return f"{self.namespace}/{self.selector}"
+
+
+@attrs.frozen(kw_only=True)
+class Deployed:
+    """The Service under test and its surroundings."""
+
+    own: Backends
+    dependencies: Sequence[Backends] = ()
+    zones: Mapping[str, str]
+    """The zone of each schedulable node."""
+    timings: Timings
+    why_no_rollout: str = ""
+    rolled: Mapping[str, str] = attrs.field(factory=dict)
+    """For each dependency that is a Deployment with several replicas, why not to roll it, or ""."""
+    workloads: Sequence[Obj] = ()
+    budgets: Sequence[Obj] = ()
+    """The PodDisruptionBudgets of the Service's namespace."""
+    lone_node: str = ""
+    """The node that the `node` test would kill, if the `zone` test would kill only that node."""
+    job_problem: str = ""
+    """Names a Job that would take requests during a real upgrade. The tests never rerun a Job."""
+    keeps_data: bool = False
+    """Whether the cluster is the user's, so that the data in its pods may matter."""
+
+
+def why_not_deleted(pod: PodInfo, *, keeps_data: bool) -> str:
+    """Say why a pod must not be deleted just to get a new one, or return ""."""
+    if not controller_of(pod) or controller_of(pod)["kind"] == "Job":
+        return "nothing is sure to replace its pod"
+    if keeps_data and has_ephemeral_data(pod.obj):
+        return "deleting its pod would delete its data"
+    return ""
+
+
+@attrs.frozen(kw_only=True)
+class Demands:
+    """How hard the tests are."""
+
+    propagation_delay: float = PROPAGATION_DELAY
+    optional: Collection[str] = ()
+    """The dependencies without which no request may fail."""
+
+
+def plan_tests(
+    deployed: Deployed,
+    load: Mapping[str, Any],
+    kinds: Sequence[str],
+    demands: Demands | None = None,
+) -> Iterator[SuiteTest]:
+    """Yield the tests of these kinds. `load` has the options of their `http` load."""
+    planner = _Planner(deployed, load, demands or Demands())
+    for kind in (kind for kind in QUESTIONS if kind in kinds):
+        if kind == "dependency":
+            yield from planner.dependency_tests()
+        elif reason := _why_not(kind, deployed, deployed.own):
+            yield SuiteTest(kind, kind, skipped=reason)
+        elif kind == "crash":
+            yield planner.crash_test()
+        elif kind in ("drain", "rollout"):
+            yield planner.maintenance_test(kind)
+        elif not (deployed.lone_node and {"node", "zone"} <= {*kinds}):
+            yield planner.loss_test(kind, [kind])
+        elif kind == "node":
+            yield planner.loss_test(kind, ["node", "zone"])
+        else:
+            reason = f"it would repeat the node test: {deployed.lone_node} is alone in its zone"
+            yield SuiteTest(kind, kind, skipped=reason)
+    if "dependency" in kinds or "rollout" in kinds:
+        yield from planner.dependency_rollouts()
+
+
+def _why_not(kind: str, deployed: Deployed, victim: Backends) -> str:
+    if kind == "rollout":
+        return deployed.why_no_rollout
+    if kind in ("node", "drain") and len(deployed.zones) < 2:
+        return "the cluster has only one schedulable node: create it with --nodes 3"
+    if kind == "drain":
+        is_evicted = any(map(is_drained, victim.pods))
+        return "" if is_evicted else "a drain evicts neither DaemonSet pods nor bare pods"
+    if kind == "zone" and len(set(deployed.zones.values())) < 2:
+        return "the cluster has only one zone: create it with --zones 3"
+    if not victim.pods:
+        return f"{victim.service} has no pods in this cluster that could be stopped"
+    if kind == "dependency" and any(pod in deployed.own.pods for pod in victim.pods):
+        return f"{victim.service} is served by the same pods"
+    mortal = (pod for pod in victim.pods if pod.obj["spec"].get("restartPolicy") == "Never")
+    return next(
+        (f"{pod.name} would not come back: its restartPolicy is Never" for pod in mortal), ""
+    )
+
+
+@attrs.frozen
+class _Planner:
+    deployed: Deployed
+    load: Mapping[str, Any]
+    demands: Demands
+
+    @property
+    def _http(self) -> HttpLoad:
+        http: HttpLoad = LOAD.read({"http": {"service": self.deployed.own.service, **self.load}})
+        return http
+
+    def _test(
+        self, kind: str, steps: list[Any], expect: list[Any], *caveats: str, recovery: float = 0.0
+    ) -> SuiteTest:
+        own = self.deployed.own
+        recovery = recovery or max(RECOVERY_SECONDS, waits.start_seconds(own.pods))
+        spec = {
+            "description": QUESTIONS[kind],
+            "apps": [{"name": APP, "pods": own.selection}],
+            "load": [{"http": dict(self.load)}],
+            "backgroundLoad": False,
+            "steps": [{"wait": "2s"}, *steps],
+            "recoveryTimeout": duration_text(recovery + self._http.timeout),
+            "expect": expect,
+        }
+        return SuiteTest(kind, kind, spec, caveats=tuple(filter(None, caveats)))
+
+    def crash_test(self) -> SuiteTest:
+        seconds = self.deployed.timings.container_poll + PROPAGATION_SECONDS + MEASURED_SECONDS
+        noticed = {"errors": {**NO_ERRORS, "window": "noticed"}}
+        restart = {"errors": {"name": "restart", **NO_ERRORS, "window": "after"}}
+        return self._test("crash", [_kill(f"any:{APP}", seconds)], [noticed, restart])
+
+    def loss_test(self, kind: str, stands_for: Sequence[str]) -> SuiteTest:
+        timings = self.deployed.timings
+        # The controller sees the last heartbeat up to a period late, and the silence as well.
+        detection = timings.node_grace + 2 * timings.node_monitor
+        kill = _kill(f"{kind}-of:{APP}", detection + PROPAGATION_SECONDS + MEASURED_SECONDS)
+        serves = {"errors": {**NO_ERRORS, "window": "noticed", "max": STRAY_ERRORS}}
+        caveats = (unenforced_spread(self.deployed.own.pods, place) for place in stands_for)
+        return self._test(kind, [kill], [serves], *caveats)
+
+    def maintenance_test(self, kind: str) -> SuiteTest:
+        pods = self.deployed.own.pods
+        delay = self.demands.propagation_delay
+        per_pod = waits.grace_seconds(pods) + waits.start_seconds(pods)
+        per_pod += min_ready_seconds(self.deployed.workloads)
+        task = {"task": "rolling-restart", "mustFinish": True}
+        caveat = self.deployed.job_problem
+        if kind == "drain":
+            task = {"task": "drain", "allNodes": True, "appOnly": True}
+            caveat = unenforced_budget(pods, self.deployed.budgets)
+        task["propagationDelay"] = duration_text(delay)
+        task["timeout"] = duration_text(max(RECOVERY_SECONDS, per_pod * len(pods)))
+        unforced = "" if delay else "without a propagation delay, a missing preStop sleep may pass"
+        if delay and self._may_outrun_delay():
+            unforced = (
+                "the pods have no preStop hook and may have been lucky, because the propagation "
+                "delay does not slow a proxy that watches the endpoints itself"
+            )
+        steps = [{"maintenance": dict(task)} for _ in range(self._rounds())]
+        test = self._test(kind, steps, [{"errors": dict(NO_ERRORS)}], caveat, unforced)
+        return attrs.evolve(test, propagation_delay=delay)
+
+    def _may_outrun_delay(self) -> bool:
+        """Whether a proxy that reacts at once could hide a missing preStop hook."""
+        own = self.deployed.own
+        containers = (container for pod in own.pods for container in pod.obj["spec"]["containers"])
+        has_hook = any("preStop" in container.get("lifecycle", ()) for container in containers)
+        return bool(self._http.via) and not has_hook and own not in self.deployed.dependencies
+
+    def _rounds(self) -> int:
+        """How often to replace the pods, so that even a slow load cannot miss the race."""
+        delay = self.demands.propagation_delay
+        if not delay or waits.sleep_seconds(self.deployed.own.pods) > delay:
+            return 1
+        if self._may_outrun_delay():
+            return ROUNDS_MAX
+        new_connections = delay * self._http.rate / 2
+        return min(ROUNDS_MAX, math.ceil(RACING_CONNECTIONS / new_connections))
+
+    def dependency_tests(self) -> Iterator[SuiteTest]:
+        kind = "dependency"
+        deployed = self.deployed
+        if not deployed.dependencies:
+            reason = "name the Services that it needs with --depends-on"
+            yield SuiteTest(kind, kind, skipped=reason)
+        planned: dict[tuple[frozenset[PodInfo], bool], str] = {}
+        for victim in deployed.dependencies:
+            name = f"{kind}-{self._label(victim)}"
+            is_optional = victim.service in self.demands.optional
+            first = planned.setdefault((frozenset(victim.pods), is_optional), name)
+            if reason := _why_not(kind, deployed, victim):
+                yield SuiteTest(name, kind, skipped=reason)
+            elif first != name:
+                yield SuiteTest(name, kind, skipped=f"it would repeat {first}, on the same pods")
+            else:
+                yield attrs.evolve(self._dependency_test(victim, is_optional), name=name)
+
+    def _label(self, dependency: Backends) -> str:
+        return dependency.service.removeprefix(f"{self.deployed.own.namespace}/").replace("/", ".")
+
+    def dependency_rollouts(self) -> Iterator[SuiteTest]:
+        """Plan the `rollout` test for the pods of each dependency, under the same load."""
+        covered = set(self.deployed.own.pods)
+        for victim in self.deployed.dependencies:
+            reason = self.deployed.rolled.get(victim.service)
+            if reason is None or covered.issuperset(victim.pods):
+                continue
+            covered.update(victim.pods)
+            name = f"rollout-{self._label(victim)}"
+            if reason:
+                yield SuiteTest(name, "rollout", skipped=reason)
+            else:
+                planner = attrs.evolve(self, deployed=attrs.evolve(self.deployed, own=victim))
+                yield attrs.evolve(planner.maintenance_test("rollout"), name=name)
+
+    def _dependency_test(self, victim: Backends, is_optional: bool) -> SuiteTest:
+        """The dependency crashes and restarts. Then it goes silent, and is replaced."""
+        own = self.deployed.own
+        target = f"pods:{victim.selection}"
+        needed = waits.outage_seconds(own.pods)
+        crash = min(needed, waits.OUTAGE_SECONDS_MAX)
+        # The crash has shown what readiness probes do, and they fail only an optional dependency.
+        silence = waits.outage_seconds(own.pods, crash, with_readiness=is_optional)
+        silence = min(silence, waits.OUTAGE_SECONDS_MAX)
+        if is_optional:  # a request that hangs must time out before the dependency is back
+            silence = max(silence, self._http.timeout + waits.EFFECT_SECONDS)
+        caveats = []
+        if needed > crash:
+            caveats.append(f"an outage of {duration_text(crash)} is too short to trip all probes")
+        steps = [_kill(target, crash), {"wait": duration_text(crash)}, _until_back(victim)]
+        if any(pod.obj["spec"].get("hostNetwork") for pod in victim.pods):
+            caveats.append(f"{victim.service} uses the host network, so it only crashed")
+        else:
+            steps += [
+                _until(_ready(own), waits.ready_seconds(own.pods) + waits.EFFECT_SECONDS),
+                {"wait": "5s"},  # for the connection pools to fill again
+                {"partition": {"target": target, "allowIdle": True}},
+                {"wait": duration_text(silence)},
+            ]
+            keeps_data = self.deployed.keeps_data
+            reasons = (why_not_deleted(pod, keeps_data=keeps_data) for pod in victim.pods)
+            if reason := next(filter(None, reasons), ""):
+                caveats.append(f"{victim.service} kept its address, because {reason}")
+            else:
+                # The partition outlasts the pods, so their last FIN or RST never arrives.
+                steps.append({"maintenance": {"task": "delete-pods", "target": target}})
+            steps += [{"heal": "partition"}, _until_back(victim)]
+        if restarting := waits.restart_seconds(own.pods):
+            steps.append({"wait": duration_text(restarting)})
+        recovery = max(waits.RECONNECT_SECONDS - restarting, waits.RECONNECT_SECONDS / 2)
+        recovery += waits.ready_seconds(own.pods)
+        expect = [
+            *([{"errors": dict(NO_ERRORS)}] if is_optional else []),
+            {"restarts": {"of": APP, "max": 0}},
+            {"object": {"name": "ready", **_ready(own), "within": duration_text(recovery)}},
+        ]
+        return self._test("dependency", steps, expect, *caveats, recovery=recovery)
+
+
+def _kill(target: str, seconds: float) -> dict[str, Any]:
+    return {"kill": {"target": target, "for": duration_text(seconds)}}
+
+
+def _ready(backends: Backends) -> dict[str, Any]:
+    pods = {"ref": "pods", "namespace": backends.namespace, "selector": backends.selector}
+    count = {"count": len(backends.pods)} if backends.has_ended_pods else {}
+    return {**pods, "condition": "Ready", **count}
+
+
+def _until(state: Mapping[str, Any], seconds: float) -> dict[str, Any]:
+    timeout = duration_text(seconds)
+    return {"wait": {"until": {"object": state}, "timeout": timeout, "required": False}}
+
+
+def _until_back(dependency: Backends) -> dict[str, Any]:
+    count = len(dependency.pods)  # a StatefulSet creates its pods one after another
+    seconds = max(RECOVERY_SECONDS, count * waits.start_seconds(dependency.pods))
+    return _until({**_ready(dependency), "count": count}, seconds)

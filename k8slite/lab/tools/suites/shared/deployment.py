@@ -1,0 +1,249 @@
+"""Deploys the software of `-f` and `--setup` into a temporary cluster, for both suites."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, Final
+
+import attrs
+import trio
+
+from k8slite.api import meta
+from k8slite.api.meta import Obj
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.grammar.fields import duration_text
+from k8slite.kubelet.images.archive import architecture
+from k8slite.kubelet.node import apparmor
+from k8slite.kubelet.paths import KUBELET_DIRECTORY, LOG_DIRECTORY
+from k8slite.lab.experiments.progress import say
+from k8slite.lab.journal import JournalWriter, Note, Record
+from k8slite.lab.journal.secrets.hiding import Passwords
+from k8slite.lab.objects.client import ObjectClient
+from k8slite.lab.objects.hooks import is_installed
+from k8slite.lab.objects.manifests import RECURSIVE
+from k8slite.lab.objects.startup import RBAC, WORKLOADS, list_all
+from k8slite.lab.objects.templates import of_kind, startup_seconds, templates_in
+from k8slite.lab.runner.setup import Setup
+from k8slite.lab.scenario.files import SHIPPED_PREFIX
+from k8slite.lab.scenario.manifests import skip_name
+from k8slite.lab.scenario.steps import Manifests, Run
+from k8slite.lab.scenario.values import Scenario
+from k8slite.lab.tools.suites.preflight.check import Check
+from k8slite.lab.tools.suites.preflight.findings import Findings, Manifest, Obstructed
+from k8slite.lab.tools.suites.preflight.nodes import Hardware
+from k8slite.lab.tools.suites.preflight.references import RESOURCES
+from k8slite.lab.tools.suites.preflight.releases import in_stages
+from k8slite.lab.tools.suites.preflight.sources import Source
+from k8slite.lab.tools.suites.preflight.supplies import namespaces_for
+from k8slite.lab.workloads import NotReady
+from k8slite.lab.world import World, WorldError
+
+SETUP_SECONDS: Final = Scenario().setup_timeout
+INVENTORY: Final = (
+    *WORKLOADS, *RBAC, *RESOURCES.values(), "namespaces", "services", "serviceaccounts",
+    "persistentvolumes", "storageclasses.storage.k8s.io", "priorityclasses.scheduling.k8s.io",
+    "networkpolicies.networking.k8s.io", "apiservices.apiregistration.k8s.io",
+    "customresourcedefinitions.apiextensions.k8s.io", "cronjobs.batch",
+    "poddisruptionbudgets.policy",
+)  # fmt: skip
+HELM_HINT: Final = (
+    "To have k8slite supply or skip what a chart assumes, pipe `helm template` to -f -"
+)
+
+
+def this_machine(nodes: int, zones: int, *, may_grow: bool) -> Hardware:
+    capacity = {
+        "cpu": len(os.sched_getaffinity(0)),
+        "memory": os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE"),
+        "ephemeral-storage": shutil.disk_usage("/").free,
+    }
+    return Hardware(
+        nodes=nodes,
+        zones=zones,
+        may_grow=may_grow,
+        architecture=architecture(),
+        has_apparmor=apparmor.is_enabled(),
+        has_path=_nodes_have,
+        capacity=capacity,
+    )
+
+
+def _nodes_have(path: str) -> bool:
+    return path.startswith((KUBELET_DIRECTORY, LOG_DIRECTORY)) or os.path.exists(path)
+
+
+class Deployment:
+    """The checked manifests and commands. Creating it raises Obstructed."""
+
+    def __init__(
+        self,
+        sources: Sequence[Source],
+        commands: Sequence[str],
+        services: Sequence[str],
+        hardware: Hardware,
+        timeout: float | None,
+        proxy: str = "",
+    ) -> None:
+        self._sources = sources
+        self._services = services
+        self._proxy = proxy
+        check = Check(sources, services, None if commands else (), proxy)
+        self.nodes = check.nodes(hardware)
+        self.findings = _unobstructed(check.findings(self.nodes))
+        used = [meta.namespace(manifest.obj) for manifest in self._applied]
+        before = namespaces_for(commands, sources[0].namespace if sources else "", used)
+        self._commands = list(zip(before, commands, strict=True))
+        self._early = [attrs.evolve(supply, obj=None) for some in before for supply in some]
+        """The namespaces that exist before the manifests are applied."""
+        pods = templates_in([manifest.obj for manifest in self._applied])
+        self._seconds = timeout or SETUP_SECONDS + startup_seconds(pods)
+
+    @property
+    def _applied(self) -> list[Manifest]:
+        manifests = (manifest for source in self._sources for manifest in source.manifests)
+        return [manifest for manifest in manifests if manifest not in self.findings.skipped]
+
+    @property
+    def manifests(self) -> Manifests:
+        return Manifests(tuple(obj for stage in self.stages for obj in stage.objects))
+
+    @property
+    def images(self) -> set[str]:
+        """The images that the pods in the manifests name."""
+        pods = templates_in([manifest.obj for manifest in self._applied])
+        return {container.get("image", "") for pod in pods for container in pod.containers}
+
+    @property
+    def stages(self) -> list[Manifests]:
+        """The setup entries that apply the supplied objects and the files."""
+        stages = [self._objects_of(sources) for sources in in_stages(self._sources)]
+        stages[0][:0] = self._prerequisites
+        return [Manifests(tuple(objects)) for objects in stages if objects]
+
+    def _objects_of(self, sources: Sequence[Source]) -> list[Obj]:
+        manifests = (manifest for source in sources for manifest in source.manifests)
+        return [manifest.written for manifest in manifests if manifest not in self.findings.skipped]
+
+    @property
+    def _prerequisites(self) -> list[Obj]:
+        """What the first stage needs: the supplied objects, and the namespaces of later stages."""
+        later = [source for stage in in_stages(self._sources)[1:] for source in stage]
+        supplied = (supply.obj for supply in self.findings.supplied if supply.obj)
+        return [*supplied, *of_kind(self._objects_of(later), "Namespace")]
+
+    async def deploy(self, passwords: Passwords, awaits_pods: bool, world: World) -> None:
+        """Run the commands, and apply the manifests. Raises NotReady, Obstructed and Invalid."""
+        journal = JournalWriter(None, trio.current_time)
+        journal.passwords = passwords
+        journal.listeners.append(_say_note)
+        async with world.open_api() as client:
+
+            def setup_of(*entries: Manifests | Run) -> Setup:
+                scenario = Scenario(setup=entries, setup_timeout=self._seconds)
+                return Setup(scenario, world, ObjectClient(client), journal, is_for_suite=True)
+
+            if self._commands:
+                self.findings = Findings(supplied=[*self._early, *self.nodes.supplied])
+            for before, command in self._commands:
+                namespaces = Manifests(tuple(s.obj for s in before if s.obj))
+                try:
+                    await setup_of(namespaces, Run(command, float("inf"))).carry_out()
+                except NotReady as error:
+                    if "helm" not in command.split():
+                        raise
+                    raise NotReady(f"{str(error).rstrip('.')}. {HELM_HINT}") from None
+            if self._commands:
+                try:
+                    existing = await list_all(client, INVENTORY)
+                except REQUEST_ERRORS as error:
+                    raise WorldError(f"the cluster cannot be read: {error}") from error
+                passwords.learn([obj for obj in existing if obj["kind"] == "Secret"])
+                self._check_again(existing)
+            setup = setup_of(*self.stages)
+            await setup.carry_out()
+            if awaits_pods:
+                await setup.finish()
+
+    def _check_again(self, existing: Sequence[dict[str, Any]]) -> None:
+        found = Check(self._sources, self._services, existing, self._proxy).findings(self.nodes)
+        supplied = [*self._early, *found.supplied]
+        self.findings = _unobstructed(attrs.evolve(found, supplied=supplied))
+
+    def copies(self) -> dict[str, Mapping[str, Any]]:
+        """Return the files that saved scenarios need, for input that cannot be read again."""
+        return {
+            _copy_name(number): {
+                "apiVersion": "v1",
+                "kind": "List",
+                "items": [manifest.written for manifest in source.manifests],
+            }
+            for number, source in enumerate(self._sources, 1)
+            if source.needs_copy
+        }
+
+    def as_fields(self, directory: Path, image_commands: Sequence[str] = ()) -> dict[str, Any]:
+        """Return the fields with which a scenario in this directory deploys the same."""
+        seconds = duration_text(self._seconds)
+
+        def entry_of(command: str) -> dict[str, Any]:
+            return {"run": {"command": from_directory(directory, command), "timeout": seconds}}
+
+        setup: list[Any] = list(map(entry_of, image_commands))
+        for before, command in self._commands:
+            setup += [supply.obj for supply in before]
+            setup.append(entry_of(command))
+        # Within one entry, Namespaces and CRDs are applied first, whichever file has them.
+        stages = [
+            [self._reference(directory, source) for source in sources if source.manifests]
+            for sources in in_stages(self._sources)
+        ]
+        stages[0][:0] = self._prerequisites
+        setup += [entries if entries[1:] else entries[0] for entries in stages if entries]
+        total = self._seconds * (len(image_commands) + len(self._commands) + 1)
+        return {"setup": setup, "setupTimeout": duration_text(total)}
+
+    def _reference(self, directory: Path, source: Source) -> Any:
+        """Return the setup entry for a source."""
+        copy = _copy_name(self._sources.index(source) + 1)
+        path = copy if source.needs_copy else _path_from(directory, source)
+        # The setup itself skips a hook that has the same name as an installed object.
+        kept = set(map(skip_name, self._objects_of([source])))
+        skipped = (m.written for m in source.manifests if m in self.findings.skipped)
+        names = {skip_name(o) for o in skipped if is_installed(o) or skip_name(o) not in kept}
+        options = {"namespace": source.namespace, "skip": sorted(names)}
+        given = {key: value for key, value in options.items() if value}
+        return {"file": path, **given} if given else path
+
+
+def _unobstructed(findings: Findings) -> Findings:
+    if findings.obstacles:
+        raise Obstructed(findings)
+    return findings
+
+
+def _say_note(record: Record) -> None:
+    if isinstance(record, Note):
+        say(record.text)
+
+
+def _copy_name(number: int) -> str:
+    return f"manifests/input-{number}.yaml"
+
+
+def _path_from(directory: Path, source: Source) -> str:
+    if source.name.startswith(SHIPPED_PREFIX):
+        return source.name
+    name = os.path.expanduser(source.name)
+    path = Path(os.path.relpath(Path.cwd(), directory.resolve()), name)
+    is_tree = source.is_recursive and not os.path.isfile(name) and path.name != RECURSIVE
+    return str(path / RECURSIVE if is_tree else path)
+
+
+def from_directory(directory: Path, command: str) -> str:
+    """Rewrite a command so that it still runs here when a scenario in `directory` starts it."""
+    here = os.path.relpath(Path.cwd(), directory.resolve())
+    return command if here == "." else f"cd {shlex.quote(here)} && {command}"

@@ -1,0 +1,56 @@
+"""Formats a suite's results as GitHub Flavored Markdown, for a pull request. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final
+
+from k8slite.lab.journal.verdict import Result
+from k8slite.lab.report.directory import SUMMARY_HEADER
+from k8slite.lab.report.results.summary import printable
+from k8slite.lab.tools.suites.shared.results import Results, Row
+
+MARKUP: Final = re.compile(r"[\\`*_\[\]<>|~&!]")
+LINKED: Final = re.compile(r"[@#$]|://|www\.|:[\w+-]+:|\bGH-\d|!\d", re.IGNORECASE)
+"""What GitHub or GitLab turns into a link, a mention, an emoji or a formula, even if escaped."""
+
+
+def as_markdown(results: Results) -> str:
+    headings = ("Test", "Result", *results.kind.columns, "Finding")
+    table = [headings, ["---"] * len(headings), *map(_cells, results.rows)]
+    blocks = [
+        SUMMARY_HEADER,
+        f"## {results.result.upper()} {escape(results.service)}",
+        f"**Result:** {escape(results.headline)}",
+        "\n".join(f"| {' | '.join(cells)} |" for cells in table),
+    ]
+    for row in results.rows:
+        blocks += _section(row.test.name, row.details)
+    blocks += _section("Setup", results.setup.lines())
+    command = (f"    {printable(line)}" for line in results.command.split("\n"))
+    blocks += ["### Repeat these tests", "\n".join(command)]
+    return "\n\n".join(blocks) + "\n"
+
+
+def _cells(row: Row) -> list[str]:
+    is_fine = row.result in (Result.PASS, Result.SKIPPED)
+    result = row.result.value if is_fine else f"**{row.result.value}**"
+    return [escape(row.test.name), result, *row.figures, escape(row.finding)]
+
+
+def _section(title: str, lines: Iterable[str]) -> Iterator[str]:
+    if items := [f"- {escape(line)}" for line in lines]:
+        yield f"### {escape(title)}"
+        yield "\n".join(items)
+
+
+def escape(text: str) -> str:
+    """Return Markdown that shows this text as it is, anywhere but at the start of a line."""
+
+    def escape_word(match: re.Match[str]) -> str:
+        word = match[0]
+        return f"`{word}`" if LINKED.search(word) else MARKUP.sub(r"\\\g<0>", word)
+
+    # In a table, a code span cannot hold these three characters, so each is a word of its own.
+    return re.sub(r"[`|\\]|[^\s`|\\]+", escape_word, printable(text))

@@ -1,0 +1,60 @@
+"""Prints a suite's results, and writes its report files."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sys
+from pathlib import Path
+from typing import Final
+
+from k8slite.lab.experiments.progress import say
+from k8slite.lab.report.directory import SUMMARY, check_report, report_files
+from k8slite.lab.report.results import write_junit
+from k8slite.lab.report.results.summary import printable
+from k8slite.lab.tools.suites.preflight.findings import Findings
+from k8slite.lab.tools.suites.shared.markdown import as_markdown
+from k8slite.lab.tools.suites.shared.results import Results
+from raftkv.base.own_files import ForeignFile
+
+UNWRAPPED: Final = 10_000
+"""The width of the table in a pipe, where whole lines are easier to search."""
+
+
+def prepare_report(directory: Path) -> None:
+    """Remove an earlier suite's results, which a killed run would seem to have. Raises OSError."""
+    directory.mkdir(parents=True, exist_ok=True)
+    check_report(directory).remove("report.html", "junit.xml", SUMMARY)
+
+
+def show_check(subject: str, title: str, findings: Findings, as_json: bool) -> int:
+    """Print the result of --dry-run, and return the exit code. `subject` is the title's key."""
+    headline = "the manifests have no obstacles"
+    if as_json:
+        result = {subject: title, "exitCode": 0, "headline": headline}
+        print(json.dumps({**result, "setup": findings.to_json()}, indent=2))
+    else:
+        print(*map(printable, findings.lines()), f"{title}: {headline}", sep="\n")
+    return 0
+
+
+def show_results(results: Results, report: Path | None, as_json: bool) -> int:
+    """Print the results, and return the exit code. Raises OSError."""
+    page = report and _write_report(results, report)
+    if as_json:
+        print(json.dumps({**results.to_json(), "report": page and str(page)}, indent=2))
+    else:
+        width = shutil.get_terminal_size().columns if sys.stdout.isatty() else UNWRAPPED
+        print(f"\n{results.as_text(width)}" + (f"\nReport: {page}" if page else ""))
+    sys.stdout.flush()
+    return results.exit_code
+
+
+def _write_report(results: Results, directory: Path) -> Path:
+    write_junit([row.verdict for row in results.rows], directory)
+    files = report_files(directory)
+    try:
+        files.write(SUMMARY, as_markdown(results))
+    except ForeignFile as error:  # scripts for older releases may keep their own summary here
+        say(f"warning: {error}")
+    return files.write("report.html", results.as_page()).absolute()

@@ -1,0 +1,242 @@
+"""Shows the results of a suite as a table, as JSON and as a page."""
+
+from __future__ import annotations
+
+import itertools
+import textwrap
+from collections.abc import Mapping, Sequence
+from typing import Any, ClassVar, Final
+
+import attrs
+
+from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
+from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
+from k8slite.lab.journal.verdict import GRAVEST_FIRST, Cause, Check, Result, Subject, Verdict
+from k8slite.lab.report.conclusion import remark_rows
+from k8slite.lab.report.results.summary import COLOURS, printable, remark_lines
+from k8slite.lab.tools.suites.preflight.findings import Findings
+from k8slite.lab.tools.suites.shared.plans import SuiteTest
+from raftkv.base.cli.colour import colour
+from raftkv.base.cli.table import format_table
+from raftkv.base.page import Child, badge, banner, command, page, section, table, tag
+from raftkv.base.version import VERSION
+
+INTERRUPTED: Final = 130
+TEXT_WIDTH_MIN: Final = 40
+
+
+@attrs.frozen
+class Row:
+    """The result of one test."""
+
+    subject: ClassVar[str]
+    """The JSON key for what the suite tests."""
+    questions: ClassVar[Mapping[str, str]]
+    columns: ClassVar[tuple[str, ...]] = ()
+    """The headings of the `figures`."""
+
+    test: SuiteTest
+    verdict: Verdict
+    result: Result
+    report: str | None = None
+    """The path of its report.html, relative to that of the suite."""
+    is_repeat: bool = False
+
+    @classmethod
+    def not_run(cls, test: SuiteTest, result: Result, why: str) -> Row:
+        check = Check("run", result, why, group="run", subject=Subject.RUN)
+        return cls(test, Verdict(test.name, [check]), result)
+
+    @classmethod
+    def caveat_of(cls, passed: Sequence[Row]) -> str:
+        """Say what these passed tests do not show, below the suite's result."""
+        names = ", ".join(row.test.name for row in passed if row.test.caveats)
+        return names and f"see the notes on {names}"
+
+    @property
+    def lacked_cpu(self) -> bool:
+        """Whether CPU starvation is the only reason why the test is inconclusive."""
+        causes = {c.cause for c in self.verdict.checks if c.result is Result.INCONCLUSIVE}
+        causes.discard(Cause.UNHEALTHY)  # a starved baseline casts this doubt on other checks
+        return self.result is Result.INCONCLUSIVE and causes == {Cause.STARVED}
+
+    def repeating(self, first: Row) -> Row:
+        """Return this result as the second attempt, with a note about the first."""
+        note = f"repeated on its own, because the first run lacked CPU time: {first.finding}"
+        verdict = attrs.evolve(self.verdict, caveats=[*self.verdict.caveats, note])
+        return attrs.evolve(self, verdict=verdict, is_repeat=True)
+
+    @property
+    def figures(self) -> list[str]:
+        return []
+
+    @property
+    def finding(self) -> str:
+        """What was measured, or why the test has no result."""
+        checks = self.verdict.checks
+        check = self.verdict.decisive or next((e for e in checks if e.group == "expect"), checks[0])
+        text = self._text_of(check)
+        return (
+            f"{text} (a check of {check.subject.words})"
+            if check.subject is Subject.CONTROL_PLANE
+            else text
+        )
+
+    def _text_of(self, check: Check) -> str:
+        return check.text
+
+    @property
+    def diagnoses(self) -> list[Diagnosis]:
+        first: dict[str, Diagnosis] = {}
+        for check in sorted(self.verdict.checks, key=lambda e: e is not self.verdict.decisive):
+            for each in check.violation.diagnoses if check.violation else ():
+                first.setdefault(each.cause, each)
+        return list(first.values())
+
+    @property
+    def notes(self) -> list[str]:
+        """The caveats that nothing else in the table says. These tests are not about data."""
+        told = {
+            DATA_UNCHECKED,
+            leniency_caveat(self.verdict.leniencies),
+            *(e.text for e in self.diagnoses),
+        }
+        relied_on = self.test.caveats if self.result is Result.PASS else ()
+        return [each for each in (*self.verdict.caveats, *relied_on) if each not in told]
+
+    @property
+    def details(self) -> list[str]:
+        """The lines below the finding."""
+        lines = []
+        for diagnosis in self.diagnoses:
+            lines.append(f"cause: {diagnosis.text}")
+            if diagnosis.fix:
+                lines.append(f"fix: {diagnosis.fix}")
+        return [*lines, *(f"note: {note}" for note in self.notes)]
+
+    def to_json(self) -> dict[str, Any]:
+        return {
+            "name": self.test.name,
+            "question": self.questions[self.test.kind],
+            "result": self.result.value,
+            "reason": self.finding,
+            "diagnoses": [each.to_json() for each in self.diagnoses],
+            "propagationDelay": self.test.propagation_delay or None,
+            "notes": self.notes,
+            "repeated": self.is_repeat,
+            "report": self.report,
+            "verdict": self.verdict.to_json() if self.verdict.duration else None,
+        }
+
+
+@attrs.frozen
+class Results:
+    """The results of all tests of a Service or a Lease."""
+
+    service: str
+    command: str
+    rows: Sequence[Row]
+    is_interrupted: bool = False
+    kind: type[Row] = attrs.Factory(lambda self: type(self.rows[0]), takes_self=True)
+    setup: Findings = attrs.Factory(Findings)
+
+    @property
+    def result(self) -> Result:
+        results = {row.result for row in self.rows}
+        return next((each for each in GRAVEST_FIRST if each in results), Result.INCONCLUSIVE)
+
+    @property
+    def exit_code(self) -> int:
+        return INTERRUPTED if self.is_interrupted else self.result.exit_code
+
+    @property
+    def _sentence(self) -> str:
+        passed = sum(row.result is Result.PASS for row in self.rows)
+        skipped = sum(row.result is Result.SKIPPED for row in self.rows)
+        if skipped == len(self.rows):
+            return "no test applies"
+        text = f"{passed} of {len(self.rows) - skipped} tests passed"
+        return f"{text} ({skipped} skipped)" if skipped else text
+
+    @property
+    def _caveats(self) -> list[str]:
+        passed = [row for row in self.rows if row.result is Result.PASS]
+        helps = leniency_notes(each for row in passed for each in row.verdict.leniencies)
+        warned = "see the warnings about the setup" if passed and self.setup.warnings else ""
+        names = ", ".join(row.test.name for row in passed if row.is_repeat)
+        repeated = names and f"{names} had to be repeated for lack of CPU time"
+        return [text for text in (self.kind.caveat_of(passed), *helps, warned, repeated) if text]
+
+    @property
+    def _remarks(self) -> list[tuple[str, str]]:
+        return [("but", text) for text in self._caveats]
+
+    @property
+    def headline(self) -> str:
+        """The result with its caveats, on one line."""
+        caveats = "; ".join(self._caveats)
+        return f"{self._sentence}, but {caveats}" if caveats else self._sentence
+
+    def to_json(self) -> dict[str, Any]:
+        return {
+            self.kind.subject: self.service,
+            "result": self.result.value,
+            "exitCode": self.exit_code,
+            "headline": self.headline,
+            "command": self.command,
+            "setup": self.setup.to_json(),
+            "tests": [row.to_json() for row in self.rows],
+            "k8slite": VERSION,
+        }
+
+    def as_text(self, width: int) -> str:
+        """Format the table and the result, wrapping the findings to fit `width`."""
+        used = max(len(row.test.name) + len("   inconclusive   ") for row in self.rows)
+        used += sum(len(heading) + 3 for heading in self.kind.columns)
+        wrapper = textwrap.TextWrapper(
+            max(TEXT_WIDTH_MIN, width - used), subsequent_indent="  ", break_on_hyphens=False
+        )
+        cells: list[tuple[str, ...]] = []
+        for above, row in zip([None, *self.rows], self.rows, strict=False):
+            is_unrun = row.result is Result.INCONCLUSIVE and not row.verdict.duration
+            is_repeated = is_unrun and above and above.finding == row.finding
+            texts = ["as above" if is_repeated else row.finding, *row.details]
+            lines = [line for text in texts for line in wrapper.wrap(printable(text))]
+            first = ([cell] for cell in (row.test.name, row.result.value, *row.figures))
+            cells += itertools.zip_longest(*first, lines, fillvalue="")
+        headings = ("TEST", "RESULT", *map(str.upper, self.kind.columns), "FINDING")
+        shown = format_table(headings, cells, colours={1: COLOURS})
+        word = colour(self.result.upper(), COLOURS[self.result])
+        setup = map(printable, self.setup.lines())
+        result = f"{word} {self.service}: {self._sentence}{remark_lines(self._remarks)}"
+        return "\n".join([shown, *setup, result])
+
+    def as_page(self) -> str:
+        def cells(row: Row) -> list[Child]:
+            name = tag("strong", row.test.name)
+            question = tag("div", row.questions[row.test.kind], class_="muted")
+            return [
+                [tag("a", name, href=row.report) if row.report else name, question],
+                badge(row.result.value),
+                *row.figures,
+                [row.finding, *(tag("div", each, class_="muted") for each in row.notes)],
+                [tag("div", each.text) for each in row.diagnoses],
+                [tag("div", each.fix) for each in row.diagnoses],
+            ]
+
+        headings = ("Test", "Result", *self.kind.columns, "Finding", "Cause", "Usual fix")
+        listed = table(headings, map(cells, self.rows))
+        setup = [tag("div", line) for line in self.setup.lines()]
+        return page(
+            f"{self.result.value}: {self.service}",
+            banner(
+                self.result.value,
+                self.service,
+                tag("strong", f"{self._sentence}."),
+                remark_rows(self._remarks),
+            ),
+            section("Tests", listed, note="Each test links to its timeline.", anchor="tests"),
+            *([section("Setup", setup, anchor="setup")] if setup else []),
+            section("Repeat these tests", command(self.command), anchor="repeat"),
+        )

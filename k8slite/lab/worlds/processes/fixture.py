@@ -1,0 +1,168 @@
+"""A cluster of real processes for a test, with real kubectl, clients and faults.
+
+    with open_processes(nodes=1) as cluster:
+        config.load_kube_config(str(cluster.kubeconfig))      # or any other client
+        cluster.kubectl("apply", "-f", "web.yaml")
+        cluster.kill("raft-leader")
+        with cluster.partition("node-1"):
+            ...
+
+The cluster is deleted at the end of the block, also after an error. If the test process itself is
+killed, the cluster stops, but its files stay: `k8slite list` shows it and `k8slite down` deletes
+it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+import attrs
+
+from k8slite.cluster.control import Refused
+from k8slite.cluster.launcher import start, stop
+from k8slite.cluster.options.reading import with_config
+from k8slite.grammar.fields import Invalid
+from k8slite.lab.faults.api_faults import user_name
+from k8slite.lab.faults.api_requests import ApiRequest
+from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.methods import ActiveFault, BasicFaultMethods, FaultMethods
+from k8slite.lab.faults.values import Fault
+from k8slite.lab.injection.processes.remote import RemoteFaults, is_unknown_target, no_such_target
+from k8slite.lab.targets.notation import TargetLike
+from k8slite.lab.worlds.fixtures.api_faults import OF_PROCESSES, OperatorFault, recorded_requests
+from k8slite.lab.worlds.fixtures.cluster import Cluster
+from k8slite.lab.worlds.fixtures.operators import Operator
+from k8slite.lab.worlds.fixtures.options import plan_cluster
+
+__all__ = ["ProcessCluster", "ServedCluster", "open_processes"]
+
+HITS_SHOWN = 10
+
+
+@attrs.frozen
+class ServedCluster(Cluster, BasicFaultMethods):
+    """A real or a light cluster, whose faults are injected through its control socket.
+
+    Targets are those of the command: `raft-leader`, `apiserver-2`, `pods:default/app=web`... The
+    methods raise k8slite.cluster.control.Refused if the cluster has no such target.
+    """
+
+    _faults: RemoteFaults = attrs.field(init=False, eq=False, repr=False)
+    _recorded: dict[str, None] = attrs.field(init=False, factory=dict, eq=False, repr=False)
+
+    @_faults.default
+    def _make_faults(self) -> RemoteFaults:
+        return RemoteFaults(self.layout.socket)
+
+    def heal(self, target: TargetLike | None = None) -> None:
+        """Undo the faults of a target, or all faults."""
+        with self._refusing():
+            self._faults.heal(target)
+
+    def resume(self, target: TargetLike) -> list[str]:
+        """Resume the target's paused processes, and restart any that a fault is keeping down."""
+        with self._refusing():
+            return self._faults.resume(target)
+
+    def api_fault(self, perturbation: str, identity: str | Operator, **options: Any) -> ActiveFault:
+        """Inject an API fault for a user, a service account ("namespace/name") or an operator.
+
+        Given an operator, a crash, an absence, a time travel and a zombie leader also kill, restart
+        or stop its process. The options are those of `k8slite chaos api`, with `seconds` for --for.
+        """
+        user = identity.user if isinstance(identity, Operator) else identity
+        self.record_requests(user)
+        active = super().api_fault(perturbation, user, **options)
+        if isinstance(identity, Operator) and perturbation in OF_PROCESSES:
+            return OperatorFault(self, active.injection, identity)
+        return active
+
+    def record_requests(self, identity: str) -> None:
+        """Start recording an identity's requests. Injecting an API fault also does this."""
+        self.request("POST", "/k8slite/requests", {"identity": identity})
+        self._recorded[user_name(identity)] = None
+
+    def api_requests(self, identity: str | Operator) -> list[ApiRequest]:
+        """The recorded requests of an identity, with their effects and the faults that hit them."""
+        user = identity.user if isinstance(identity, Operator) else identity
+        return recorded_requests(self.layout, user)
+
+    def diagnose(self) -> dict[str, str]:
+        """Collect diagnostics by title, including the requests that API faults hit."""
+        parts = super().diagnose()
+        for user in self._recorded if self.layout.is_running() else ():
+            if hit := [str(each) for each in self.api_requests(user) if each.faults]:
+                parts[f"requests of {user} that faults have hit"] = "\n".join(hit[-HITS_SHOWN:])
+        return parts
+
+    def begin_fault(self, fault: Fault) -> Injection:
+        return self._faults.begin_fault(fault)
+
+    def inspect_fault(self, id: int) -> Injection:  # noqa: A002
+        return self._faults.inspect_fault(id)
+
+    def hold_fault(self, id: int) -> None:  # noqa: A002
+        self._faults.hold_fault(id)
+
+    def adopt_fault(self, id: int) -> None:  # noqa: A002
+        self._faults.adopt_fault(id)
+
+    def end_fault(self, id: int) -> Injection:  # noqa: A002
+        return self._faults.end_fault(id)
+
+    def _inject(self, kind: str, **values: Any) -> ActiveFault:
+        with self._refusing():
+            return super()._inject(kind, **values)
+
+    @contextmanager
+    def _refusing(self) -> Iterator[None]:
+        try:
+            yield
+        except Invalid as error:
+            if is_unknown_target(error):
+                raise InvalidArgument(no_such_target(error, self.status())) from None
+            raise InvalidArgument(error.message, *error.path) from None
+
+
+@attrs.frozen
+class ProcessCluster(ServedCluster, FaultMethods):
+    """A running cluster of real processes, with a method for each fault of `k8slite chaos`."""
+
+
+class InvalidArgument(Invalid, Refused):
+    """Raised for an invalid fault argument. Like a missing target, it is also a `Refused`."""
+
+
+@contextmanager
+def open_processes(
+    *, name: str = "", fast: bool | None = None, **options: Any
+) -> Iterator[ProcessCluster]:
+    """Start a cluster and wait until it is ready.
+
+    The options and their defaults are those of `k8slite up`: `control_planes=1` for
+    --control-planes 1. `config`: a cluster's description. `name`: by default a unique one. `fast`:
+    short leases and node timeouts, which is the default.
+    Raises InvalidSpec, and CannotStart with the message of `up` and the ends of all logs.
+    """
+    options = {"fast": True, **with_config({**options, "fast": fast})}
+    if options.get("api_only"):
+        options |= {"nodes": 0, "runtime": "fake"}
+    layout, spec = plan_cluster(name, options)
+    cluster = ProcessCluster(spec.name, spec, layout)
+    started = start.start(spec.name, layout, spec)
+    try:
+        try:
+            started.wait_ready()
+        except start.CannotStart as error:
+            raise start.CannotStart(f"{error}\n{cluster.logs()}") from error
+        yield cluster
+    finally:
+        cluster.close()
+        if cluster.is_kept and layout.is_running():
+            started.detach()
+        else:
+            started.stop()
+            if layout.is_ours():
+                stop.delete(spec.name, layout)

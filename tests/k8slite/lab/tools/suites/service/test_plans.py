@@ -1,0 +1,105 @@
+"""The service tests follow from the workload, and say what their PASS relies on."""
+
+import attrs
+import pytest
+
+from k8slite.lab.journal.verdict import Result
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.tools.suites.service.placement import HOSTNAME, ZONE
+from k8slite.lab.tools.suites.service.results import ServiceRow
+from k8slite.lab.tools.suites.service.scenarios import Backends, Demands, plan_tests
+from tests.k8slite.lab.tools.suites.service.test_simulated import (
+    DEPLOYED,
+    LABELS,
+    OWNED,
+    POD,
+    SLEEPS,
+    apart,
+)
+
+PROBE = {"periodSeconds": 10, "timeoutSeconds": 1, "failureThreshold": 3, "successThreshold": 1}
+DATABASE = Backends("default/db", "app=db", [attrs.evolve(POD, name="db")])
+
+
+def deployed(container=(), **spec):
+    obj = {"metadata": OWNED, "spec": {"containers": [dict(container)], **spec}}
+    pods = [PodInfo("default", f"web-{n}", f"node-{n}", LABELS, obj=obj) for n in (1, 2)]
+    return attrs.evolve(
+        DEPLOYED, own=Backends("default/web", "app=web", pods), dependencies=[DATABASE]
+    )
+
+
+def steps_of(test, kind):
+    return [step[kind] for step in test.spec["steps"] if kind in step]
+
+
+def spread(**changes):
+    rule = {"topologyKey": ZONE, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}
+    return {
+        "topologySpreadConstraints": [rule | {"labelSelector": {"matchLabels": LABELS}} | changes]
+    }
+
+
+@pytest.mark.parametrize(
+    ("spec", "lucky"),
+    [
+        ({}, ["node", "zone"]),
+        (spread(), []),
+        (apart(ZONE), []),
+        (apart(HOSTNAME), ["zone"]),
+        (spread(maxSkew=2), ["node", "zone"]),
+        (spread(whenUnsatisfiable="ScheduleAnyway"), ["node", "zone"]),
+        (spread(labelSelector=None), ["node", "zone"]),
+    ],
+)
+def test_only_a_binding_rule_enforces_the_spread(spec, lucky):
+    tests = plan_tests(deployed(**spec), {}, ["node", "zone"])
+    assert [test.name for test in tests if test.caveats] == lucky
+
+
+@pytest.mark.parametrize(("app", "healthy", "notes"), [("web", 1, 0), ("web", 0, 1), ("db", 1, 1)])
+def test_a_drain_that_passes_without_a_binding_budget_has_a_note(app, healthy, notes):
+    budget = {
+        "metadata": {"name": "web"},
+        "spec": {"selector": {"matchLabels": {"app": app}}},
+        "status": {"desiredHealthy": healthy},
+    }
+    (test,) = plan_tests(attrs.evolve(deployed(), budgets=[budget]), {}, ["drain"])
+    assert len(ServiceRow.not_run(test, Result.PASS, "").to_json()["notes"]) == notes
+    assert ServiceRow.not_run(test, Result.FAIL, "").notes == []
+
+
+def test_a_test_that_would_repeat_another_is_skipped():
+    twice = [DATABASE, attrs.evolve(DATABASE, service="default/db-headless")]
+    found = attrs.evolve(deployed(**apart(HOSTNAME)), lone_node="node-1", dependencies=twice)
+    tests = list(plan_tests(found, {}, ["node", "zone", "dependency"]))
+    assert [test.name for test in tests if test.spec] == ["node", "dependency-db"]
+    assert "one zone" in tests[0].caveats[0]
+    assert next(plan_tests(found, {}, ["zone"])).spec
+
+
+def test_the_time_limit_covers_the_grace_period_and_min_ready_seconds():
+    slow = deployed(terminationGracePeriodSeconds=180)
+    slow = attrs.evolve(slow, workloads=[{"spec": {"minReadySeconds": 60}}])
+    (test,) = plan_tests(slow, {}, ["rollout"])
+    assert steps_of(test, "maintenance")[0]["timeout"] == "10m"
+
+
+@pytest.mark.parametrize(("container", "rate", "rounds"), [({}, 20, 1), ({}, 5, 3), (SLEEPS, 5, 1)])
+def test_a_slow_load_gets_more_chances_to_meet_a_terminating_pod(container, rate, rounds):
+    (test,) = plan_tests(deployed(container), {"rate": rate}, ["drain"])
+    assert len(steps_of(test, "maintenance")) == rounds
+
+
+@pytest.mark.parametrize("probe", ["readinessProbe", "livenessProbe"])
+def test_an_outage_outlasts_the_probes(probe):
+    (test,) = plan_tests(deployed({probe: PROBE}), {}, ["dependency"])
+    assert steps_of(test, "kill")[0]["for"] == "37s"
+
+
+@pytest.mark.parametrize("optional", [[], ["default/db"]])
+def test_a_dependency_is_deleted_while_silent_and_may_be_optional(optional):
+    (test,) = plan_tests(deployed(), {}, ["dependency"], Demands(optional=optional))
+    kinds = [kind for step in test.spec["steps"] for kind in step if kind != "wait"]
+    assert kinds == ["kill", "partition", "maintenance", "heal"]
+    assert any("errors" in check for check in test.spec["expect"]) == bool(optional)

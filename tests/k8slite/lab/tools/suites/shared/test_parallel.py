@@ -1,0 +1,159 @@
+"""The pool's order, limits, repeats and cleanup, with real workers but without clusters."""
+
+import io
+import multiprocessing
+import os
+import signal
+import time
+from itertools import accumulate
+
+import pytest
+
+from k8slite.cluster.janitor import deleted_if_killed
+from k8slite.cluster.layout import find
+from k8slite.lab.experiments import capacity
+from k8slite.lab.journal.verdict import Cause, Check, Result, Verdict
+from k8slite.lab.tools.suites.service.results import ServiceRow
+from k8slite.lab.tools.suites.shared import parallel
+from k8slite.lab.tools.suites.shared.plans import SuiteTest
+from k8slite.lab.tools.suites.shared.progress import SuiteProgress
+from k8slite.lab.tools.suites.shared.results import Results
+from raftkv.base.linux.limits import available_memory
+
+FORK = multiprocessing.get_context("fork")
+PASSED = Check("errors", Result.PASS, "fine")
+FAILED = Check("errors", Result.FAIL, "too slow")
+STARVED = FAILED.doubted("the machine was busy", Cause.STARVED)
+UNREAD = FAILED.doubted("the log was lost", Cause.UNREAD)
+
+
+def row_of(test, *checks):
+    verdict = Verdict(test.name, checks or [PASSED])
+    return ServiceRow(test, verdict, verdict.result)
+
+
+def run(perform, names, limit, *, is_adaptive=False, release=lambda: None, progress=None):
+    rows = {}
+    pool = parallel.Pool(perform, release, perform, ServiceRow, limit, is_adaptive)
+    tests = [SuiteTest(name, "crash") for name in names]
+    pool.run(tests, rows, progress or SuiteProgress(names, io.StringIO()))
+    return rows
+
+
+@pytest.mark.parametrize(
+    ("limit", "is_adaptive", "has_room", "most"),
+    [(1, False, True, 1), (3, False, False, 3), (3, True, True, 3), (3, True, False, 2)],
+)
+def test_as_many_tests_run_at_once_as_the_limit_and_the_cpus_allow(
+    limit, is_adaptive, has_room, most, monkeypatch
+):
+    monkeypatch.setattr(capacity, "has_room", lambda *_: has_room)
+    monkeypatch.setattr(parallel, "SAMPLE_SECONDS", 0)
+    together = FORK.Barrier(most)
+
+    def perform(test, started):
+        started()
+        together.wait(120)
+        return row_of(test)
+
+    log = io.StringIO()
+    progress = SuiteProgress("abcdef", log, is_verbose=True)
+    rows = run(perform, "abcdef", limit, is_adaptive=is_adaptive, progress=progress)
+    assert [row.result for row in rows.values()] == [Result.PASS] * 6
+    lines = log.getvalue().splitlines()
+    assert [line[0] for line in lines if "started" in line] == list("abcdef")
+    assert max(accumulate(1 if "started" in line else -1 for line in lines)) == most
+
+
+def test_only_a_lack_of_cpu_repeats_a_test_and_only_once(tmp_path):
+    attempts = {
+        "recovers": [[STARVED], [PASSED]],
+        "starves": [[STARVED], [STARVED], [PASSED]],
+        "fails": [[STARVED, FAILED], [PASSED]],
+        "doubtful": [[STARVED, UNREAD], [PASSED]],
+    }
+
+    def perform(test, started):
+        started()
+        with (tmp_path / test.name).open("a") as count:
+            checks = attempts[test.name][count.tell()]
+            count.write("x")
+        return row_of(test, *checks)
+
+    log = io.StringIO()
+    rows = run(perform, attempts, 4, progress=SuiteProgress(attempts, log, is_verbose=True))
+    assert {name: (row.result, row.to_json()["repeated"]) for name, row in rows.items()} == {
+        "recovers": (Result.PASS, True),
+        "starves": (Result.INCONCLUSIVE, True),
+        "fails": (Result.FAIL, False),
+        "doubtful": (Result.INCONCLUSIVE, False),
+    }
+    assert ["repeating" in line for line in log.getvalue().splitlines()[8:]] == [True, False] * 2
+    assert "too slow" in rows["recovers"].notes[0]
+    assert "had to be repeated" in Results("web", "", [rows["recovers"]]).headline
+
+
+def test_a_killed_worker_is_an_error_of_its_own_test_only():
+    def perform(test, started):
+        if test.name == "a":
+            os.kill(os.getpid(), signal.SIGKILL)
+        return row_of(test)
+
+    released = []
+    rows = run(perform, "ab", 2, release=lambda: released.append("first"))
+    assert (rows["a"].result, rows["b"].result) == (Result.ERROR, Result.PASS)
+    assert released == ["first"]
+
+
+def test_ctrl_c_waits_for_every_workers_cleanup_and_starts_no_other_test(tmp_path):
+    def perform(test, started):
+        try:
+            (tmp_path / test.name).touch()
+            started()
+            for _ in range(6000):
+                time.sleep(0.1)
+        finally:
+            (tmp_path / test.name).rename(tmp_path / f"{test.name}-cleaned")
+
+    class Impatient(SuiteProgress):
+        def refresh(self):
+            if len(os.listdir(tmp_path)) == 2:
+                raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        run(perform, "abc", 2, progress=Impatient("abc", io.StringIO()))
+    assert sorted(os.listdir(tmp_path)) == ["a-cleaned", "b-cleaned"]
+
+
+@pytest.mark.slow
+def test_a_deletion_that_ctrl_c_cuts_short_is_completed(tmp_path, monkeypatch):
+    monkeypatch.setenv("K8SLITE_HOME", str(tmp_path))
+    layout = find("half-deleted")
+    layout.claim("half-deleted")
+    with pytest.raises(KeyboardInterrupt), deleted_if_killed("half-deleted", layout):
+        raise KeyboardInterrupt
+    assert not layout.root.exists()
+
+
+@pytest.mark.parametrize(
+    ("cpus", "gigabytes", "is_upstream", "clusters"),
+    [(2, 64, False, 6), (2, 4, False, 4), (2, 4, True, 2), (0.1, 64, False, 1), (8, 0, False, 1)],
+)
+def test_cpus_and_memory_limit_the_clusters(cpus, gigabytes, is_upstream, clusters, monkeypatch):
+    monkeypatch.setattr(capacity, "usable_cpus", lambda: cpus)
+    monkeypatch.setattr(capacity, "available_memory", lambda: gigabytes << 30)
+    assert capacity.clusters_max(3, is_upstream=is_upstream) == clusters
+
+
+def test_a_parent_cgroups_limit_counts_without_its_page_cache(tmp_path):
+    files = {
+        "proc/meminfo": "MemAvailable:   64 kB",
+        "proc/self/cgroup": "0::/ci/job",
+        "sys/fs/cgroup/ci/job/memory.max": "max",
+        "sys/fs/cgroup/ci/memory.max": "5000",
+        "sys/fs/cgroup/ci/memory.stat": "file 3000\nanon 1000",
+    }
+    for name, text in files.items():
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(text)
+    assert available_memory(tmp_path) == 4000
