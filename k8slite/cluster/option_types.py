@@ -7,7 +7,17 @@ from typing import Any, Final
 import attrs
 
 from k8slite.cluster.ports import parse_port
-from k8slite.grammar.fields import BOOLEAN, TEXT, Type, at, list_of, mapping, matching
+from k8slite.grammar.fields import (
+    BOOLEAN,
+    POSITIVE_DURATION,
+    TEXT,
+    Type,
+    at,
+    duration_text,
+    list_of,
+    mapping,
+    matching,
+)
 
 __all__ = ["FILE", "PATH", "PORTS", "SCALAR", "SWITCH", "WORDS", "assignments", "joined", "pairs"]
 
@@ -21,6 +31,10 @@ def _read_scalar(value: Any) -> str:
 
 SCALAR: Final = Type(_read_scalar, {"type": ["string", "boolean", "integer", "null"]})
 """Text, for which YAML's `true` and whole numbers need no quotes."""
+TIME: Final = Type(
+    lambda value: duration_text(POSITIVE_DURATION.read(value)), POSITIVE_DURATION.schema
+)
+"""A duration with its unit, kept as text in one spelling, so that `1000ms` equals `1s`."""
 
 
 def pairs(key: Type, value: Type) -> Type:

@@ -181,6 +181,10 @@ class ClusterSpec(UpOptions):
                 "(oci, cri) need iptables, nftables or ipvs, and processes need userspace"
             )
         self._check_ranges()
+        try:
+            _ = self.timings
+        except ValueError as error:
+            raise InvalidSpec(str(error)) from None
 
     def _check_upstream(self) -> None:
         own = {
@@ -215,7 +219,7 @@ class ClusterSpec(UpOptions):
 
     @property
     def timings(self) -> Timings:
-        return timings_of(self.fast, self.control_planes, realistic=self.realistic)
+        return self.tuned(timings_of(self.fast, self.control_planes, realistic=self.realistic))
 
     @property
     def has_plane_addresses(self) -> bool:

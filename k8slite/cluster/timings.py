@@ -7,6 +7,7 @@ Lease expires, so the values depend on each other: a table that breaks one of th
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 import attrs
@@ -21,6 +22,10 @@ NODE_GRACE_SECONDS: Final = 50.0
 """How long Kubernetes 1.36 waits for a silent node."""
 SYN_RETRY_SECONDS: Final = 1.0
 """When Linux repeats the first packet of a connection."""
+HEARTBEAT_SECONDS_MIN: Final = 0.01
+ELECTION_SECONDS_MAX: Final = 50.0
+HEARTBEATS_MIN: Final = 5
+"""The fewest heartbeats in an election timeout. This and the longest timeout are etcd's limits."""
 
 
 @attrs.frozen(kw_only=True)
@@ -93,9 +98,14 @@ class Timings:
         return self.raft_tick * self.raft_election_ticks
 
     @property
+    def raft_heartbeat(self) -> float:
+        """The heartbeat interval of the store's leader."""
+        return self.raft_tick * self.raft_heartbeat_ticks
+
+    @property
     def store_quiet(self) -> float:
         """Half the time a member may be silent before an API server seeks another connection."""
-        return self.raft_election / 2
+        return min(max(self.raft_election / 2, 0.25), 0.5)
 
     @property
     def store_idle(self) -> float:
@@ -240,3 +250,58 @@ def timings_of(fast: bool, control_planes: int = 3, *, realistic: bool = False) 
     if not fast:
         return DEFAULT
     return FAST if control_planes > 1 else ALONE
+
+
+def store_timers(usual: Timings, heartbeat: float, election: float) -> tuple[float, float]:
+    """Complete the store's heartbeat interval and election timeout, of which either may be 0.
+
+    Raises ValueError, whose message names the flag of `up`.
+    """
+    election = election or min(max(usual.raft_election, 10 * heartbeat), ELECTION_SECONDS_MAX)
+    if not HEARTBEATS_MIN * HEARTBEAT_SECONDS_MIN <= election <= ELECTION_SECONDS_MAX:
+        raise ValueError("--election-timeout must be from 50ms to 50s")
+    heartbeat = heartbeat or min(usual.raft_heartbeat, election / HEARTBEATS_MIN)
+    if not HEARTBEAT_SECONDS_MIN <= heartbeat <= ELECTION_SECONDS_MAX / HEARTBEATS_MIN:
+        raise ValueError("--heartbeat-interval must be from 10ms to 10s")
+    if round(election / heartbeat, 6) < HEARTBEATS_MIN:
+        raise ValueError(
+            "--election-timeout must be at least five times --heartbeat-interval, or a few late "
+            "heartbeats would depose the leader"
+        )
+    return heartbeat, election
+
+
+def with_store_timers(usual: Timings, heartbeat: float, election: float) -> Timings:
+    """Set the store's heartbeat interval and election timeout; see `store_timers`."""
+    if not (heartbeat or election):
+        return usual
+    heartbeat, election = store_timers(usual, heartbeat, election)
+    ticks = math.ceil(round(election / heartbeat, 6))
+    timings = attrs.evolve(
+        usual,
+        raft_tick=election / ticks,
+        raft_election_ticks=ticks,
+        raft_heartbeat_ticks=1,
+        protections=NO_PROTECTIONS,  # Their relations may not hold yet.
+    )
+    if usual.protections.store_failover:
+        timings = _lengthened(timings, math.ceil(round(timings.recovery - usual.recovery, 6)))
+    return attrs.evolve(timings, protections=usual.protections)
+
+
+def _lengthened(timings: Timings, seconds: int) -> Timings:
+    """Lengthen the Leases and timeouts that must outlast a failover of the store."""
+    if seconds <= 0:
+        return timings
+    lease, renew, retry = timings.election
+    return attrs.evolve(
+        timings,
+        election=(lease + seconds, renew + seconds, retry),
+        chaos_dead=timings.chaos_dead + seconds,
+        node_lease=timings.node_lease + seconds,
+        node_grace=timings.node_grace + seconds,
+        node_startup_grace=timings.node_startup_grace + seconds,
+        request_patience=timings.request_patience + seconds,
+        store_silence=timings.store_silence + seconds,
+        store_outage=timings.store_outage + seconds,
+    )

@@ -19,11 +19,14 @@ from k8slite.cluster.option_types import (
     PORTS,
     SCALAR,
     SWITCH,
+    TIME,
     WORDS,
     assignments,
     joined,
 )
-from k8slite.grammar.fields import BOOLEAN, TEXT, Type, choice, integer, matching
+from k8slite.cluster.timings import Timings, with_store_timers
+from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, choice, integer, matching
+from raftkv.base.duration import seconds_of
 
 if TYPE_CHECKING:
     from k8slite.cluster.node_settings import NodeSettings
@@ -89,6 +92,13 @@ def _store(text: str) -> str:
     if name not in STORES or (name == "etcd") != bool(equals and servers):
         raise argparse.ArgumentTypeError(f"{text!r}: must be raftkv, memory or etcd=URL[,URL...]")
     return text
+
+
+def _time(text: str) -> str:
+    try:
+        return str(TIME.read(text))
+    except Invalid as error:
+        raise argparse.ArgumentTypeError(error.message) from None
 
 
 class _Joined(argparse.Action):
@@ -246,6 +256,21 @@ class UpOptions:
         "raftkv",
         type=_store,
     )
+    heartbeat_interval: str = flag(
+        STORE,
+        TIME,
+        "time between the Raft leader's heartbeats (default: 100ms)",
+        type=_time,
+        metavar="TIME",
+    )
+    election_timeout: str = flag(
+        STORE,
+        TIME,
+        "how long store members wait for a silent leader before they elect another; at least "
+        "five heartbeat intervals (default: 1s, or 500ms with --fast)",
+        type=_time,
+        metavar="TIME",
+    )
     etcd_cafile: str = _etcd_file(
         "CA certificate for verifying etcd (default: the system's trusted CAs)"
     )
@@ -320,6 +345,18 @@ class UpOptions:
         "disable one (default: *)",
         metavar="LIST",
     )
+
+    @property
+    def given_timers(self) -> tuple[float, float]:
+        """The seconds of --heartbeat-interval and --election-timeout, or 0 where not given."""
+        return seconds_of(self.heartbeat_interval or 0), seconds_of(self.election_timeout or 0)
+
+    def tuned(self, timings: Timings) -> Timings:
+        """Apply --heartbeat-interval and --election-timeout to timings. Raises ValueError."""
+        if any(self.given_timers) and self.store != "raftkv":
+            given = "--election-timeout" if self.election_timeout else "--heartbeat-interval"
+            raise ValueError(f"{given} configures the cluster's own store: leave out --store")
+        return with_store_timers(timings, *self.given_timers)
 
 
 def options_in(family: str) -> dict[str, str]:

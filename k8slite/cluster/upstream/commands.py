@@ -16,6 +16,7 @@ from k8slite.cluster import creation_log, pod_audit
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.options.flags import flag_of
 from k8slite.cluster.spec import ADMISSION_PLUGINS, APISERVER_FILES, ClusterSpec, Component, Place
+from k8slite.cluster.timings import REALISTIC, store_timers
 from k8slite.cluster.upstream.addresses import ETCD_CLIENT_PORT, ETCD_PEER_PORT, private_address
 from raftkv.base.etcd_program import member_flags
 
@@ -130,6 +131,10 @@ def _member_flags(member: Component, spec: ClusterSpec, layout: Layout) -> Itera
     client_url = _etcd_url(member.number, ETCD_CLIENT_PORT)
     yield from member_flags(member.name, layout.data(member.name), client_url, peers)
     yield "--snapshot-count=10000"
+    if any(spec.given_timers):
+        heartbeat, election = store_timers(REALISTIC, *spec.given_timers)
+        yield f"--heartbeat-interval={int(round(1000 * heartbeat, 6))}"
+        yield f"--election-timeout={round(1000 * election)}"
     for side in ("", "peer-"):
         yield f"--{side}cert-file={layout.pki}/{member.name}.crt"
         yield f"--{side}key-file={layout.pki}/{member.name}.key"
