@@ -15,6 +15,7 @@ MODULES: Final[dict[str, str]] = {
     "raftkv.os_host": "raftkv.base.linux.host",
     "raftkv.os_slices": "raftkv.base.linux.timeslice",
     "raftkv.os_sync": "raftkv.base.linux.fsync",
+    "raftkv.plan.formulas": "raftkv.bench.sites.formulas",
     "raftkv.polling": "raftkv.base.polling",
     "raftkv.server.comparing": "raftkv.server.corruption",
     "raftkv.server.leasing": "raftkv.server.leases",

@@ -8,9 +8,9 @@ from typing import Final
 
 import attrs
 
+from raftkv.bench.sites import formulas
+from raftkv.bench.sites.formulas import Conditions, Latency, MemberDown
 from raftkv.bench.sites.placement import Placement
-from raftkv.plan import formulas
-from raftkv.plan.formulas import Conditions, Latency, MemberDown
 
 __all__ = ["PRECISION", "Assessment", "Route", "assess", "rank", "recommend", "spreads"]
 

@@ -37,13 +37,13 @@ from raftkv.base.page import is_page
 from raftkv.bench.command import conclude, election_timeout, numbers
 from raftkv.bench.disk import data_parent, probe_disk
 from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of
+from raftkv.bench.sites.formulas import Conditions, can_be_led
 from raftkv.bench.sites.placement import place
 from raftkv.bench.sites.processes import open_placed
 from raftkv.bench.sites.round_trips import BUILT_IN
 from raftkv.client import connect
 from raftkv.plan import views
 from raftkv.plan.assessment import Assessment, assess
-from raftkv.plan.formulas import Conditions, can_be_led
 from raftkv.plan.probe import probe
 from raftkv.plan.search import Offer, best_spreads
 from raftkv.plan.simulation import simulate

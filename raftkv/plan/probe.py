@@ -7,8 +7,8 @@ from statistics import median
 
 import trio
 
+from raftkv.bench.sites.formulas import Latency
 from raftkv.client import KvClient
-from raftkv.plan.formulas import Latency
 
 __all__ = ["probe"]
 

@@ -15,10 +15,10 @@ from typing import Final
 
 import attrs
 
+from raftkv.bench.sites import formulas
+from raftkv.bench.sites.formulas import Conditions
 from raftkv.bench.sites.placement import Placement, place
-from raftkv.plan import formulas
 from raftkv.plan.assessment import PRECISION, Assessment, assess, rank, spreads
-from raftkv.plan.formulas import Conditions
 
 __all__ = ["Offer", "best_spreads"]
 

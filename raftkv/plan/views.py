@@ -12,10 +12,10 @@ import attrs
 from raftkv.base import page
 from raftkv.base.cli.table import format_table
 from raftkv.base.version import VERSION
+from raftkv.bench.sites.formulas import ELECTION_TICKS, Conditions
 from raftkv.bench.sites.regions import ESTIMATED
 from raftkv.plan import chart
 from raftkv.plan.assessment import Assessment, Route, recommend
-from raftkv.plan.formulas import ELECTION_TICKS, Conditions
 
 __all__ = ["as_html", "as_json", "as_text"]
 

@@ -6,11 +6,11 @@ import random
 
 import pytest
 
+from raftkv.bench.sites import formulas
+from raftkv.bench.sites.formulas import YEAR, Conditions
 from raftkv.bench.sites.placement import place
 from raftkv.bench.sites.round_trips import BUILT_IN
-from raftkv.plan import formulas
 from raftkv.plan.assessment import assess, recommend
-from raftkv.plan.formulas import YEAR, Conditions
 from raftkv.plan.simulation import simulate
 
 IDEAL = Conditions(sync_seconds=0, work_seconds=0, site_availability=1, failovers=0)

@@ -8,11 +8,11 @@ import pytest
 
 from raftkv.base.page.markup import render
 from raftkv.bench.sites import regions
+from raftkv.bench.sites.formulas import Conditions
 from raftkv.bench.sites.placement import place
 from raftkv.bench.sites.round_trips import BUILT_IN, read_round_trips
 from raftkv.plan.assessment import assess
 from raftkv.plan.chart import chart
-from raftkv.plan.formulas import Conditions
 from raftkv.plan.search import Offer, best_spreads
 from tests.raftkv.bench.test_plot import overlapping
 from tests.raftkv.cli.support import raftkv

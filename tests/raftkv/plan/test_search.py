@@ -7,11 +7,11 @@ import random
 
 import pytest
 
+from raftkv.bench.sites.formulas import Conditions
 from raftkv.bench.sites.placement import place
 from raftkv.bench.sites.round_trips import BUILT_IN, RoundTrips
 from raftkv.plan import search
 from raftkv.plan.assessment import assess, rank, recommend, spreads
-from raftkv.plan.formulas import Conditions
 from raftkv.plan.search import Offer, best_spreads
 from raftkv.plan.simulation import simulate
 from tests.raftkv.cli.support import raftkv
