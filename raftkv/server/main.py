@@ -34,6 +34,7 @@ from raftkv.server.connections import Session, Sessions
 from raftkv.server.effort import Effort
 from raftkv.server.forwarding import Forwarding
 from raftkv.server.hashes import Hashes
+from raftkv.server.holds import Holds
 from raftkv.server.identities import Identities
 from raftkv.server.inbox import Inbox
 from raftkv.server.incarnations import Incarnations
@@ -138,6 +139,7 @@ class Server:
             ticked=self._ticked,
         )
         self.inbox: Inbox = self.replica.inbox
+        self.holds = Holds(node, self.peers, self.snapshots, self.replica.receive, self._name_of)
         self._versions = Versions(self.replica, self.peers)
         self._accounts = Accounts(
             self.replica, tokens, self._versions, host.rng, config.bcrypt_cost
@@ -335,6 +337,9 @@ class Server:
             return -1
         return replica.machine.members.lineage
 
+    def _name_of(self, member: int) -> str:
+        return self.roster.describe(member, self.replica.machine.members).name or f"member {member}"
+
     def _published_incarnation(self, member: int) -> int:
         info = self.replica.machine.members.get(member)
         return info.incarnation if info is not None else 0
@@ -343,7 +348,7 @@ class Server:
 
     def _send(self, messages: list[Message]) -> None:
         if not self.integrity.data_lost:
-            self.peers.send(messages)
+            self.holds.send(messages)
 
     def refused(self, peer: int, cause: str, reason: str) -> None:
         """Report lost data if a refusing peer knows another log of ours, or ours is empty."""
@@ -356,7 +361,7 @@ class Server:
         self.integrity.check_heartbeats(messages, replica.node.last_index)
         if self.integrity.data_lost:
             return
-        replica.receive(
+        self.holds.receive(
             [
                 message
                 for message in messages

@@ -16,6 +16,7 @@ import trio
 
 from raftkv.base.kv.commands import MemberChange
 from raftkv.base.kv.results import Result
+from raftkv.base.reports import report
 from raftkv.errors import KvError, ProposalDropped, TooManyRequests
 from raftkv.mvcc.machine import Machine
 from raftkv.raft.effects import Role
@@ -117,6 +118,7 @@ class MemberChanges:
                 return False
             raise refusal_of(error) from error
         self._pending.add(index, Batch(term, [proposal]))
+        report("membershipProposed", change=command[0].removeprefix("member_"), id=command[1])
         return True
 
 

@@ -123,6 +123,8 @@ class Peers:
         self._poller = poller
         self._nursery: trio.Nursery | None = None
         self.peers: dict[int, Peer] = {}
+        self.midway: Callable[[int, int, int], Awaitable[None]] | None = None
+        """Awaited in the middle of each outgoing snapshot; see `send_snapshot`."""
         self.told_removed: str | None = None
         """Why this member must stop, if a peer has reported its removal."""
 
@@ -311,7 +313,7 @@ class Peers:
             async with self._snapshots.open_for(peer.id) as stored:
                 if stored is not None:
                     async with await self._dialer.open(peer, SNAPSHOT) as stream:
-                        ok = await send_snapshot(stream, message, stored)
+                        ok = await send_snapshot(stream, message, stored, self.midway)
         except SnapshotDamaged as error:
             log.error("snapshot can't be sent: %s", error)
         except UNOPENED as error:

@@ -21,6 +21,7 @@ from typing import Any
 
 from raftkv.base.host import Address, parse_address
 from raftkv.base.kv.commands import MemberChange, MemberPublish
+from raftkv.base.reports import report
 from raftkv.errors import (
     InvalidRequest,
     KvError,
@@ -179,6 +180,7 @@ class Roster(ReplyTo):
             with contextlib.suppress(raft_errors.RaftError):
                 node.propose_membership(Change(ChangeKind.ADD_VOTER, member), probed)
                 log.info("learner becomes a voter member=%d", member)
+                report("membershipProposed", change="promote", id=member)
 
     def check(
         self,

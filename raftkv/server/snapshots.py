@@ -98,6 +98,10 @@ class Snapshots:
                 self._stale_until = index
         self._mark = now, applied
 
+    def discard_log(self, index: int) -> None:
+        """Make a snapshot soon, and delete the entries up to `index` with it."""
+        self._stale_until = max(self._stale_until, index)
+
     def due(self, applied: int) -> bool:
         """Whether to begin a snapshot."""
         if self._making or applied <= self.index:

@@ -63,8 +63,16 @@ class WholeSnapshots:
         self.receive([message._replace(snapshot=message.snapshot._replace(data=whole))])
 
 
-async def send_snapshot(stream: trio.abc.Stream, message: InstallSnapshot, stored: Stored) -> bool:
-    """Whether it was received. Raises errors of the stream, TooSlowError, SnapshotDamaged."""
+async def send_snapshot(
+    stream: trio.abc.Stream,
+    message: InstallSnapshot,
+    stored: Stored,
+    midway: Callable[[int, int, int], Awaitable[None]] | None = None,
+) -> bool:
+    """Whether it was received. Raises errors of the stream, TooSlowError, SnapshotDamaged.
+
+    `midway` is awaited after half of the data, with the peer, the bytes sent and the size.
+    """
     log.info(
         "sending a snapshot to peer=%d index=%d bytes=%d",
         message.to,
@@ -73,11 +81,22 @@ async def send_snapshot(stream: trio.abc.Stream, message: InstallSnapshot, store
     )
     head = to_wire(message._replace(snapshot=Snapshot(stored.meta, b"")))
     await stream.send_all(frame_head(head, stored.size))
+    half = until_half = stored.size // 2
     for piece in stored.pieces:
-        with trio.fail_after(stretched(SILENCE_SECONDS)):
-            await stream.send_all(piece)
+        if midway and 0 <= until_half < len(piece):
+            await _send(stream, piece[:until_half])
+            await midway(message.to, half, stored.size)
+            await _send(stream, piece[until_half:])
+        else:
+            await _send(stream, piece)
+        until_half -= len(piece)
     with trio.fail_after(stretched(LOADING_SECONDS)):
         return bool((await receive_greeting(stream)).message[0] == "received")
+
+
+async def _send(stream: trio.abc.Stream, data: bytes) -> None:
+    with trio.fail_after(stretched(SILENCE_SECONDS)):
+        await stream.send_all(data)
 
 
 async def receive_snapshot(
