@@ -46,7 +46,7 @@ GROUPS: Final = {
     "get started": "demo doctor up status down",
     "test and observe": "chaos dashboard logs bench",
     "manage clusters": "list start stop restart scale wait describe kubeconfig image",
-    "back up and repair": "backup restore repair",
+    "back up and repair": "backup restore repair remove replace",
     "use with other tools": "kind envtest completion",
 }
 LONG_RUNNING: Final = ("chaos run", "chaos search", "chaos operator", "chaos matrix", "dashboard")

@@ -39,6 +39,8 @@ def values(
             return [*_components(_spec_of(cluster)), "supervisor", "all"]
         case "restart", "TARGET":
             return _components(_spec_of(cluster))
+        case "remove" | "replace", "TARGET":
+            return [f"control-plane-{number}" for number in _spec_of(cluster).plane_numbers]
         case _, "TARGET" | "PEER" | "--group":
             return _last_of_list(word, _targets(cluster, word.rpartition(",")[2]))
         case _, "NODE":
@@ -104,7 +106,7 @@ def _components(spec: ClusterSpec) -> list[str]:
 
 def _numbered(spec: ClusterSpec) -> Iterator[str]:
     yield from (each.name for each in components(spec))
-    yield from (f"control-plane-{number + 1}" for number in range(spec.control_planes))
+    yield from (f"control-plane-{number}" for number in spec.plane_numbers)
     yield from (f"node-{number}" for number in spec.node_numbers)
 
 

@@ -1,4 +1,4 @@
-"""`k8slite scale | restart | repair`: change a running cluster."""
+"""`k8slite scale | remove | replace | restart | repair`: change a running cluster."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import argparse
 import contextlib
 import sys
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
@@ -23,19 +23,41 @@ from raftkv.base.cli.parser import seconds
 if TYPE_CHECKING:
     from k8slite.cluster.changes.actions import LiveCluster
     from k8slite.cluster.changes.runner import Runner
+    from k8slite.cluster.changes.view import Process
     from k8slite.cluster.store.recovery import Survey
 
 __all__ = ["Report", "add_commands", "operate"]
 
 SCALE: Final = """\
 Add or remove control planes and nodes while the cluster keeps working. Those with the highest
-numbers are removed. Nodes are drained first, within their pods' disruption budgets.
+numbers are removed, but dead control planes go first. Nodes are drained before they are removed,
+within their pods' disruption budgets.
 
 If the command is interrupted, run it again to finish, or with the old numbers to go back.
 
 examples:
   k8slite scale --control-planes 5 --nodes 3
   k8slite scale --nodes 1 --timeout 30s --force
+"""
+REMOVE: Final = """\
+Remove control planes by name, dead or alive, and delete their data. The others keep their names.
+
+This needs a working majority of the store's members, and is refused if the remaining members would
+have no quorum. If the command is interrupted, run it again.
+
+examples:
+  k8slite remove control-plane-1
+  k8slite remove raft-leader      the control plane whose member leads the store
+"""
+REPLACE: Final = """\
+Replace control planes by name, dead or alive, with new machines. The old member is removed from the
+store, and an empty member with the same name and a new ID joins. The old machine's faults end.
+
+This needs a working majority of the store's members, and is refused if the other members would have
+no quorum.
+
+examples:
+  k8slite replace control-plane-1
 """
 RESTART: Final = """\
 Restart components gracefully, one at a time. A leader transfers leadership first, and each restart
@@ -55,6 +77,8 @@ majority of members, and loses no writes.
 Without a majority, --force-new-quorum continues from the most up-to-date surviving member, whether
 the cluster is running or stopped. Writes that only the other members had are lost, and all watches
 restart.
+
+A member that a fault holds down stays down, and its disk is not read: see `k8slite replace`.
 """
 
 
@@ -67,6 +91,17 @@ def add_commands(commands: Any) -> None:
     scale.add_argument(
         "--force", action="store_true", help="remove nodes even if their drain times out"
     )
+    remove = add_command(commands, "remove", "remove a control plane by name", _remove, REMOVE)
+    replace = add_command(
+        commands, "replace", "replace a control plane with a new machine", _replace, REPLACE
+    )
+    for parser in (remove, replace):
+        parser.add_argument(
+            "targets",
+            nargs="+",
+            metavar="TARGET",
+            help="a control plane or its store member: control-plane-2, raftkv-2 or raft-leader",
+        )
     restart = add_command(commands, "restart", "restart components gracefully", _restart, RESTART)
     restart.add_argument("targets", nargs="+", metavar="TARGET", help="see above")
     repair = add_command(
@@ -77,7 +112,7 @@ def add_commands(commands: Any) -> None:
         action="store_true",
         help="without a majority, continue from the most up-to-date member; may lose writes",
     )
-    for parser in (scale, restart, repair):
+    for parser in (scale, remove, replace, restart, repair):
         parser.add_argument(
             "--timeout",
             type=_seconds,
@@ -181,7 +216,8 @@ def _scale(arguments: argparse.Namespace) -> int:
         raise UsageError("say what to scale: --control-planes N, --nodes N, or both")
     before, place = running(arguments.name).read()
     require_own_control_plane(before, "scaling")
-    after = attrs.evolve(before, **wanted)  # checks the numbers
+    after = before.with_plane_count(wanted.get("control_planes", before.control_planes))
+    after = attrs.evolve(after, nodes=wanted.get("nodes", before.nodes))  # checks the numbers
     report = Report(arguments)
 
     async def scale(runner: Runner, _: LiveCluster) -> None:
@@ -194,9 +230,8 @@ def _scale(arguments: argparse.Namespace) -> int:
     for pod in cluster.evicted:
         if not pod.managed:
             report.warn(f"pod {pod} had no controller, so nothing replaces it")
-    if "control_planes" in wanted and after.raft_members and after.raft_members % 2 == 0:
-        count = after.raft_members
-        report.warn(f"a store of {count} members survives no more failures than one of {count - 1}")
+    if "control_planes" in wanted:
+        _warn_of_even_size(after, report)
     if "nodes" in wanted and after.relayed and not place.relayed:
         report.warn(
             "cluster IPs of Services do not work: the cluster was created without nodes, so they "
@@ -211,6 +246,72 @@ def _scale(arguments: argparse.Namespace) -> int:
         nodes=after.nodes,
         evicted=[str(pod) for pod in cluster.evicted],
     )
+
+
+def _warn_of_even_size(spec: ClusterSpec, report: Report) -> None:
+    count = spec.raft_members
+    if count and count % 2 == 0:
+        report.warn(f"a store of {count} members survives no more failures than one of {count - 1}")
+
+
+async def _control_planes(arguments: argparse.Namespace, cluster: LiveCluster) -> list[int]:
+    """The numbers of the control planes that a command names. Raises CommandFailed."""
+    from k8slite.cluster.changes.targets import NoTarget, control_plane_of
+
+    view = await cluster.observe(nodes=False)
+    try:
+        return list(dict.fromkeys(control_plane_of(view, name) for name in arguments.targets))
+    except NoTarget as error:
+        raise CommandFailed(str(error)) from error
+
+
+def _plane_names(numbers: Iterable[int]) -> list[str]:
+    return [f"control-plane-{number}" for number in numbers]
+
+
+def _remove(arguments: argparse.Namespace) -> int:
+    layout = running(arguments.name)
+    require_own_control_plane(layout.read()[0], "removing a control plane")
+    report = Report(arguments)
+    numbers: list[int] = []
+
+    async def remove(runner: Runner, cluster: LiveCluster) -> None:
+        numbers.extend(await _control_planes(arguments, cluster))
+        if numbers and len(numbers) == layout.read()[0].control_planes:
+            raise CommandFailed(
+                "cannot remove the last control plane: add another with `k8slite scale "
+                "--control-planes N`, or delete the cluster with `k8slite down`"
+            )
+        await runner.remove_control_planes(numbers)
+
+    operate(arguments, report, remove)
+    after, _ = layout.read()
+    _warn_of_even_size(after, report)
+    removed = _plane_names(numbers)
+    left = _plane_names(after.plane_numbers)
+    return report.result(
+        f"Removed {', '.join(removed)}. Cluster {arguments.name!r} has {', '.join(left)}.",
+        removed=removed,
+        control_planes=after.control_planes,
+    )
+
+
+def _replace(arguments: argparse.Namespace) -> int:
+    spec, _ = running(arguments.name).read()
+    require_own_control_plane(spec, "replacing a control plane")
+    if spec.store == "memory":
+        raise CommandFailed("with --store memory, a new control plane would have no objects")
+    report = Report(arguments)
+    numbers: list[int] = []
+
+    async def replace(runner: Runner, cluster: LiveCluster) -> None:
+        numbers.extend(await _control_planes(arguments, cluster))
+        for number in numbers:
+            await runner.replace_control_plane(number)
+
+    operate(arguments, report, replace)
+    replaced = _plane_names(numbers)
+    return report.result(f"Replaced {', '.join(replaced)}.", replaced=replaced)
 
 
 def _restart(arguments: argparse.Namespace) -> int:
@@ -249,16 +350,27 @@ def _repair(arguments: argparse.Namespace) -> int:
         return _repair_stopped(arguments, layout, spec, report)
     from k8slite.cluster.changes.steps import ReplaceMember
 
-    async def repair(runner: Runner, _: LiveCluster) -> None:
+    down: list[Process] = []
+
+    async def repair(runner: Runner, cluster: LiveCluster) -> None:
+        view = await cluster.observe(nodes=False)
+        down.extend(member for member in view.members if member.is_down)
+        cluster.damage = _survey(layout, spec, report, [member.number for member in down]).damage
         await runner.repair(force=arguments.force_new_quorum)
 
-    runner, cluster = operate(arguments, report, repair, _survey(layout, spec, report).damage)
+    runner, cluster = operate(arguments, report, repair)
+    for member in down:
+        plane = f"control-plane-{member.number}"
+        report.warn(
+            f"a fault holds {member.name} down, so its disk was not read and it stays down: run "
+            f"`k8slite replace {plane}`, `k8slite remove {plane}` or `k8slite chaos heal`"
+        )
     replaced = [step.component for step in runner.done if isinstance(step, ReplaceMember)]
     if cluster.forced:
         replaced += cluster.forced["replaced"]
     elif arguments.force_new_quorum:
         report.tell("note: the store has a majority, so no new quorum was forced")
-    sentence = "No member has lost or damaged its data."
+    sentence = f"No {'other ' if down else ''}member has lost or damaged its data."
     if replaced:
         sentence = f"Replaced {', '.join(replaced)}."
     if cluster.forced:
@@ -266,13 +378,15 @@ def _repair(arguments: argparse.Namespace) -> int:
     return report.result(sentence, replaced=replaced, forced=cluster.forced)
 
 
-def _survey(layout: Layout, spec: ClusterSpec, report: Report) -> Survey:
+def _survey(
+    layout: Layout, spec: ClusterSpec, report: Report, down: Collection[int] = ()
+) -> Survey:
     from k8slite.cluster.store.recovery import survey
     from raftkv.errors import KvError
 
-    report.step(f"checking the data of {pluralize(spec.raft_members, 'member')}")
+    report.step(f"checking the data of {pluralize(spec.raft_members - len(down), 'member')}")
     try:
-        return survey(layout, spec)
+        return survey(layout, spec, down)
     except (KvError, ValueError) as error:
         raise CommandFailed(error_message(error)) from error
 

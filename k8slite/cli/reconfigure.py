@@ -13,6 +13,7 @@ from k8slite.cluster.changes.actions import LiveCluster
 from k8slite.cluster.changes.configuring import unchangeable
 from k8slite.cluster.changes.runner import Runner
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.node_numbers import resized
 from k8slite.cluster.options.description import KEYS
 from k8slite.cluster.options.reading import new_spec
 from k8slite.cluster.publishing import PortTaken, held, published
@@ -45,6 +46,8 @@ def wanted_spec(
         decided["proxy"] = spec.proxy
     options = vars(arguments) | {o: v for o, v in decided.items() if given.get(o) is None}
     wanted, _ = new_spec(argparse.Namespace(**options), layout.root, spec)
+    if not wanted.skip_control_planes:
+        wanted = wanted.with_planes(resized(spec.plane_numbers, wanted.control_planes))
     return attrs.evolve(wanted, port=spec.port if wanted.port in (0, place.port) else wanted.port)
 
 
@@ -70,7 +73,7 @@ def check_whole(spec: ClusterSpec, wanted: ClusterSpec, *, is_running: bool) -> 
     """Refuse a change before any part of it is made. Raises CommandFailed."""
     outcome = "nothing was changed" if is_running else "it was not started"
     refuse_unchangeable(spec, wanted, outcome)
-    if (spec.control_planes, spec.node_numbers) != (wanted.control_planes, wanted.node_numbers):
+    if (spec.plane_numbers, spec.node_numbers) != (wanted.plane_numbers, wanted.node_numbers):
         require_own_control_plane(spec, "scaling")
     ours = published(spec) if is_running else []
     in_use = {(each.host, each.protocol) for port in ours for each in port.each()}

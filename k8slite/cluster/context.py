@@ -125,11 +125,12 @@ class Context:
         from k8slite.client.client import ClientConfig
 
         address = self.place.apiserver_for_nodes if self.component.node else self.place.apiserver
-        endpoints = [address(number + 1) for number in range(self.spec.control_planes)]
+        numbers = self.spec.plane_numbers
+        endpoints = [address(number) for number in numbers]
         turn = (self.component.number - 1) % len(endpoints)  # each starts with another one
-        added_later = range(len(endpoints), CONTROL_PLANES_MAX)
+        added_later = [n for n in range(1, CONTROL_PLANES_MAX + 1) if n not in numbers]
         config = ClientConfig(
-            spare_endpoints=tuple(address(number + 1) for number in added_later),
+            spare_endpoints=tuple(map(address, added_later)),
             endpoints=tuple(endpoints[turn:] + endpoints[:turn]),
             tls=self.client_tls(file),
             user_agent=f"{self.component.program}/{self.component.name}",

@@ -52,7 +52,6 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
     if record.forcing:
         raise ValueError(FORCE_INTERRUPTED)
     id_ = record.id_of(number)
-    numbers = range(1, spec.raft_members + 1)
     tls = context.tls("store-ca", context.component.name)
     config = ServerConfig(
         id=id_,
@@ -60,7 +59,7 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
         data_dir=str(context.layout.data(context.component.name)),
         client_address=place.raft_client(number),
         peer_address=place.raft_peer(number),
-        peers={record.id_of(n): place.raft_peer(n) for n in numbers},
+        peers={record.id_of(n): place.raft_peer(n) for n in spec.member_numbers},
         initial_voters=record.founders,
         join=id_ not in record.founders,
         must_exist=id_ in record.started,

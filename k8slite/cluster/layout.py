@@ -11,6 +11,8 @@ one.
 
 1. has no `format` field. The store's members have the ids 1 to N.
 2. `members.json` has the ids of the store's members (see `members.py`).
+3. The numbers of nodes may have gaps.
+4. The numbers of control planes may have gaps.
 
 An older directory is upgraded when the cluster starts. A newer one is refused.
 """
@@ -46,7 +48,7 @@ __all__ = [
     "write_file",
 ]
 
-FORMAT: Final = 3
+FORMAT: Final = 4
 CONFIG: Final = "cluster.json"
 CONFIG_BEGINNING: Final = rb'\{\s*("format": \d+,\s*)?"spec": \{\s*"name":'
 MARKER: Final = ".k8slite"

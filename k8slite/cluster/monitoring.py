@@ -50,15 +50,15 @@ async def _listen(context: Context) -> Listener:
 
 def expected_apiservers(context: Context) -> Callable[[], list[str]]:
     """Return a function that lists the IP addresses of all API servers, also after `scale`."""
-    count, version = context.spec.control_planes, (0, 0)
+    numbers, version = context.spec.plane_numbers, (0, 0)
 
     def addresses() -> list[str]:
-        nonlocal count, version
+        nonlocal numbers, version
         with suppress(OSError, NoSuchCluster):
             file = context.layout.config.stat()
             if (current := (file.st_ino, file.st_mtime_ns)) != version:
-                count, version = context.layout.read()[0].control_planes, current
-        return context.place.control_plane_addresses(count)
+                numbers, version = context.layout.read()[0].plane_numbers, current
+        return [context.place.control_plane_address(number) for number in numbers]
 
     return addresses
 

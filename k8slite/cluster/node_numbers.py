@@ -25,6 +25,12 @@ def numbers_of(count: int, vacant: Collection[int]) -> list[int]:
     return [n for n in range(1, count + len(skipped) + 1) if n not in skipped][:count]
 
 
+def resized(numbers: Collection[int], count: int) -> list[int]:
+    """Drop the highest numbers, or add the lowest free ones, until there are `count`."""
+    added = numbers_of(max(0, count - len(numbers)), numbers)
+    return sorted([*numbers, *added])[:count]
+
+
 def gaps_in(numbers: Collection[int]) -> tuple[int, ...]:
     """List the unused node numbers below the highest of `numbers`."""
     return tuple(sorted(set(range(1, max(numbers, default=0))) - set(numbers)))

@@ -14,6 +14,7 @@ from k8slite.grammar.fields import (
     Type,
     at,
     duration_text,
+    integer,
     list_of,
     mapping,
     matching,
@@ -61,6 +62,20 @@ def joined(item: Type) -> Type:
 
     schema = {"anyOf": [items.schema, item.schema]}
     return Type(read, schema, lambda text: text.split(",") if text else [])
+
+
+def numbers(low: int, high: int) -> Type:
+    """Create a field type that reads a list of whole numbers into flag syntax."""
+    number = integer(low, high)
+
+    def read(value: Any) -> str:
+        is_digits = isinstance(value, str) and value.isdecimal()
+        return str(number.read(int(value) if is_digits else value))
+
+    def write(text: str) -> list[int]:
+        return [int(word) for word in text.split(",") if word]
+
+    return attrs.evolve(joined(Type(read, number.schema)), write=write)
 
 
 def _read_port(value: Any) -> str:

@@ -35,6 +35,10 @@ class Observation:
     components: dict[str, Json]
     member_ids: tuple[int, ...]
     forcing: bool
+    new_ids: tuple[int, ...] = ()
+    """The IDs of the members that have never started."""
+    isolated: tuple[str, ...] = ()
+    """The members that a fault cuts off from all other hosts."""
 
 
 class Observe(Request[Observation]):
@@ -50,6 +54,14 @@ class Resize(Request[None]):
     op = "resize"
     control_planes: int
     nodes: int
+
+
+@attrs.frozen
+class SetControlPlanes(Request[None]):
+    """Saves the numbers of the control planes, and starts or stops components to match."""
+
+    op = "set-control-planes"
+    numbers: tuple[int, ...]
 
 
 @attrs.frozen
@@ -84,7 +96,23 @@ class ReplaceMember(Request[None]):
     component: str
 
 
+@attrs.frozen
+class ReplaceControlPlane(Request[None]):
+    """Starts a control plane as a new machine: without faults, and with a new, empty member."""
+
+    op = "replace-control-plane"
+    number: int
+
+
+@attrs.frozen
+class ForceQuorumWithout(Request[Json]):
+    """The job that carries out `ForceQuorum`. It does not read the members with these numbers."""
+
+    op = "force-quorum"
+    down: tuple[int, ...] = ()
+
+
 class ForceQuorum(Request[Json]):
-    """Makes the most advanced member the only voter. The answer is the report for the user."""
+    """Makes the most advanced survivor the only voter. The answer is the report for the user."""
 
     op = "force-quorum"

@@ -1,22 +1,19 @@
 """The requested cluster, and the names and addresses derived from it. Pure.
 
-A `ClusterSpec` has the options of `up`; `scale` and `up` change some. A `Place` has the ports and
-address ranges that the cluster got on this machine.
+A `ClusterSpec` has the options of `up`; `scale` and `up` change some.
 """
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from k8slite.api.values.cidrs import first_range
 from k8slite.cluster import address_ranges
-from k8slite.cluster.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, in_families
-from k8slite.cluster.node_numbers import gaps_in, numbers_of, without_twins
+from k8slite.cluster.node_numbers import gaps_in, numbers_of, resized, without_twins
+from k8slite.cluster.place import Place
 from k8slite.cluster.timings import Timings, timings_of
 from k8slite.cluster.up_options import (
     CONTROL_PLANES_MAX,
@@ -29,8 +26,6 @@ from k8slite.cluster.up_options import (
     UpOptions,
     options_in,
 )
-from k8slite.network.addresses import control_plane_range, second_subnet
-from raftkv.base.host import Address
 
 if TYPE_CHECKING:
     from k8slite.cluster.node_settings import NodeSettings
@@ -54,7 +49,6 @@ PORTS_PER_CLUSTER: Final = 3 * CONTROL_PLANES_MAX + 1
 """The size of the port block of a `Place`: two for each raftkv member, one for each API server, and
 the last one, which is only bound to reserve the block.
 """
-KUBELET_PORT: Final = 10250
 BRIDGED: Final = ("iptables", "nftables", "ipvs")
 
 CONTROL_ROLES: Final = ("raftkv", "apiserver", "scheduler", "controller-manager")
@@ -69,6 +63,7 @@ LEADERS: Final = {
 
 _ON_NODE: Final = ("kubelet", "proxy")
 _NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9]*[a-z0-9])?")
+_SKIPPED: Final = re.compile(r"([1-9](,[1-9])*)?")
 _PREFIX: Final = re.compile(r"(/[-\w.]+)+", re.ASCII)
 
 
@@ -124,6 +119,7 @@ class ClusterSpec(UpOptions):
     def __attrs_post_init__(self) -> None:
         check_name(self.name)
         _at_most(self.control_planes, 1, CONTROL_PLANES_MAX, "--control-planes")
+        self._check_skipped()
         most = FAKE_NODES_MAX if self.runtime == "fake" else NODES_MAX
         _at_most(self.nodes, 0, most, "--nodes")
         _at_most(self.last_node, 0, most, "--nodes: the node with the number")
@@ -186,8 +182,21 @@ class ClusterSpec(UpOptions):
         except ValueError as error:
             raise InvalidSpec(str(error)) from None
 
+    def _check_skipped(self) -> None:
+        flag = f"--skip-control-planes {self.skip_control_planes}"
+        if not _SKIPPED.fullmatch(self.skip_control_planes):
+            raise InvalidSpec(f"{flag}: must be numbers from 1 to {CONTROL_PLANES_MAX}, like 1,3")
+        if self.plane_numbers[-1] > CONTROL_PLANES_MAX:
+            raise InvalidSpec(
+                f"{flag} leaves too few numbers for {self.control_planes} control planes, as the "
+                f"highest is {CONTROL_PLANES_MAX}"
+            )
+        if self.skip_control_planes and self.store == "memory":
+            raise InvalidSpec(f"{flag}: with --store memory there is only control plane 1")
+
     def _check_upstream(self) -> None:
         own = {
+            "--skip-control-planes": self.skip_control_planes,
             "--api-only": self.api_only,
             f"--store {self.store}": self.store != "raftkv",
             "--metrics": self.metrics,
@@ -261,6 +270,26 @@ class ClusterSpec(UpOptions):
         return self.control_planes if self.store == "raftkv" else 0
 
     @property
+    def plane_numbers(self) -> list[int]:
+        """The numbers of the control planes, which keep theirs when others are removed."""
+        skipped = [int(number) for number in self.skip_control_planes.split(",") if number]
+        return numbers_of(self.control_planes, skipped)
+
+    @property
+    def member_numbers(self) -> list[int]:
+        return self.plane_numbers if self.raft_members else []
+
+    def with_planes(self, numbers: Collection[int]) -> ClusterSpec:
+        """The spec with the control planes of exactly these numbers. Raises InvalidSpec."""
+        skipped = ",".join(map(str, gaps_in(numbers)))
+        return attrs.evolve(self, control_planes=len(numbers), skip_control_planes=skipped)
+
+    def with_plane_count(self, count: int) -> ClusterSpec:
+        """Drop the highest control planes, or add the lowest free numbers. Raises InvalidSpec."""
+        _at_most(count, 1, CONTROL_PLANES_MAX, "--control-planes")
+        return self.with_planes(resized(self.plane_numbers, count))
+
+    @property
     def node_numbers(self) -> list[int]:
         return numbers_of(self.nodes, self.vacant)
 
@@ -328,171 +357,13 @@ class Component:
 
 def components(spec: ClusterSpec) -> list[Component]:
     """All processes of a cluster, in the order in which they are started."""
-    counts = {
-        "raftkv": spec.raft_members,
-        "apiserver": spec.control_planes,
-        "controller-manager": 0 if spec.api_only else spec.control_planes,
-        "kubelet": 0 if spec.has_fleet else spec.nodes,
-        "fleet": 1 if spec.has_fleet else 0,
-        "scheduler": 0 if spec.api_only else spec.control_planes,
-        "proxy": 0 if spec.proxy == "none" or spec.has_fleet else spec.nodes,
+    numbers = {
+        "raftkv": spec.member_numbers,
+        "apiserver": spec.plane_numbers,
+        "controller-manager": [] if spec.api_only else spec.plane_numbers,
+        "kubelet": [] if spec.has_fleet else spec.node_numbers,
+        "fleet": [1] if spec.has_fleet else [],
+        "scheduler": [] if spec.api_only else spec.plane_numbers,
+        "proxy": [] if spec.proxy == "none" or spec.has_fleet else spec.node_numbers,
     }
-    numbers = {r: numbers_of(n, spec.vacant if r in _ON_NODE else ()) for r, n in counts.items()}
     return [spec.component(role, number) for role in numbers for number in numbers[role]]
-
-
-@attrs.frozen(kw_only=True)
-class Place:
-    """The ports and addresses of a cluster on this machine.
-
-    `slot`: the number of its port block and, if nodes share the loopback, of its range
-    127.(16+slot).0.0/16. `bridge`: the host's address on the switch. `relayed`: Services are
-    relayed in user space, so they have loopback addresses. `dual_stack`: ranges are pairs of IPv4
-    and IPv6, separated by a comma.
-    """
-
-    port: int
-    slot: int
-    first_port: int
-    relayed: bool = True
-    user_namespace: bool = False
-    """Whether the nodes are in a user namespace. The machine then cannot reach their switch, so
-    nodes and load balancers also have loopback addresses, which are relayed.
-    """
-    bridge: str = ""
-    subnet: str = ""
-    dual_stack: bool = False
-    service_slot: int | None = None
-    """The slot for addresses of relayed Services, if different. Services keep their addresses when
-    the cluster gets another slot.
-    """
-    pods: str = ""
-    services: str = ""
-    """The spec's `pod_cidr` and `service_cidr`."""
-
-    def to_json(self) -> dict[str, Any]:
-        return attrs.asdict(self)
-
-    @classmethod
-    def from_json(cls, stored: dict[str, Any]) -> Place:
-        return cls(**stored)
-
-    @property
-    def host(self) -> str:
-        """The host's address for nodes and pods."""
-        return self.bridge or "127.0.0.1"
-
-    @property
-    def api(self) -> Address:
-        """The shared address of all API servers, which kubectl uses."""
-        return Address("127.0.0.1", self.port)
-
-    def shared_addresses(self) -> list[Address]:
-        """The shared addresses of all API servers: on loopback, and on the switch for nodes."""
-        return [self.api, *([Address(self.bridge, self.port)] if self.bridge else [])]
-
-    def raft_client(self, number: int) -> Address:
-        return Address("127.0.0.1", self.first_port + 2 * number - 2)
-
-    def raft_clients(self) -> list[Address]:
-        """The client addresses of all possible store members. Unused ones refuse connections."""
-        return [self.raft_client(number) for number in range(1, CONTROL_PLANES_MAX + 1)]
-
-    def raft_peer(self, number: int) -> Address:
-        return Address("127.0.0.1", self.first_port + 2 * number - 1)
-
-    def apiserver(self, number: int) -> Address:
-        """The address of a single API server, for processes in the machine's network."""
-        host, port = self.apiserver_for_nodes(number)
-        return Address("127.0.0.1" if self.user_namespace else host, port)
-
-    def apiserver_for_nodes(self, number: int) -> Address:
-        return Address(self.host, self.first_port + 2 * CONTROL_PLANES_MAX + number - 1)
-
-    def apiserver_addresses(self, number: int) -> list[Address]:
-        """All addresses of a single API server."""
-        return list(dict.fromkeys((self.apiserver(number), self.apiserver_for_nodes(number))))
-
-    def control_plane_address(self, number: int) -> str:
-        """Return a control plane's own IP address; see `ClusterSpec.has_plane_addresses`."""
-        if self.bridge:
-            return str(control_plane_range(self.subnet)[number])
-        return f"127.{self._octet}.242.{number}"
-
-    def apiserver_for_pods(self, number: int) -> Address:
-        """Return an API server's endpoint in the Service `kubernetes`, if it has its own."""
-        return Address(self.control_plane_address(number), self.port)
-
-    def control_plane_addresses(self, count: int = CONTROL_PLANES_MAX) -> list[str]:
-        return [self.control_plane_address(number) for number in range(1, count + 1)]
-
-    def component_address(self, role: int, number: int) -> str:
-        """Return a control plane component's source address. `role` indexes CONTROL_ROLES."""
-        return f"127.{self._octet}.241.{role * 16 + number}"
-
-    @property
-    def _octet(self) -> int:
-        return 16 + self.slot
-
-    @property
-    def service_cidr(self) -> str:
-        if not self.relayed:
-            return in_families(self.services, DEFAULT_SERVICES, dual_stack=self.dual_stack)
-        slot = self.slot if self.service_slot is None else self.service_slot
-        return f"127.{16 + slot}.0.0/17"
-
-    def moved(self, slot: int, first_port: int) -> Place:
-        """Return a copy with another slot and port block. Services keep their addresses."""
-        service_slot = self.slot if self.service_slot is None else self.service_slot
-        return attrs.evolve(self, slot=slot, first_port=first_port, service_slot=service_slot)
-
-    @property
-    def dns_address(self) -> str:
-        """The address of the Service kube-dns: the tenth in the range, as usual."""
-        return self.service_address(10)
-
-    def service_address(self, number: int) -> str:
-        """The address with this number in the first range of Services."""
-        return str(ipaddress.ip_network(first_range(self.service_cidr))[number])
-
-    @property
-    def balancer_pool(self) -> str:
-        """The address range for load balancers.
-
-        It is the upper half of the switch's subnet, which has no nodes, or else a loopback range.
-        """
-        if self.bridge and not self.user_namespace:
-            return str(list(ipaddress.IPv4Network(self.subnet).subnets())[1])
-        return f"127.{self._octet}.240.0/24"
-
-    def node_address(self, number: int) -> str:
-        if self.bridge:
-            return str(ipaddress.IPv4Network(self.subnet)[10 + number])
-        return self._loopback_address(number)
-
-    def outer_address(self, number: int) -> str:
-        """The address of the node's ports in the machine's network."""
-        return self._loopback_address(number) if self.user_namespace else self.node_address(number)
-
-    def _loopback_address(self, number: int) -> str:
-        return f"127.{self._octet}.128.{number}"
-
-    def second_node_address(self, number: int) -> str:
-        """The node's IPv6 address; "" if the cluster has no IPv6."""
-        if not self.dual_stack:
-            return ""
-        return str(ipaddress.IPv6Network(second_subnet(self.subnet))[10 + number])
-
-    def kubelet(self, number: int) -> Address:
-        return Address(self.node_address(number), KUBELET_PORT)
-
-    def pod_cidr(self, number: int) -> str:
-        if self.bridge:
-            return address_ranges.pods_of_node(self.cluster_cidr, number)
-        return f"127.{self._octet}.{128 + number}.0/24"
-
-    @property
-    def cluster_cidr(self) -> str:
-        if self.bridge:
-            return in_families(self.pods, DEFAULT_PODS, dual_stack=self.dual_stack)
-        return f"127.{self._octet}.128.0/17"

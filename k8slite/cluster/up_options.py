@@ -23,6 +23,7 @@ from k8slite.cluster.option_types import (
     WORDS,
     assignments,
     joined,
+    numbers,
 )
 from k8slite.cluster.timings import Timings, with_store_timers
 from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, choice, integer, matching
@@ -119,6 +120,12 @@ class UpOptions:
         integer(1, CONTROL_PLANES_MAX),
         "number of store members, API servers, schedulers and controllers (default: 3)",
         None,
+    )
+    skip_control_planes: str = flag(
+        SIZE,
+        numbers(1, CONTROL_PLANES_MAX),
+        "numbers that no control plane gets, as after `k8slite remove`",
+        metavar="LIST",
     )
     nodes: int | tuple[NodeSettings, ...] | None = flag(
         SIZE,

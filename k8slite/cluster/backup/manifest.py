@@ -13,8 +13,10 @@ from k8slite.cluster.spec import ClusterSpec, Place
 
 __all__ = ["FORMAT", "Manifest"]
 
-FORMAT: Final = 3
-"""The version of the archive and of everything in it. Format 1 has no sparse files."""
+FORMAT: Final = 4
+"""The version of the archive and of everything in it. Format 1 has no sparse files. Since format 4,
+the numbers of control planes may have gaps.
+"""
 REVISION_MAX: Final = 2**62
 
 T = TypeVar("T")

@@ -54,4 +54,4 @@ def _store_config(layout: Layout, spec: ClusterSpec, place: Place) -> StoreConfi
         certificate=str(layout.pki / "store-client.crt"),
         key=str(layout.pki / "store-client.key"),
     )
-    return StoreConfig(tuple(place.raft_client(n + 1) for n in range(spec.raft_members)), tls)
+    return StoreConfig(tuple(map(place.raft_client, spec.member_numbers)), tls)

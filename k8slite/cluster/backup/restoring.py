@@ -205,7 +205,7 @@ def _write_store(contents: Contents, site: Site, layout: Layout) -> None:
     """Write the objects to each member, at a revision the original cluster cannot have reached."""
     revision = contents.manifest.revision
     revision += recovery.bump_by_clock(revision, time.time())
-    voters = range(1, site.spec.raft_members + 1)
+    voters = site.spec.member_numbers
 
     async def write(data: bytes) -> None:
         for member in voters:

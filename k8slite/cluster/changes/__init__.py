@@ -1,4 +1,4 @@
-"""Changes of a running cluster: `k8slite scale`, `restart` and `repair`.
+"""Changes of a running cluster: `k8slite scale`, `remove`, `replace`, `restart` and `repair`.
 
 The command observes the cluster, asks a pure plan for the next step, carries it out, and observes
 again. It keeps no state, so running it again continues wherever it was interrupted. Steps that
@@ -7,7 +7,8 @@ ends. Each leaves files from which the cluster can start.
 
 view.py        the observed state (pure)
 steps.py       what a plan can ask for (pure)
-plans.py       the next step for control planes, restarts and repairs (pure)
+membership.py  the next step to add, remove or replace control planes (pure)
+plans.py       the next step for restarts and repairs (pure)
 node_plan.py   the next step for nodes (pure)
 targets.py     the components that a name means (pure)
 runner.py      the loop

@@ -55,7 +55,8 @@ class LiveCluster:
     def __init__(self, context: Context, api: Client, damage: Mapping[int, str]) -> None:
         self._context = context
         self._api = api
-        self._damage = damage
+        self.damage = damage
+        """Why members must be replaced, by their IDs."""
         self._nodes: dict[str, Obj] = {}
         self._draining: dict[str, Node] = {}
         self._led_at = math.inf
@@ -64,7 +65,7 @@ class LiveCluster:
         """The report of `store.recovery.force_quorum`, once it has run."""
 
     async def observe(self, *, nodes: bool) -> View:
-        view = view_of(await self._ask(requests.Observe()), self._damage)
+        view = view_of(await self._ask(requests.Observe()), self.damage)
         now = trio.current_time()
         self._led_at = now if view.leader else min(self._led_at, now)
         view = attrs.evolve(view, leaderless_seconds=now - self._led_at)
@@ -91,6 +92,10 @@ class LiveCluster:
         match step:
             case steps.Resize():
                 await self._ask(requests.Resize(step.control_planes, step.nodes))
+            case steps.SetControlPlanes():
+                await self._ask(requests.SetControlPlanes(step.numbers))
+            case steps.ReplaceControlPlane():
+                await self._ask(requests.ReplaceControlPlane(step.number))
             case steps.SetNodes():
                 await self._ask(requests.SetNodes(step.numbers))
             case steps.Restart():

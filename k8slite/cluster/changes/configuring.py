@@ -15,7 +15,7 @@ __all__ = [
 
 CHANGEABLE: Final = (
     "control_planes", "nodes", "vacant", "publish", "registry_mirrors", "node_settings",
-    "host_loopback_ports",
+    "host_loopback_ports", "skip_control_planes",
 )  # fmt: skip
 IMPLIED: Final = ("name", "user_namespace", "runtime_endpoint", "etcd_servers")
 

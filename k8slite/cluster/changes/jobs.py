@@ -18,7 +18,7 @@ from k8slite.cluster.processes.protocol import (
     Survey,
     SurveyStore,
 )
-from k8slite.cluster.requests import ForceQuorum
+from k8slite.cluster.requests import ForceQuorumWithout
 from k8slite.cluster.spec import ClusterSpec
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ def _add_nodes(context: Context, job: AddNodes) -> dict[str, str]:
 
 def surplus(layout: Layout, spec: ClusterSpec) -> list[Path]:
     """The directories of members and nodes that the cluster no longer has."""
-    members = range(1, spec.raft_members + 1)
+    members = spec.member_numbers
     nodes = spec.node_numbers
     return [
         parent / name
@@ -110,10 +110,10 @@ def _survey_store(context: Context, job: SurveyStore) -> Survey:
     return Survey(survey(context.layout, context.spec).outage)
 
 
-def _force_quorum(context: Context, job: ForceQuorum) -> Json:
+def _force_quorum(context: Context, job: ForceQuorumWithout) -> Json:
     from k8slite.cluster.store.recovery import force_quorum
 
-    return force_quorum(context.layout, context.spec)
+    return force_quorum(context.layout, context.spec, job.down)
 
 
 JOBS: Final[Jobs] = {
@@ -121,5 +121,5 @@ JOBS: Final[Jobs] = {
     AddNodes: _add_nodes,
     RemoveSurplus: _remove_surplus,
     SurveyStore: _survey_store,
-    ForceQuorum: _force_quorum,
+    ForceQuorumWithout: _force_quorum,
 }

@@ -1,4 +1,4 @@
-"""Chooses the next step to scale the control plane, restart components or repair the store. Pure.
+"""Chooses the next step to restart components or repair the store. Pure.
 
 Each function returns None when there is nothing left to do. No step takes a component away while
 the cluster needs it: the store keeps a majority, and another API server runs.
@@ -9,20 +9,28 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 from typing import Final
 
+from k8slite.cluster.changes.membership import (
+    numbers_for,
+    plan_membership,
+    remove_member,
+    remove_stranger,
+    replace_member,
+)
 from k8slite.cluster.changes.steps import (
     ForceQuorum,
-    MoveLeader,
     Refuse,
-    RemoveMember,
-    ReplaceMember,
-    Resize,
     Restart,
     Step,
     Wait,
 )
 from k8slite.cluster.changes.view import Process, View
 from k8slite.cluster.spec import CONTROL_ROLES, ROLES
-from k8slite.cluster.store.advice import FORCE_ADVICE, FORCE_INTERRUPTED, NO_SURVIVOR
+from k8slite.cluster.store.advice import (
+    FORCE_ADVICE,
+    FORCE_INTERRUPTED,
+    NO_REACHABLE_SURVIVOR,
+    NO_SURVIVOR,
+)
 
 __all__ = ["plan_control_planes", "plan_repair", "plan_restart"]
 
@@ -41,52 +49,9 @@ def _wait_for(view: View, processes: Iterable[Process], doing: str) -> Step | No
     return Wait(f"waiting: {late[0][1]}") if late else None
 
 
-def _remove(view: View, member: Process) -> Step | None:
-    """The next step to take a member out of the store's configuration."""
-    if member is view.leader:
-        heirs = [m for m in view.members if m is not member and not view.why_not_ready(m)]
-        if not heirs:
-            return Wait(f"waiting: no member can take over from {member.name}")
-        heir = min(heirs, key=lambda m: (bool(m.damage), m.number))
-        return MoveLeader(f"moving leadership from {member.name} to {heir.name}", heir.id)
-    if member.id in view.member_ids:
-        return RemoveMember(f"removing {member.name} (id {member.id}) from the store", member.id)
-    return None
-
-
-def _remove_stranger(view: View) -> Step | None:
-    """Remove an id that no component has: one that joined just as it was stopped."""
-    for id_ in view.member_ids:
-        if all(member.id != id_ for member in view.members):
-            return RemoveMember(f"removing the former member {id_} from the store", id_)
-    return None
-
-
-def _replace(member: Process) -> Step:
-    return ReplaceMember(f"replacing {member.name}: {member.damage}", member.name)
-
-
-# --- scale ---------------------------------------------------------------------------------------
-
-
 def plan_control_planes(view: View, wanted: int) -> Step | None:
-    """Add or remove one control plane at a time, always the one with the highest number."""
-    now = view.control_planes
-    staying = [p for p in view.of_role(*CONTROL_ROLES) if p.number <= wanted]
-    if step := _remove_stranger(view):
-        return step
-    for member in staying:
-        if member.was_removed:  # by a scale-down that was interrupted and is now undone
-            return _replace(member)
-    if step := _wait_for(view, staying, "scale the control plane"):
-        return step
-    if now < wanted:
-        return Resize(f"starting control plane {now + 1}", now + 1, view.node_count)
-    if now > wanted:
-        if view.members and (step := _remove(view, view.members[-1])):
-            return step
-        return Resize(f"stopping control plane {now}", now - 1, view.node_count)
-    return None
+    """Plan the next step towards `wanted` control planes: see `membership.py`."""
+    return plan_membership(view, numbers_for(view, wanted))
 
 
 # --- restart -------------------------------------------------------------------------------------
@@ -95,13 +60,17 @@ def plan_control_planes(view: View, wanted: int) -> Step | None:
 def plan_restart(view: View, targets: Collection[str], restarted: Collection[str]) -> Step | None:
     """Plan the next step of a rolling restart.
 
-    Within a role, components that are down go first, so that the others can be spared. The leader
-    goes last, so that leadership moves only once.
+    Within a role, components that have crashed go first, so that the others can be spared. The
+    leader goes last, so that leadership moves only once. A restart does not end a fault that holds
+    a part of the control plane down.
     """
     chosen = [p for p in view.processes if p.name in targets]
     left = [p for p in chosen if p.name not in restarted]
     if damaged := [p for p in chosen if p.lost]:
         return Refuse(f"{view.why_not_ready(damaged[0])}: run `k8slite repair` instead")
+    dead = [p for p in left if p.role in CONTROL_ROLES and p.state in ("paused", "killed")]
+    if step := _wait_for(view, dead, "restart it"):
+        return step
     process = min(
         left, key=lambda p: (p.runs, ROLES.index(p.role), p.leads, p.number), default=None
     )
@@ -141,23 +110,21 @@ def plan_repair(view: View, *, force: bool) -> Step | None:
     if why := _why_no_majority(view):
         if all(member.damage for member in view.members):
             return Refuse(f"{why}. {NO_SURVIVOR}")
+        if all(member.damage or member.is_down for member in view.members):
+            return Refuse(f"{why}. {NO_REACHABLE_SURVIVOR}")
         if force:
             return ForceQuorum(f"{why}; forcing a new quorum")
         return Refuse(f"{why}. {_advice(view)}")
     if view.leader is None:
         return Wait("waiting: the store has no leader")
-    if step := _remove_stranger(view):
+    if step := remove_stranger(view):
         return step
-    # A member that chaos keeps down has its data, and is not ours to start.
-    expected = [
-        p
-        for p in view.of_role(*CONTROL_ROLES)
-        if not p.damage and p.state not in ("paused", "killed")
-    ]
+    # A member that a fault keeps down is not ours to start.
+    expected = [p for p in view.of_role(*CONTROL_ROLES) if not p.damage and not p.is_down]
     joining = [m for m in view.members if m in expected and m.id not in view.voters]
     if step := _wait_for(view, joining, "repair"):
         return step
-    damaged = [member for member in view.members if member.damage]
+    damaged = [member for member in view.members if member.damage and not member.is_down]
     if not damaged:
         return _wait_for(view, [p for p in expected if not p.runs], "repair")
     member = min(damaged, key=lambda m: (not m.lost, m.leads))
@@ -167,17 +134,17 @@ def plan_repair(view: View, *, force: bool) -> Step | None:
             "only voter: add members with `k8slite scale --control-planes 3` and repair again, or "
             "take a backup now"
         )
-    return _remove(view, member) or _replace(member)
+    return remove_member(view, member) or replace_member(member)
 
 
 def _why_no_majority(view: View) -> str:
     """Why the store cannot work, as a clause; "" if it does or soon will."""
-    voters = [m for m in view.members if view.leader is None or m.id in view.voters]
+    voters = view.likely_voters
     missing = [m for m in voters if m.held or m.lost]
     too_long = view.leaderless_seconds >= ELECTION_SECONDS
     if len(voters) - len(missing) > len(voters) // 2 and not too_long:
         return ""
-    reasons = [view.why_not_ready(m) for m in voters if m.lost or not m.runs]
+    reasons = [view.why_not_ready(m) for m in voters if m.lost or m.is_down or not m.runs]
     why = ", ".join(reasons) or "its members run, but do not reach each other"
     return f"the store has no majority: {why}"
 

@@ -1,17 +1,28 @@
-"""Runs `scale`, `restart` and `repair`: observes, plans and acts until nothing is left to do."""
+"""Runs a change of the cluster: observes, plans and acts until nothing is left to do."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection
+from functools import partial
 from typing import Final, Protocol
 
 import trio
 
 from k8slite.cluster.changes.configuring import staying, with_changeable
+from k8slite.cluster.changes.membership import numbers_for, plan_membership, plan_replacement
 from k8slite.cluster.changes.node_plan import plan_nodes
-from k8slite.cluster.changes.plans import plan_control_planes, plan_repair, plan_restart
-from k8slite.cluster.changes.steps import Evict, ForceQuorum, Refuse, Restart, Step, Wait
+from k8slite.cluster.changes.plans import plan_repair, plan_restart
+from k8slite.cluster.changes.steps import (
+    Evict,
+    ForceQuorum,
+    Refuse,
+    ReplaceControlPlane,
+    Restart,
+    Step,
+    Wait,
+)
 from k8slite.cluster.changes.view import View
+from k8slite.cluster.node_numbers import resized
 from k8slite.cluster.spec import ClusterSpec
 
 __all__ = ["Cluster", "NotChanged", "NotYet", "Runner"]
@@ -54,7 +65,32 @@ class Runner:
         """The steps that were carried out."""
 
     async def scale_control_planes(self, wanted: int) -> None:
-        await self._converge(lambda view: plan_control_planes(view, wanted))
+        await self._set_control_planes(partial(numbers_for, count=wanted))
+
+    async def remove_control_planes(self, numbers: Collection[int]) -> None:
+        def rest(view: View) -> list[int]:
+            return [number for number in view.plane_numbers if number not in numbers]
+
+        await self._set_control_planes(rest, patient=False)
+
+    async def _set_control_planes(
+        self, choose: Callable[[View], list[int]], *, patient: bool = True
+    ) -> None:
+        started: set[int] = set()
+
+        def plan(view: View) -> Step | None:
+            wanted = choose(view)
+            started.update(set(wanted) - set(view.plane_numbers))
+            return plan_membership(view, wanted, started=started, patient=patient)
+
+        await self._converge(plan)
+
+    async def replace_control_plane(self, number: int) -> None:
+        def plan(view: View) -> Step | None:
+            started = [step.number for step in self.done if isinstance(step, ReplaceControlPlane)]
+            return plan_replacement(view, number, started=started)
+
+        await self._converge(plan)
 
     async def scale_nodes(self, wanted: int | Collection[int], *, force: bool) -> None:
         """Add or remove nodes. A drain that times out is undone, or with `force` cut short."""
@@ -82,8 +118,16 @@ class Runner:
         Nodes leave first, so their numbers and ports become free, and a drain that fails has
         changed nothing else. They leave with their old settings, and come with their new ones.
         """
-        if wanted.control_planes != spec.control_planes:
-            await self._check_control_planes(wanted.control_planes)
+
+        def choose_planes(view: View) -> list[int]:
+            if wanted.plane_numbers == resized(spec.plane_numbers, wanted.control_planes):
+                return numbers_for(view, wanted.control_planes)
+            return wanted.plane_numbers
+
+        if wanted.plane_numbers != spec.plane_numbers:  # a refusal comes before any change
+            view = await self._cluster.observe(nodes=False)
+            if isinstance(step := plan_membership(view, choose_planes(view)), Refuse):
+                raise NotChanged(step.words)
         kept = staying(spec, wanted)
         if kept != spec.node_numbers:
             await self.scale_nodes(kept, force=False)
@@ -93,14 +137,8 @@ class Runner:
             await configure(smaller, new)
         if kept != wanted.node_numbers:
             await self.scale_nodes(wanted.node_numbers, force=False)
-        if wanted.control_planes != spec.control_planes:
-            await self.scale_control_planes(wanted.control_planes)
-
-    async def _check_control_planes(self, wanted: int) -> None:
-        """Fail early if `scale_control_planes` would refuse its first step."""
-        step = plan_control_planes(await self._cluster.observe(nodes=False), wanted)
-        if isinstance(step, Refuse):
-            raise NotChanged(step.words)
+        if wanted.plane_numbers != spec.plane_numbers:
+            await self._set_control_planes(choose_planes)
 
     async def restart(self, targets: list[str]) -> None:
         await self._converge(lambda view: plan_restart(view, targets, self.restarted))

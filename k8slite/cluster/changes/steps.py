@@ -54,6 +54,13 @@ class Resize(Step):
 
 
 @attrs.frozen
+class SetControlPlanes(Step):
+    """Like `Resize`, but for control planes other than the highest or the lowest free number."""
+
+    numbers: tuple[int, ...]
+
+
+@attrs.frozen
 class SetNodes(Step):
     """Like `Resize`, but for adding or removing nodes other than the highest-numbered."""
 
@@ -83,8 +90,15 @@ class ReplaceMember(Step):
 
 
 @attrs.frozen
+class ReplaceControlPlane(Step):
+    """Like `ReplaceMember`, but restarts all components of the control plane."""
+
+    number: int
+
+
+@attrs.frozen
 class ForceQuorum(Step):
-    """Make the most advanced member the only voter, and replace all others."""
+    """Make the most advanced survivor the only voter, and replace all others."""
 
 
 @attrs.frozen

@@ -1,4 +1,4 @@
-"""Resolves a target name of `k8slite restart` to components (pure)."""
+"""Resolves the target names of `k8slite restart`, `remove` and `replace` (pure)."""
 
 from __future__ import annotations
 
@@ -10,6 +10,21 @@ __all__ = ["NoTarget", "components_of"]
 
 class NoTarget(Exception):
     """Raised when a target does not exist. The message is shown to the user."""
+
+
+def control_plane_of(view: View, target: str) -> int:
+    """The number of the control plane that a name of it or its member means. Raises NoTarget."""
+    planes = {f"control-plane-{number}": number for number in view.plane_numbers}
+    members = {member.name: member.number for member in view.members}
+    if number := planes.get(target) or members.get(target):
+        return number
+    if target in ("raft-leader", "control-plane-leader"):
+        if view.leader is None:
+            raise NoTarget(f"there is no {target} now: see `k8slite status`")
+        return view.leader.number
+    is_node = target in map(view.node_name, view.node_numbers())
+    advice = ". To remove nodes, use `k8slite scale --nodes N`" if is_node else ""
+    raise NoTarget(f"there is no control plane {target!r}; there are {', '.join(planes)}{advice}")
 
 
 def components_of(view: View, target: str) -> list[str]:

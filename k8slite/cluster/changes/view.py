@@ -11,6 +11,7 @@ from k8slite.cluster.changes.steps import Pod
 from k8slite.cluster.health.store import needs_repair
 from k8slite.cluster.node_numbers import numbers_of
 from k8slite.cluster.requests import Observation
+from k8slite.cluster.spec import CONTROL_ROLES
 from k8slite.cluster.store.advice import cause_of
 
 __all__ = ["Node", "Process", "View", "view_of"]
@@ -34,6 +35,10 @@ class Process:
     """The id of a member of the store."""
     damage: str = ""
     """Why a member of the store must be replaced."""
+    isolated: bool = False
+    """Whether a fault cuts a member of the store off from all other hosts."""
+    is_new: bool = False
+    """Whether a member of the store has never started, and so cannot be a voter."""
 
     @property
     def name(self) -> str:
@@ -42,6 +47,11 @@ class Process:
     @property
     def runs(self) -> bool:
         return self.state == "running"
+
+    @property
+    def is_down(self) -> bool:
+        """Whether a fault keeps it out of reach, for a while or for good."""
+        return self.state in ("paused", "killed") or self.isolated
 
     @property
     def leads(self) -> bool:
@@ -96,6 +106,11 @@ class View:
         """List the current node numbers, or the numbers after scaling to `count` nodes."""
         return numbers_of(self.node_count if count is None else count, self.vacant)
 
+    @property
+    def plane_numbers(self) -> list[int]:
+        numbers = {process.number for process in self.of_role(*CONTROL_ROLES)}
+        return sorted(numbers or range(1, self.control_planes + 1))
+
     def node_name(self, number: int) -> str:
         return "".join(self.own_names[number - 1 : number]) or f"node-{number}"
 
@@ -119,6 +134,15 @@ class View:
         return list(leader.status["members"]) if leader else []
 
     @property
+    def likely_voters(self) -> list[Process]:
+        """The voting members. Without a leader, they are those in the most advanced log."""
+        statuses = [member.status for member in self.members if member.status.get("raft_commit")]
+        newest = max(statuses, key=lambda status: status["raft_commit"], default={})
+        ids = self.voters or newest.get("members", ())
+        voters = [member for member in self.members if member.id in ids]
+        return voters or [member for member in self.members if not member.is_new]
+
+    @property
     def member_ids(self) -> list[int]:
         """The ids of voters and learners, according to the leader."""
         leader = self.leader
@@ -139,6 +163,8 @@ class View:
             return f"{name} is {process.state}"
         if process.role != "raftkv":
             return ""
+        if process.isolated:
+            return f"{name} is isolated"
         if leader is None:
             return "the store has no leader"
         if process.id not in self.voters:
@@ -168,6 +194,8 @@ def view_of(answer: Observation, damage: Mapping[int, str]) -> View:
                 held=state == "paused" or (state == "killed" and row["starts_in_seconds"] is None),
                 last_words=row["last_words"],
                 id=id_,
+                isolated=name in answer.isolated,
+                is_new=id_ in answer.new_ids,
                 damage=cause_of(reported or damage.get(id_, "")),
             )
         )

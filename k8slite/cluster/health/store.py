@@ -144,6 +144,11 @@ def _reach(member: str, members: Collection[str], faults: Faults) -> int:
     return sum(not _is_cut(member, other, faults) for other in members)
 
 
+def is_isolated(member: str, faults: Faults) -> bool:
+    """Whether a fault cuts a member off from all other hosts."""
+    return any(f["host"] == member and f["loss"] >= 1 and not f["others"] for f in faults)
+
+
 def _is_cut(a: str, b: str, faults: Faults) -> bool:
     return a != b and any(
         fault["loss"] >= 1

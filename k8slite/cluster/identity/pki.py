@@ -100,7 +100,7 @@ def identities(
         Identity(STORE_CA, "store-client", "apiserver"),
         Identity(FRONT_PROXY_CA, FRONT_PROXY, FRONT_PROXY),
     ]
-    for number in range(1, spec.raft_members + 1):
+    for number in spec.member_numbers:
         name = f"raftkv-{number}"
         found.append(Identity(STORE_CA, name, name, (), ("localhost", "127.0.0.1")))
     for number, address in enumerate(nodes, 1):

@@ -14,6 +14,10 @@ NO_SURVIVOR: Final = (
     "No member has usable data: put a member's directory back, or delete the cluster with "
     "`k8slite down` and restore a backup with `k8slite restore FILE`"
 )
+NO_REACHABLE_SURVIVOR: Final = (
+    "No member with usable data is up: bring one back with `k8slite chaos heal NAME`, or delete "
+    "the cluster with `k8slite down` and restore a backup with `k8slite restore FILE`"
+)
 FORCE_INTERRUPTED: Final = (
     "forcing a new quorum was interrupted: complete it with `k8slite repair --force-new-quorum`"
 )

@@ -63,9 +63,10 @@ class Members:
         return self.ids[number - 1]
 
     def renewed(self, number: int) -> Members:
-        """Return a copy that gives this member a fresh ID. `number` may be the next free one."""
-        new = self.id_of(number) + ID_STEP if number <= len(self.ids) else number
-        ids = (*self.ids[: number - 1], new, *self.ids[number:])
+        """Return a copy that gives this member a fresh ID. `number` may be a new one."""
+        if number > len(self.ids):
+            return attrs.evolve(self, ids=(*self.ids, *range(len(self.ids) + 1, number + 1)))
+        ids = (*self.ids[: number - 1], self.id_of(number) + ID_STEP, *self.ids[number:])
         return attrs.evolve(self, ids=ids, started=[id_ for id_ in self.started if id_ in ids])
 
 
@@ -78,15 +79,16 @@ def load(layout: Layout, spec: ClusterSpec) -> Members:
 
     A cluster without the file is new, was just restored, or has format 1.
     """
+    numbers = spec.member_numbers
+    last = max(numbers, default=0)
     try:
         members = Members(**json.loads(layout.members.read_bytes()))
     except FileNotFoundError:
-        ids = range(1, spec.raft_members + 1)
-        used = any(any(directory_of(layout, number).glob("*.wal")) for number in ids)
-        return Members(founders=ids, ids=ids, started=ids if used else ())
+        used = any(any(directory_of(layout, number).glob("*.wal")) for number in numbers)
+        return Members(founders=numbers, ids=range(1, last + 1), started=numbers if used else ())
     except (ValueError, TypeError) as error:
         raise ValueError(_damaged(layout, str(error))) from error
-    if len(members.ids) < spec.raft_members:
+    if len(members.ids) < last:
         raise ValueError(_damaged(layout, f"it has {len(members.ids)} ids"))
     return members
 
@@ -120,7 +122,7 @@ def set_aside(layout: Layout, number: int) -> None:
 
 
 def renew(layout: Layout, members: Members, numbers: Iterable[int]) -> None:
-    """Reset these stopped members to new IDs and empty data directories. Raises OSError.
+    """Reset these stopped or paused members to new IDs and empty data directories. Raises OSError.
 
     The last directory of each is kept as `raftkv-N.old`. If this is interrupted, the members count
     as having lost their data.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import time
+from collections.abc import Collection
 from typing import Any
 
 import attrs
@@ -12,7 +13,13 @@ import trio
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.cluster.store import members
-from k8slite.cluster.store.advice import FORCE_ADVICE, FORCE_INTERRUPTED, NO_SURVIVOR, cause_of
+from k8slite.cluster.store.advice import (
+    FORCE_ADVICE,
+    FORCE_INTERRUPTED,
+    NO_REACHABLE_SURVIVOR,
+    NO_SURVIVOR,
+    cause_of,
+)
 from raftkv import recovery
 from raftkv.base.linux.host import OsDisk
 from raftkv.recovery import MemberData
@@ -47,10 +54,13 @@ class Survey:
         return "\n  ".join([head, *lines]) + f"\n{advice}"
 
 
-def survey(layout: Layout, spec: ClusterSpec) -> Survey:
-    """Read the logs of all members, which may be running. Raises OSError, ValueError, KvError."""
+def survey(layout: Layout, spec: ClusterSpec, down: Collection[int] = ()) -> Survey:
+    """Read the logs of the members, which may be running. Raises OSError, ValueError, KvError.
+
+    The disks of the members with the numbers in `down` are out of reach, and are not read.
+    """
     record = members.load(layout, spec)
-    ids = record.ids[: spec.raft_members]
+    ids = [record.id_of(number) for number in spec.member_numbers if number not in down]
     found = {id_: _inspect(layout, id_, record.founders) for id_ in ids}
     # A member that has yet to join has nothing to lose, and nothing to continue from.
     new = [
@@ -83,24 +93,28 @@ def _inspect(layout: Layout, id_: int, founders: tuple[int, ...]) -> MemberData:
     return data if data.voters else attrs.evolve(data, voters=founders)
 
 
-def force_quorum(layout: Layout, spec: ClusterSpec) -> dict[str, Any]:
+def force_quorum(layout: Layout, spec: ClusterSpec, down: Collection[int] = ()) -> dict[str, Any]:
     """Make the most advanced member the only voter, and let all others join it without data.
 
     No member may run. If this is interrupted, none can start until it is repeated. Returns a report
     for the user. Raises OSError, ValueError, KvError.
+
+    The data of the members in `down` is not read. They get new IDs like the others, or they could
+    revive the old store beside the new one when they come back.
     """
-    found = survey(layout, spec)
+    found = survey(layout, spec, down)
     if not found.best:
-        raise ValueError(NO_SURVIVOR)
+        raise ValueError(NO_REACHABLE_SURVIVOR if down else NO_SURVIVOR)
     record = members.load(layout, spec)
     members.save(layout, attrs.evolve(record, forcing=True))
     disk = OsDisk(str(members.directory_of(layout, found.best)))
     forced = trio.run(recovery.force_new_quorum, disk, random.Random(), time.time())
-    others = [number for number in range(1, spec.raft_members + 1) if number != found.best]
+    others = [number for number in spec.member_numbers if number != found.best]
     members.renew(layout, attrs.evolve(record, forcing=False), others)
     return {
         "survivor": f"raftkv-{found.best}",
-        "replaced": [f"raftkv-{number}" for number in others],
+        "replaced": [f"raftkv-{number}" for number in others if number not in down],
+        "down": [f"raftkv-{number}" for number in others if number in down],
         "last_revision": forced.old_revision,
         "new_revision": forced.revision,
         "loss": found.loss,

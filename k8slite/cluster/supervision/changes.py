@@ -16,6 +16,7 @@ import trio
 from k8slite.cluster import control
 from k8slite.cluster.changes.configuring import kubelets_to_restart, with_changeable
 from k8slite.cluster.changes.jobs import surplus
+from k8slite.cluster.health.store import is_isolated
 from k8slite.cluster.messages import Json
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.processes.protocol import AddNodes, MakeCertificates, RemoveSurplus
@@ -24,11 +25,14 @@ from k8slite.cluster.publishing import PortTaken
 from k8slite.cluster.requests import (
     Configure,
     ForceQuorum,
+    ForceQuorumWithout,
     Observation,
     Observe,
+    ReplaceControlPlane,
     ReplaceMember,
     Resize,
     Restart,
+    SetControlPlanes,
     SetNodes,
 )
 from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, components
@@ -41,7 +45,17 @@ __all__ = ["Requests", "remove_surplus"]
 
 log = logging.getLogger(__name__)
 
-Change = Observe | Configure | Resize | SetNodes | Restart | ReplaceMember | ForceQuorum
+Change = (
+    Observe
+    | Configure
+    | Resize
+    | SetControlPlanes
+    | SetNodes
+    | Restart
+    | ReplaceMember
+    | ReplaceControlPlane
+    | ForceQuorum
+)
 
 ELECTED_ROLES: Final = ("scheduler", "controller-manager")
 LOOK_AGAIN_SECONDS: Final = 0.05
@@ -88,8 +102,13 @@ class Requests:
             case Configure(wanted):
                 await self._configure(with_changeable(self._supervisor.spec, wanted))
             case Resize(control_planes, nodes):
-                spec = self._supervisor.spec
-                await self._resize(attrs.evolve(spec, control_planes=control_planes, nodes=nodes))
+                spec = self._supervisor.spec.with_plane_count(control_planes)
+                await self._resize(attrs.evolve(spec, nodes=nodes))
+            case SetControlPlanes(numbers):
+                await self._resize(self._supervisor.spec.with_planes(numbers))
+            case ReplaceControlPlane(number):
+                planes = self._of(*CONTROL_ROLES)
+                await self._replace([child for child in planes if child.component.number == number])
             case SetNodes(numbers):
                 await self._resize(self._supervisor.spec.with_nodes(numbers))
             case Restart(name) | ReplaceMember(name):
@@ -97,14 +116,25 @@ class Requests:
                 replace = isinstance(request, ReplaceMember)
                 if child is None or (replace and child.component.role != "raftkv"):
                     raise ValueError(f"{request.op}: there is no {name!r}")
-                await (self._replace(child) if replace else self._restart(child))
+                await (self._replace([child]) if replace else self._restart(child))
         return None
 
     async def _observe(self) -> Observation:
         supervisor = self._supervisor
         record = members.load(supervisor.layout, supervisor.spec)
         rows = await rows_of(supervisor)
-        return Observation(supervisor.spec.to_json(), rows, tuple(record.ids), record.forcing)
+        return Observation(
+            supervisor.spec.to_json(),
+            rows,
+            record.ids,
+            record.forcing,
+            new_ids=tuple(id_ for id_ in record.ids if id_ not in record.started),
+            isolated=tuple(member.name for member in self._isolated()),
+        )
+
+    def _isolated(self) -> list[SupervisedProcess]:
+        faults = self._supervisor.faults.listed()
+        return [member for member in self._of("raftkv") if is_isolated(member.name, faults)]
 
     def _of(self, *roles: str) -> list[SupervisedProcess]:
         return [
@@ -148,22 +178,41 @@ class Requests:
                     return
                 await trio.sleep(LOOK_AGAIN_SECONDS)
 
-    async def _replace(self, child: SupervisedProcess) -> None:
+    async def _replace(self, group: Sequence[SupervisedProcess]) -> None:
+        """Start these components as if on a new machine, which has no data and no faults."""
         layout, spec = self._supervisor.layout, self._supervisor.spec
-        async with self._stopped([child], graceful=False):
-            members.renew(layout, members.load(layout, spec), [child.component.number])
-            await self._supervisor.faults.heal([child.name])  # it stands for a new machine
+        store = [child for child in group if child.component.role == "raftkv"]
+        async with self._stopped(group, graceful=group != store):
+            if store:
+                numbers = [member.component.number for member in store]
+                members.renew(layout, members.load(layout, spec), numbers)
+            await self._supervisor.faults.heal([child.name for child in group])
 
     async def _force_quorum(self) -> Json:
-        """Force a new quorum, and restart components whose caches may hold lost writes."""
+        """Force a new quorum, and restart components whose caches may hold lost writes.
+
+        Components that a fault holds down stay down, and restart when it ends.
+        """
         supervisor = self._supervisor
         store = self._of("raftkv")
+        isolated = self._isolated()
+        dead = [child for child in store if child.paused or child.dead_until is not None]
+        survivors = [child for child in store if child not in dead and child not in isolated]
+        down = tuple(child.component.number for child in store if child not in survivors)
         others = [k for k in self._of(*CONTROL_ROLES, "kubelet", "fleet") if k not in store]
         running = [child for child in others if child.alive and not child.paused]
-        stale = [child for child in others if child.paused and child.component.role == "apiserver"]
-        async with self._stopped([*store, *running, *stale], graceful=False):
-            report = await supervisor.job(ForceQuorum())
-            await supervisor.faults.heal([child.name for child in store])
+        with ExitStack() as held:
+            for child in dead:  # its fault may end meanwhile
+                held.enter_context(child.held_dead())
+            paused = [child.process for child in self._of(*CONTROL_ROLES) if child.paused]
+            supervisor.fenced.update(process.pid for process in paused if process)
+            awake = [child for child in store if child not in dead]
+            async with self._stopped([*awake, *running], graceful=False):
+                report = await supervisor.job(ForceQuorumWithout(down))
+                for child in dead:
+                    child.became_ready = trio.Event()  # it is a new member, which has no data yet
+                if not isolated:  # healing their peers would end the isolation
+                    await supervisor.faults.heal([child.name for child in survivors])
         return report
 
     # --- a changed description ------------------------------------------------------------------
@@ -226,10 +275,11 @@ class Requests:
         layout = supervisor.layout
         await remove_surplus(supervisor)
         coming = set(new.node_numbers) - set(old.node_numbers)
-        if new.raft_members > old.raft_members or coming:
+        joining = [number for number in new.member_numbers if number not in old.member_numbers]
+        if joining or coming:
             await supervisor.job(MakeCertificates(), spec=new)
-        if numbers := range(old.raft_members + 1, new.raft_members + 1):
-            members.renew(layout, members.load(layout, old), numbers)
+        if joining:
+            members.renew(layout, members.load(layout, old), joining)
         if not new.bridged or not coming:
             return {}
         job = AddNodes(supervisor.switch, min(coming), tuple(old.node_numbers))

@@ -112,6 +112,8 @@ class Supervisor:
         self.ready_seconds: float | None = None
         self.faults: Faults = _NoFaults()
         """The program's `operations.Extension` replaces this when it first injects a fault."""
+        self.fenced: set[int] = set()
+        """The pids of paused processes that must never run again, and are killed when resumed."""
         self.helpers = HelperCrashes()
         self.stopping = trio.Event()
         self._starting = True
@@ -365,6 +367,7 @@ class Supervisor:
             await process.ended.wait()
             nursery.cancel_scope.cancel()
         await process.aclose()
+        self.fenced.discard(process.pid)
         has_failed = process.code is not None and process.code > 0
         words = (process.error or last_error(path, log_from)) if has_failed else ""
         # Chaos also ends processes indirectly: a store member exits if a fault fills its disk.
@@ -438,7 +441,8 @@ class Supervisor:
         if kept.process is None:
             kept.set_dead_until(None)
             return 0
-        _signal(kept.process.pid, signal.SIGCONT)
+        is_fenced = kept.process.pid in self.fenced
+        _signal(kept.process.pid, signal.SIGKILL if is_fenced else signal.SIGCONT)
         kept.paused = False
         return kept.process.pid
 

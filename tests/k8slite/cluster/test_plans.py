@@ -11,6 +11,8 @@ from k8slite.cluster.store.members import Members
 
 LOST = {"state": "crashed", "status": {}, "damage": "DataLost: no log"}
 PAUSED = {"state": "paused", "status": {}, "held": True}
+KILLED = {"state": "killed", "status": {}, "held": True}
+AWAY = {"state": "killed", "status": {}}
 
 
 def store(size, leader=1, voters=None, **changed):
@@ -43,6 +45,14 @@ def store(size, leader=1, voters=None, **changed):
         (store(3, voters=[1, 2]), 1, steps.Resize),
         (store(3, m3=LOST), 2, steps.RemoveMember),
         (store(3, m2=PAUSED), 2, steps.Refuse),
+        (store(3, m2=AWAY), 2, steps.Wait),
+        (store(4, m2=AWAY), 3, steps.RemoveMember),
+        (store(3, m2=AWAY), 4, steps.Resize),
+        (store(3, m2=KILLED), 4, steps.Resize),
+        (store(4, m2=KILLED), 4, type(None)),
+        (store(3, voters=[1, 3], m2=KILLED), 2, steps.SetControlPlanes),
+        (store(3, leader=0, m2=KILLED, m3=KILLED), 4, steps.Refuse),
+        (store(3, leader=0, m2=AWAY, m3=KILLED), 4, steps.Wait),
         (store(2, voters=[1, 2, 3]), 2, steps.RemoveMember),
         (store(3, voters=[1, 2], m3={**LOST, "damage": "MemberRemoved"}), 3, steps.ReplaceMember),
     ],
@@ -59,7 +69,14 @@ def test_a_restart_keeps_the_majority_and_takes_the_leader_last():
     assert done == ["raftkv-2", "raftkv-3", "raftkv-1"]
     assert isinstance(plan_restart(store(3, m3=PAUSED), ["raftkv-2"], []), steps.Refuse)
     assert isinstance(plan_restart(store(5, m3=PAUSED), ["raftkv-2"], []), steps.Restart)
-    assert plan_restart(store(3, m3=PAUSED), everyone, []).component == "raftkv-3"
+    crashed = {"state": "crashed", "status": {}}
+    assert plan_restart(store(3, m3=crashed), everyone, []).component == "raftkv-3"
+
+
+def test_a_restart_does_not_start_a_member_that_a_fault_holds_down():
+    for fault in (PAUSED, KILLED):
+        assert "chaos heal" in plan_restart(store(3, m3=fault), ["raftkv-3"], []).words
+    assert isinstance(plan_restart(store(3, m3=AWAY), ["raftkv-3"], []), steps.Wait)
 
 
 @pytest.mark.parametrize(
@@ -70,6 +87,9 @@ def test_a_restart_keeps_the_majority_and_takes_the_leader_last():
         (store(3, voters=[1, 3], m2=LOST), steps.ReplaceMember, steps.ReplaceMember),
         (store(3, leader=0, m2=LOST), steps.Wait, steps.Wait),
         (store(3, m2=LOST, m3=LOST), steps.Refuse, steps.ForceQuorum),
+        (store(3, m2={**LOST, **KILLED}), type(None), type(None)),
+        (store(3, leader=0, m2=KILLED, m3=PAUSED), steps.Refuse, steps.ForceQuorum),
+        (store(3, leader=0, m1=LOST, m2=KILLED, m3=PAUSED), steps.Refuse, steps.Refuse),
         (store(3, leader=0, m1=LOST, m2=LOST, m3=LOST), steps.Refuse, steps.Refuse),
         (attrs.evolve(store(3, leader=0), forcing=True), steps.Refuse, steps.ForceQuorum),
     ],

@@ -307,7 +307,7 @@ def _spared_control_planes(resolved: Resolved, spec: ClusterSpec) -> list[str]:
     """
     shown = pods_of(spec)
     notes = []
-    for number in range(1, spec.control_planes + 1):
+    for number in spec.plane_numbers:
         server = f"apiserver-{number}"
         node, _ = shown.get(server, ("", ""))
         if node in resolved.hit.nodes and server not in resolved.hit.components:

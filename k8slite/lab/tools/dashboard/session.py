@@ -111,6 +111,7 @@ async def open_dashboard(
 def _template(spec: ClusterSpec, loads: Sequence[Workload], given: Scenario | None) -> Scenario:
     cluster = WantedCluster(
         control_planes=spec.control_planes,
+        skip_control_planes=spec.skip_control_planes,
         nodes=spec.nodes,
         zones=spec.zones,
         fast=spec.fast,

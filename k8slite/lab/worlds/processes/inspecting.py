@@ -58,7 +58,7 @@ class ProcessInspector:
         directory = pod_audit.directory_of(layout, spec)
         self._read_at = time.time()
         self._audit = Tails(directory, f"*{pod_audit.SUFFIX}", from_end=False)
-        numbers = range(1, spec.control_planes + 1)
+        numbers = spec.plane_numbers
         self._reader = AuditReader([private_address("controller-manager", n) for n in numbers])
         for line in self._audit.lines():  # pods often request their tokens as they start
             self._reader.learn_tokens(line)

@@ -25,6 +25,7 @@ from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.launcher.allocate import SLOTS
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.requests import Status
+from k8slite.cluster.spec import CONTROL_PLANES_MAX
 from k8slite.kubelet.paths import Paths
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import run_command
@@ -96,12 +97,15 @@ class ProcessWorld:
 
     def open_api(self, connections: int = 32) -> AbstractAsyncContextManager[Client]:
         """An administrator's client of all API servers. Each new client prefers another one."""
-        count = self.spec.control_planes
+        numbers = self.spec.plane_numbers
+        count = len(numbers)
         turn = next(self._clients)
-        servers = tuple(self.place.apiserver((turn + n) % count + 1) for n in range(count))
+        servers = tuple(self.place.apiserver(numbers[(turn + n) % count]) for n in range(count))
+        added_later = [n for n in range(1, CONTROL_PLANES_MAX + 1) if n not in numbers]
         is_light = self.place.slot == SLOTS  # its only real address is the shared one
         config = ClientConfig(
             endpoints=(self.place.api,) if is_light else servers,
+            spare_endpoints=() if is_light else tuple(map(self.place.apiserver, added_later)),
             tls=self._tls("ca", "admin", self._credentials).client,
             user_agent="k8slite-chaos",
             connections_max=connections,
@@ -115,7 +119,7 @@ class ProcessWorld:
         if reason := distribution_of(self.spec).why_not("a client of the store"):
             raise NoStoreAccess(reason)
         return store.open_client(
-            [self.place.raft_client(n + 1) for n in range(self.spec.raft_members)],
+            [self.place.raft_client(number) for number in self.spec.member_numbers],
             self.host.net,
             tls=self._tls("store-ca", "store-client"),
             rng=self.host.rng,

@@ -75,6 +75,8 @@ class Controller:
     retry_seconds: float = 0.0
     other_leases: Mapping[str, float] = attrs.field(factory=dict)
     """The duration of each further Lease that its pods hold."""
+    plane_numbers: tuple[int, ...] = ()
+    """The numbers of the control planes, by default from 1."""
 
     @property
     def standbys(self) -> int:
@@ -209,7 +211,8 @@ class _Steps:
         yield _wait(BASELINE_SECONDS)  # slow periodic work needs longer to show its period
         yield {"kill": {"target": "raft-leader", "for": "5s"}}
         yield healthy
-        servers = [f"apiserver-{n + 1}" for n in range(self._controller.control_planes)]
+        numbers = self._controller.plane_numbers or range(1, self._controller.control_planes + 1)
+        servers = [f"apiserver-{number}" for number in numbers]
         for group in filter(None, (servers[:-1], servers[-1:])):  # every connection breaks once
             yield {"kill": {"target": ",".join(group), "for": "1s"}}
             yield healthy

@@ -150,6 +150,7 @@ class Survey:
             nodes=self._spec.nodes,
             runtime=self._spec.runtime,
             control_planes=self._spec.control_planes,
+            plane_numbers=tuple(self._spec.plane_numbers),
             why_no_rollout=await self.rollback.remember(self._replicas, client),
         )
 
