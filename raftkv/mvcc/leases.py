@@ -25,21 +25,25 @@ from raftkv.mvcc.commands import Command
 __all__ = ["CHECKPOINT_SECONDS", "Lease", "LeaseTable", "Lessor"]
 
 CHECKPOINT_SECONDS: Final = thresholds.Thresholds().checkpoint_seconds
+SLACK: Final = 1_024
+"""The heap entries of revoked leases are dropped when they outnumber the others by this many."""
 
 
 class Lease:
     """A granted lease, with TTLs in whole seconds.
 
-    `remaining` is the TTL at the last checkpoint, or 0 if there was none.
+    `remaining` is the TTL at the last checkpoint, or 0 if there was none. `keys` are in the order
+    of their attachment, and `attachments` counts how many this object has ever got.
     """
 
-    __slots__ = ("id", "keys", "remaining", "ttl")
+    __slots__ = ("__weakref__", "attachments", "id", "keys", "remaining", "ttl")
 
     def __init__(self, lease_id: int, ttl: int, remaining: int = 0) -> None:
         self.id = lease_id
         self.ttl = ttl
         self.remaining = remaining
         self.keys: dict[bytes, None] = {}
+        self.attachments = 0
 
 
 class LeaseTable:
@@ -75,7 +79,9 @@ class LeaseTable:
         del self._leases[lease_id]
 
     def attach(self, key: bytes, lease_id: int) -> None:
-        self._leases[lease_id].keys[key] = None
+        lease = self._leases[lease_id]
+        lease.keys[key] = None
+        lease.attachments += 1
 
     def detach(self, key: bytes, lease_id: int) -> None:
         del self._leases[lease_id].keys[key]
@@ -149,6 +155,19 @@ class Lessor:
             self._deadlines.pop(lease_id, None)
             self._renewed.pop(lease_id, None)
             self._revoking.pop(lease_id, None)
+            if max(len(self._expiries), len(self._checkpoints)) > 2 * len(self._deadlines) + SLACK:
+                self._expiries = self._without_revoked(self._expiries)
+                self._checkpoints = self._without_revoked(self._checkpoints)
+
+    def _without_revoked(self, heap: list[tuple[float, int]]) -> list[tuple[float, int]]:
+        """Rebuild a heap with the earliest entry of each lease that still exists."""
+        earliest: dict[int, float] = {}
+        for time, lease_id in heap:
+            if lease_id in self._deadlines and time < earliest.get(lease_id, math.inf):
+                earliest[lease_id] = time
+        kept = [(time, lease_id) for lease_id, time in earliest.items()]
+        heapq.heapify(kept)
+        return kept
 
     # --- requests of clients --------------------------------------------------------------------
 

@@ -8,10 +8,13 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Sequence
+from itertools import islice
 from typing import Any, Final, NamedTuple
+from weakref import WeakKeyDictionary
 
 import attrs
 
+from raftkv.base.kv import thresholds
 from raftkv.base.kv.commands import Delete, Put, Txn
 from raftkv.errors import (
     AuthOldRevision,
@@ -22,7 +25,7 @@ from raftkv.errors import (
 )
 from raftkv.mvcc.auth import READ, READ_WRITE, ROOT, WRITE, AuthTable, Permission
 from raftkv.mvcc.commands import FROM_KEY
-from raftkv.mvcc.leases import LeaseTable
+from raftkv.mvcc.leases import Lease, LeaseTable
 
 __all__ = ["OPEN", "Principal", "Rights", "check", "rights_of"]
 
@@ -57,14 +60,22 @@ class Principal(NamedTuple):
     is_member: bool = False
 
 
+class _Checked(NamedTuple):
+    """The keys of a lease that were outside some ranges, after that many attachments."""
+
+    attachments: int
+    outside: list[bytes]
+
+
 class KeyRanges:
     """The union of some ranges of keys."""
 
-    __slots__ = ("_ends", "_starts")
+    __slots__ = ("_ends", "_leases", "_starts")
 
     def __init__(self, permissions: Iterable[Permission]) -> None:
         self._starts: list[bytes] = []
         self._ends: list[bytes | None] = []  # None: without an end
+        self._leases: WeakKeyDictionary[Lease, _Checked] = WeakKeyDictionary()
         for _, key, given in sorted(permissions, key=lambda each: each.key):
             end = None if given == FROM_KEY else given or key + b"\0"
             last = self._ends[-1] if self._ends else b""
@@ -78,11 +89,31 @@ class KeyRanges:
 
     def require(self, key: bytes, end: bytes | None = None) -> None:
         """Raise PermissionDenied unless the union contains the key, or the whole range."""
+        if not self._contains(key, end):
+            raise PermissionDenied
+
+    def _contains(self, key: bytes, end: bytes | None = None) -> bool:
         place = bisect_right(self._starts, key) - 1
         if place < 0:
-            raise PermissionDenied
+            return False
         limit = self._ends[place]
-        if limit is not None and (key >= limit or (end and (end == FROM_KEY or end > limit))):
+        return limit is None or not (key >= limit or (end and (end == FROM_KEY or end > limit)))
+
+    def require_lease(self, lease: Lease) -> None:
+        """Raise PermissionDenied unless the union contains all keys of a lease.
+
+        Every put and renewal asks this, so the keys of a large lease are examined only once.
+        """
+        attachments, outside = self._leases.get(lease) or (0, [])
+        newest = islice(reversed(lease.keys), lease.attachments - attachments)
+        outside += [key for key in newest if not self._contains(key)]
+        while outside and outside[-1] not in lease.keys:
+            outside.pop()
+        if len(lease.keys) > thresholds.current.few_lease_keys and len(outside) <= len(lease.keys):
+            self._leases[lease] = _Checked(lease.attachments, outside)
+        else:
+            self._leases.pop(lease, None)
+        if outside:
             raise PermissionDenied
 
 
@@ -167,11 +198,10 @@ def _txn(rights: Rights, leases: LeaseTable, request: Txn) -> None:
 
 
 def _require_keys_of(lease: int, rights: Rights, ranges: KeyRanges, leases: LeaseTable) -> None:
-    keys = leases.get(lease).keys if lease in leases else {}
-    if keys and rights.is_outdated:
-        raise AuthOldRevision
-    for key in keys:
-        ranges.require(key)
+    if lease in leases and leases.get(lease).keys:
+        if rights.is_outdated:
+            raise AuthOldRevision
+        ranges.require_lease(leases.get(lease))
 
 
 def _change_lease(rights: Rights, leases: LeaseTable, request: Request) -> None:

@@ -4,9 +4,9 @@ A watcher is a range of keys and a cursor into the store's event log; events are
 There are two kinds:
 
 - *synced*: it has received everything up to the current revision. `notify` finds the synced
-  watchers of an event by hash lookups: exact keys, then prefixes (one lookup per length in use),
-  then other ranges one by one. Watchers of the same range form a group and get the same list
-  object, so a caller can encode it once for all of them.
+  watchers of an event by hash lookups: exact keys, then prefixes (one lookup per length in use).
+  Each other range finds its events by binary search. Watchers of the same range form a group and
+  get the same list object, so a caller can encode it once for all of them.
 - *behind*: it has to read history first, after its start or after `fall_behind`. `history` returns
   the next piece; at the end the watcher is synced.
 
@@ -21,12 +21,17 @@ Pure. Only the task that applies the log may use it.
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from sortedcontainers import SortedList
+
 from raftkv.base.kv import thresholds
+from raftkv.base.kv.results import revision_of
 from raftkv.errors import Compacted
-from raftkv.mvcc.commands import Event, is_prefix
+from raftkv.mvcc.commands import FROM_KEY, Event, is_prefix
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.steps import LargeRevision, Steps
 from raftkv.mvcc.store import Store, in_range
@@ -95,8 +100,10 @@ class WatchHub:
         self._exact: dict[bytes, list[_Group]] = {}
         self._prefixes: dict[bytes, list[_Group]] = {}
         self._prefix_lengths: list[int] = []
-        self._ranges: list[_Group] = []
-        self._future: dict[int, Watch] = {}
+        self._prefix_counts: Counter[int] = Counter()  # groups, by the length of their prefix
+        self._ranges: dict[_Group, None] = {}
+        self._future: dict[int, int] = {}  # watch id -> start revision
+        self._starts: SortedList[tuple[int, int]] = SortedList()  # the same, as (start, watch id)
 
     def __len__(self) -> int:
         return len(self._watches)
@@ -133,7 +140,8 @@ class WatchHub:
         watch = self._watches.pop(watch_id, None)
         if watch is None:
             return
-        self._future.pop(watch_id, None)
+        if watch_id in self._future:
+            self._starts.remove((self._future.pop(watch_id), watch_id))
         if watch.synced:
             self._leave_group(watch)
 
@@ -161,7 +169,8 @@ class WatchHub:
                 watch.next_revision = told + 1
         self._store = machine.store
         self.revision = machine.revision
-        self._future = {}
+        self._future.clear()
+        self._starts.clear()
         behind = []
         for watch in self._watches.values():
             self._place(watch)
@@ -181,28 +190,15 @@ class WatchHub:
             return {}
         last = events[-1][1][3]
         assert events[0][1][3] == self.revision + 1
-        if self._future:
-            return self._notify_by_revision(events, last)
-        self.revision = last
-        return self._match(events)
-
-    def _notify_by_revision(self, events: Sequence[Event], last: int) -> dict[int, Sequence[Event]]:
-        """Match one revision at a time, because some watchers start at a future revision."""
-        told: dict[int, list[Event]] = {}
-        start = 0
-        while start < len(events):
-            revision = events[start][1][3]
-            stop = start
-            while stop < len(events) and events[stop][1][3] == revision:
-                stop += 1
-            for watch in [w for w in self._future.values() if w.next_revision <= revision]:
-                del self._future[watch.id]
-                self._join_group(watch)
-            for watch_id, matched in self._match(events[start:stop]).items():
-                told.setdefault(watch_id, []).extend(matched)
-            start = stop
-        self._advance_to(last)
-        return dict(told)
+        started = self._advance_to(last)
+        told = self._match(events)
+        for watch_id, start in started:
+            matched = told.pop(watch_id, ())
+            if early := bisect_left(matched, start, key=revision_of):
+                matched = matched[early:]
+            if matched:
+                told[watch_id] = matched
+        return told
 
     def notify_in_steps(self, events: LargeRevision) -> Steps[dict[int, Sequence[Event]]]:
         """Run `notify` in steps, for one large revision.
@@ -223,11 +219,16 @@ class WatchHub:
                 yield
         return found
 
-    def _advance_to(self, revision: int) -> None:
+    def _advance_to(self, revision: int) -> list[tuple[int, int]]:
+        """Sync the watchers whose start has come. Return the id and the start of each."""
         self.revision = revision
-        for watch in [w for w in self._future.values() if w.next_revision <= revision + 1]:
-            del self._future[watch.id]
-            self._join_group(watch)
+        started = []
+        while self._future and self._starts[0] < (revision + 2,):
+            start, watch_id = self._starts.pop(0)
+            del self._future[watch_id]
+            self._join_group(self._watches[watch_id])
+            started.append((watch_id, start))
+        return started
 
     def _match(self, events: Sequence[Event]) -> dict[int, Sequence[Event]]:
         if not self._groups:
@@ -246,6 +247,8 @@ class WatchHub:
                     found[group] = [event]
                 else:
                     matched.append(event)
+        if self._ranges:
+            self._match_ranges(events, found)
         return {watch_id: matched for group, matched in found.items() for watch_id in group.watches}
 
     def _groups_of(self, key: bytes) -> list[_Group]:
@@ -257,10 +260,24 @@ class WatchHub:
             found = prefixes.get(key[:length])
             if found is not None:
                 groups += found
-        for group in self._ranges:
-            if in_range(key, group.sample.key, group.sample.end):
-                groups.append(group)
         return groups
+
+    def _match_ranges(self, events: Sequence[Event], found: dict[_Group, list[Event]]) -> None:
+        """Add the events of each range that is no prefix, without trying every pair of them."""
+        keys = [key for _, (key, *_), _ in events]
+        places = sorted(range(len(keys)), key=keys.__getitem__)
+        keys.sort()
+        for group in self._ranges:
+            sample = group.sample
+            first = bisect_left(keys, sample.key)
+            if first == len(keys):
+                continue
+            assert sample.end is not None
+            stop = len(keys) if sample.end == FROM_KEY else bisect_left(keys, sample.end, first)
+            if first < stop:
+                inside = (events[place] for place in sorted(places[first:stop]))
+                if matched := list(filter(sample.wants, inside)):
+                    found[group] = matched
 
     def history(
         self, watch_id: int, revisions: int = HISTORY_REVISIONS
@@ -314,8 +331,9 @@ class WatchHub:
     def _place(self, watch: Watch) -> None:
         if watch.next_revision == self.revision + 1:
             self._join_group(watch)
-        elif watch.next_revision > self.revision:
-            self._future[watch.id] = watch
+        elif watch.next_revision > self.revision and watch.id not in self._future:
+            self._future[watch.id] = watch.next_revision
+            self._starts.add((watch.next_revision, watch.id))
 
     def _join_group(self, watch: Watch) -> None:
         watch.synced = True
@@ -325,14 +343,10 @@ class WatchHub:
             group = self._groups[group_key] = _Group(watch)
             if watch.end is None:
                 self._exact.setdefault(watch.key, []).append(group)
-            elif is_prefix(watch.key, watch.end):
-                self._prefixes.setdefault(watch.key, []).append(group)
-                self._measure_prefixes()
-            elif watch.key == b"\0" == watch.end:
-                self._prefixes.setdefault(b"", []).append(group)
-                self._measure_prefixes()
+            elif (prefix := _prefix_of(watch)) is not None:
+                self._add_prefix(prefix, group)
             else:
-                self._ranges.append(group)
+                self._ranges[group] = None
         group.watches[watch.id] = watch
 
     def _leave_group(self, watch: Watch) -> None:
@@ -344,17 +358,30 @@ class WatchHub:
         del self._groups[group_key]
         if watch.end is None:
             _drop(self._exact, watch.key, group)
-        elif is_prefix(watch.key, watch.end):
-            _drop(self._prefixes, watch.key, group)
-            self._measure_prefixes()
-        elif watch.key == b"\0" == watch.end:
-            _drop(self._prefixes, b"", group)
-            self._measure_prefixes()
+        elif (prefix := _prefix_of(watch)) is not None:
+            self._drop_prefix(prefix, group)
         else:
-            self._ranges.remove(group)
+            del self._ranges[group]
 
-    def _measure_prefixes(self) -> None:
-        self._prefix_lengths = sorted({len(prefix) for prefix in self._prefixes})
+    def _add_prefix(self, prefix: bytes, group: _Group) -> None:
+        self._prefixes.setdefault(prefix, []).append(group)
+        if len(prefix) not in self._prefix_counts:
+            insort(self._prefix_lengths, len(prefix))
+        self._prefix_counts[len(prefix)] += 1
+
+    def _drop_prefix(self, prefix: bytes, group: _Group) -> None:
+        _drop(self._prefixes, prefix, group)
+        self._prefix_counts[len(prefix)] -= 1
+        if not self._prefix_counts[len(prefix)]:
+            del self._prefix_counts[len(prefix)]
+            del self._prefix_lengths[bisect_left(self._prefix_lengths, len(prefix))]
+
+
+def _prefix_of(watch: Watch) -> bytes | None:
+    """The prefix that a watcher's range stands for, if there is one."""
+    if is_prefix(watch.key, watch.end):
+        return watch.key
+    return b"" if watch.key == FROM_KEY == watch.end else None
 
 
 def _select(watch: Watch, events: LargeRevision) -> list[Event]:

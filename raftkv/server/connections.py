@@ -125,7 +125,7 @@ class Service(Protocol):
 class Session(Replies):
     """One client connection. `caller`: who makes the requests that are read next."""
 
-    __slots__ = ("caller", "greeted", "number", "stream", "watches")
+    __slots__ = ("caller", "greeted", "number", "stream", "unsynced", "watches")
 
     def __init__(self, number: int, stream: trio.abc.Stream, flusher: Flusher) -> None:
         self.number = number
@@ -133,6 +133,7 @@ class Session(Replies):
         self.outbox = Outbox(flusher)
         self.greeted = False
         self.watches: dict[int, int] = {}  # the client's watch id -> the hub's watch id
+        self.unsynced: dict[int, None] = {}  # the hub's ids of those that may not be synced
         self.caller = Caller(self.outbox)
 
 
@@ -150,6 +151,7 @@ class DirectSession(Session):
         self.outbox = DirectOutbox()
         self.greeted = True
         self.watches = {}
+        self.unsynced = {}
         self.caller = Caller(self.outbox)
         self._dispatch = dispatch
 

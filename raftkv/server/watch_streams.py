@@ -15,6 +15,8 @@ If the outbox of a connection is crowded, its watches fall behind. They then nee
 read history when there is room again. If that history has been compacted, they end with Compacted.
 No event is ever skipped. A large revision is encoded in steps before the next command is applied,
 so its size alone never makes a watch fall behind.
+
+The watches of closed connections are removed in steps, because any number may end at once.
 """
 
 from __future__ import annotations
@@ -91,6 +93,7 @@ class WatchStreams:
         self._behind: dict[int, None] = {}
         self._progress_asked: dict[int, None] = {}
         self._common_asked: dict[Session, None] = {}
+        self._abandoned: list[int] = []  # the watches of closed connections
         self._news: list[Event] = []  # applied, but not sent yet
         self._is_notifying = False  # The hub is ahead of what was sent, so progress must wait.
         self._news_came = Wakeup()
@@ -114,6 +117,7 @@ class WatchStreams:
             raise InvalidRequest(f"watch id {client_id} is in use on this connection")
         if len(session.watches) >= WATCHES_PER_SESSION_MAX:
             raise TooManyRequests(f"more than {WATCHES_PER_SESSION_MAX} watches on a connection")
+        self._remove_abandoned(2)  # so that no client abandons watches faster than they are removed
         self._tell()  # a watch without start revision begins after all applied events
         self._numbers += 1
         watch = self.hub.add(
@@ -133,6 +137,8 @@ class WatchStreams:
         self._streams[watch.id] = stream
         session.watches[client_id] = watch.id
         session.reply(request_id, [self.hub.revision])
+        if not watch.synced:
+            session.unsynced[watch.id] = None
         if watch.next_revision <= self.hub.revision:
             self._lag(watch.id)
 
@@ -157,9 +163,17 @@ class WatchStreams:
             self._progress_asked[watch_id] = None
 
     def forget(self, session: Session) -> None:
-        for watch_id in list(session.watches.values()):
-            self._remove(watch_id)
         self._common_asked.pop(session, None)
+        self._abandoned += session.watches.values()
+        if len(self._streams) <= thresholds.current.step_watches:
+            self._remove_abandoned(len(self._abandoned))
+        elif self._abandoned:
+            self._wakeup.set()
+
+    def _remove_abandoned(self, count: int) -> None:
+        for _ in range(min(count, len(self._abandoned))):
+            if (watch_id := self._abandoned.pop()) in self._streams:
+                self._remove(watch_id)
 
     # --- sending --------------------------------------------------------------------------------
 
@@ -268,15 +282,19 @@ class WatchStreams:
 
     def _lag(self, watch_id: int) -> None:
         self._behind[watch_id] = None
+        self._streams[watch_id].session.unsynced[watch_id] = None
         self._wakeup.set()
 
     async def catch_up(self) -> None:
-        """Serve watches that are behind, one bounded step each in turn, until cancelled."""
+        """Remove abandoned watches and serve those that are behind, in steps, until cancelled."""
         while True:
             await self._wakeup.wait()
             moved = True
-            while self._behind and moved:
+            while moved:
                 moved = False
+                while self._abandoned:
+                    self._remove_abandoned(thresholds.current.step_watches)
+                    await trio.lowlevel.checkpoint()
                 for watch_id in list(self._behind):
                     if watch_id in self._behind and await finish_steps(self._step(watch_id)):
                         moved = True
@@ -306,15 +324,18 @@ class WatchStreams:
                 stream.session.outbox.add_packed(_push([stream.client_id], body))
         if synced or stream.watch.next_revision > self.hub.revision:
             self._behind.pop(watch_id, None)
-            self._answer_askers()
+            self._send_asked_progress([watch_id], [stream.session])
         return True
 
     def _answer_askers(self) -> None:
-        for watch_id in list(self._progress_asked):
-            if self._send_progress(watch_id):
+        self._send_asked_progress(list(self._progress_asked), list(self._common_asked))
+
+    def _send_asked_progress(self, watch_ids: list[int], sessions: list[Session]) -> None:
+        for watch_id in watch_ids:
+            if watch_id in self._progress_asked and self._send_progress(watch_id):
                 del self._progress_asked[watch_id]
-        for session in list(self._common_asked):
-            if self._send_common_progress(session):
+        for session in sessions:
+            if session in self._common_asked and self._send_common_progress(session):
                 del self._common_asked[session]
 
     def _send_progress(self, watch_id: int) -> bool:
@@ -332,10 +353,14 @@ class WatchStreams:
         False if any of them is behind, or starts at a future revision. etcd's Go client resumes
         after the last progress that it got, even if that is before the watch's start (etcd#20221).
         """
-        revision = self.hub.progress(session.watches.values())
-        if revision is None or self._is_notifying:
+        while session.unsynced:
+            watch_id, _ = session.unsynced.popitem()
+            if not self._streams[watch_id].watch.synced:
+                session.unsynced[watch_id] = None
+                return False
+        if self._is_notifying:
             return False
-        session.outbox.add([0, ALL_WATCHES, PROGRESS_PUSH, revision])
+        session.outbox.add([0, ALL_WATCHES, PROGRESS_PUSH, self.hub.revision])
         return True
 
     # --- time -----------------------------------------------------------------------------------
@@ -389,6 +414,7 @@ class WatchStreams:
         # `create` refuses a client's ID while it is in use, so the two tables mirror each other.
         assert stream.session.watches[stream.client_id] == watch_id
         del stream.session.watches[stream.client_id]
+        stream.session.unsynced.pop(watch_id, None)
         self.hub.remove(watch_id)
         self._behind.pop(watch_id, None)
         self._progress_asked.pop(watch_id, None)

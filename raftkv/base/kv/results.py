@@ -46,3 +46,8 @@ Result: TypeAlias = (
     | Done
     | Failure
 )
+
+
+def revision_of(event: Event) -> int:
+    _, (_, _, _, revision, _, _), _ = event
+    return revision

@@ -66,5 +66,10 @@ class Thresholds:
     small_log_bytes: int = MIB
     """A difference in size between the log and the state that is too small to act on."""
 
+    step_watches: int = 1_000
+    """Watches of closed connections that are removed before other tasks run."""
+    few_lease_keys: int = 16
+    """For a lease with more keys than this, the result of a permission check is kept."""
+
 
 current = Thresholds()
