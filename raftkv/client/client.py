@@ -162,7 +162,7 @@ class KvClient(UserRequests):
         by `put_op`, `delete_op` and `get_op`. Raises DuplicateKey, TooManyOps, LeaseNotFound,
         NoSpace, RequestTooLarge, UnknownOutcome.
         """
-        _check_size(sum(len(op[1]) + len(op[2] or b"") for op in (*success, *failure)))
+        _check_size(sum(len(key) + len(data or b"") for _, key, data, *_ in (*success, *failure)))
         result = await self.write(("txn", compares, success, failure))
         revision, succeeded, rows = result
         operations = success if succeeded else failure
@@ -204,8 +204,8 @@ class KvClient(UserRequests):
 
     async def lease_time_to_live(self, lease_id: int) -> tuple[int, int, list[bytes]]:
         """Return (seconds left, or -1 without such a lease; its TTL in seconds; its keys)."""
-        result = await self.read(("lease_time_to_live", lease_id, True))
-        return result[1], result[2], result[3]
+        _, left, granted, keys = await self.read(("lease_time_to_live", lease_id, True))
+        return left, granted, keys
 
     async def leases(self) -> list[int]:
         """Return the ids of all leases."""
@@ -337,8 +337,8 @@ class KvClient(UserRequests):
         two numbers of two members are equal, so must be their checksums. Raises Compacted,
         FutureRevision (the member is behind), OSError, ConnectionLost.
         """
-        result = await self.ask_member(address, ("hash", revision))
-        return result[0], result[1], result[2]
+        revision, compacted, checksum = await self.ask_member(address, ("hash", revision))
+        return revision, compacted, checksum
 
     async def save_snapshot(self, write: Callable[[bytes], object]) -> int:
         """Pass a backup of the whole store to `write`, piece by piece; return its revision.

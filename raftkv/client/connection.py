@@ -38,6 +38,8 @@ from raftkv.wire.protocol import (
     CANCELED,
     EVENTS,
     HANDOVER_PUSH,
+    HELLO_FEATURES,
+    HELLO_MEMBER,
     LEADER_PUSH,
     MAX_FRAME_FROM_MEMBER,
     PROGRESS_PUSH,
@@ -393,9 +395,10 @@ class Connection:
                 elif number in self._submitted and len(message) > 1:
                     self._submitted.pop(number)(message[1])
                 elif number == HELLO and not is_error(message[1]):
-                    self.member = message[1][1]
+                    hello = message[1]
+                    self.member = hello[HELLO_MEMBER]
                     self._measured(self._opened_at)
-                    self._can_announce = WATCH_LEADER in message[1][5:]
+                    self._can_announce = WATCH_LEADER in hello[HELLO_FEATURES:]
             elif len(message) >= 4:
                 self._pushed(message)
             else:

@@ -21,7 +21,7 @@ from raftkv.base.identity import StoreIdentity
 from raftkv.base.starvation import stretched
 from raftkv.client.connection import Connection
 from raftkv.errors import NoLeader
-from raftkv.wire.protocol import VERSION, is_error
+from raftkv.wire.protocol import HELLO_IDENTITY, VERSION, is_error
 
 __all__ = ["NoQuorumYet", "NotOurs", "Recognition", "Restored", "introduction"]
 
@@ -65,9 +65,11 @@ async def introduction(
     """
     hello = await connection.call("hello", VERSION)
     if is_error(hello):
-        raise NotOurs(hello[2])
-    if len(hello) != 4:
-        return hello[0], StoreIdentity.from_wire(hello[4] if hello[4:] else None)
+        _, _, message, *_ = hello
+        raise NotOurs(message)
+    if len(hello) != HELLO_IDENTITY:
+        identity = hello[HELLO_IDENTITY] if len(hello) > HELLO_IDENTITY else None
+        return hello[0], StoreIdentity.from_wire(identity)
     connection.act_as(token)
     status = await connection.call("status")
     return hello[0], None if is_error(status) else StoreIdentity.from_status(status[0])

@@ -14,6 +14,7 @@ from typing import Any
 import trio
 
 from raftkv.base.host import Address, Net, Tls
+from raftkv.base.kv.commands import ONCE_SERIAL
 from raftkv.client.connection import (
     CONNECT_SECONDS,
     QUIET_SECONDS,
@@ -191,14 +192,14 @@ class Router(MemberSelector):
 
         def answered(result: Any) -> None:
             if type(result) is list and result[0] != "error":
-                session.end(numbered[2])
+                session.end(numbered[ONCE_SERIAL])
                 done(result)
                 return
             result = self._failure(connection, result)
             if isinstance(result, LeaderChanged | ConnectionLost):
                 self._continue(lambda: self._resolve(session, numbered), done, deadline, token)
                 return
-            session.end(numbered[2])
+            session.end(numbered[ONCE_SERIAL])
             if isinstance(result, NotApplied | SessionExpired):
                 self._continue(lambda: self.write(request), done, deadline, token)
             else:
@@ -219,7 +220,7 @@ class Router(MemberSelector):
         try:
             return await self._writer.resolve(numbered, UnknownOutcome())
         finally:
-            session.end(numbered[2])
+            session.end(numbered[ONCE_SERIAL])
 
     def _continue(
         self, attempt: Callable[[], Awaitable[Any]], done: Done, deadline: float, token: str | None

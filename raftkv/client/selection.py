@@ -42,7 +42,7 @@ from raftkv.client.connection import (
 from raftkv.client.login import Login
 from raftkv.client.recognition import NoQuorumYet, Recognition, Restored
 from raftkv.errors import KvError, NotLeader, ProposalDropped
-from raftkv.wire.protocol import VERSION, is_error
+from raftkv.wire.protocol import CLIENT_ADDRESS, LEADS, MEMBER_ID, VERSION, is_error
 
 log = logging.getLogger(__name__)
 
@@ -452,5 +452,8 @@ def _names_another(rows: Any, silent: Connection) -> bool:
     """Whether a result of `members` names a leader with another id and address than `silent`."""
     if is_error(rows):
         return False
-    leaders = [row for row in rows if row[4]]
-    return any(row[0] != silent.member and row[3] != str(silent.address) for row in leaders)
+    leaders = [row for row in rows if row[LEADS]]
+    return any(
+        row[MEMBER_ID] != silent.member and row[CLIENT_ADDRESS] != str(silent.address)
+        for row in leaders
+    )

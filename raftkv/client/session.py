@@ -12,6 +12,7 @@ from typing import Any
 
 import trio
 
+from raftkv.base.kv.commands import ONCE_SERIAL
 from raftkv.errors import (
     AuthError,
     KvError,
@@ -20,7 +21,7 @@ from raftkv.errors import (
     SessionExpired,
     UnknownOutcome,
 )
-from raftkv.wire.protocol import ONCE, SESSIONS, VERSION
+from raftkv.wire.protocol import HELLO_SESSIONS, ONCE, SESSIONS, VERSION
 
 __all__ = ["RETRY_SECONDS", "Session", "SessionWriter"]
 
@@ -43,7 +44,7 @@ class Session:
         self.in_flight: set[int] = set()
 
     def number(self, request: tuple[Any, ...]) -> tuple[Any, ...]:
-        """Begin a write. Its serial number is the third item of the result."""
+        """Begin a write. Return it as a `once` request."""
         serial = self.next_serial
         self.next_serial += 1
         self.in_flight.add(serial)
@@ -86,7 +87,7 @@ class SessionWriter:
             except UnknownOutcome as lost:
                 return await self.resolve(numbered, lost)
             finally:
-                session.end(numbered[2])
+                session.end(numbered[ONCE_SERIAL])
 
     async def resolve(self, numbered: tuple[Any, ...], lost: UnknownOutcome) -> Any:
         """Repeat a write that may have been applied. Raises `lost` if that remains unknown."""
@@ -108,6 +109,9 @@ class SessionWriter:
     async def _open(self) -> Session | None:
         """Open a session; None if the store is too old to have them."""
         async with self._opening:
-            if self.session is None and SESSIONS in (await self._repeat(("hello", VERSION)))[3:]:
-                self.session = Session((await self._repeat(("session_open",)))[1])
+            if self.session is None:
+                hello = await self._repeat(("hello", VERSION))
+                if SESSIONS in hello[HELLO_SESSIONS:]:
+                    _, session_id = await self._repeat(("session_open",))
+                    self.session = Session(session_id)
             return self.session

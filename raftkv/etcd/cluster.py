@@ -25,6 +25,7 @@ from raftkv.client.router import UNREACHABLE
 from raftkv.errors import KvError, MemberExists, MemberNotFound
 from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_urls, not_learner, peer_url_exists
+from raftkv.wire.protocol import CLIENT_ADDRESS, LEARNS, MEMBER_ID, PEER_ADDRESS
 
 __all__ = ["cluster_methods"]
 
@@ -77,9 +78,9 @@ class Cluster:
             text = "etcdserver: the members of this cluster use no TLS: give an http URL"
             raise GrpcError(Status.INVALID_ARGUMENT, text)
         rows = await self._rows()
-        if any(row[2] == address for row in rows):
+        if any(row[PEER_ADDRESS] == address for row in rows):
             raise peer_url_exists()
-        first = max(row[0] for row in rows) + 1
+        first = max(row[MEMBER_ID] for row in rows) + 1
         for id_ in range(first, first + IDS_TRIED):
             try:
                 await self._member.execute(("member_add", id_, "", address, not request.isLearner))
@@ -98,7 +99,7 @@ class Cluster:
 
     async def promote(self, call: Call, request: Any) -> Any:
         row = await self._find(request.ID)
-        if not row[5]:
+        if not row[LEARNS]:
             raise not_learner()
         await self._member.execute(("member_promote", request.ID))
         return await self._response("Promote", await self._rows())
@@ -124,7 +125,7 @@ class Cluster:
         """The row of a member that the caller wants to change. Raises KvError."""
         await self._member.require_root()
         for row in await self._rows():
-            if row[0] == id_:
+            if row[MEMBER_ID] == id_:
                 found: list[Any] = row
                 return found
         raise MemberNotFound
@@ -132,8 +133,8 @@ class Cluster:
     async def _response(self, kind: str, rows: list[Any]) -> Any:
         async with trio.open_nursery() as nursery:
             for row in rows:
-                if row[3]:
-                    nursery.start_soon(self._ask, row[0])
+                if row[CLIENT_ADDRESS]:
+                    nursery.start_soon(self._ask, row[MEMBER_ID])
         members = [self._describe(row) for row in rows]
         return RESPONSES[kind](header=self._member.header(), members=members)
 

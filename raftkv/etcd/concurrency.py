@@ -17,7 +17,7 @@ from raftkv.base.grpc.protocol import GrpcError, Status
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Handler, Method
 from raftkv.base.kv.commands import Compare, Operation, Range
-from raftkv.base.kv.results import Page
+from raftkv.base.kv.results import CREATE_REVISION, Page
 from raftkv.client import prefix_end
 from raftkv.client.election import wait_first
 from raftkv.errors import Compacted, KvError, LeaseNotFound
@@ -147,7 +147,7 @@ class Concurrency:
         start = name + b"/"
         operation: Range = ("range", start, prefix_end(start), 0, revision, False, False)
         pairs, _, _, now = await self._member.range(operation, serializable=False)
-        return min(pairs, key=lambda pair: pair[2], default=None), revision or now
+        return min(pairs, key=lambda pair: pair[CREATE_REVISION], default=None), revision or now
 
     def _response(self, message: str, revision: int, **fields: Any) -> Any:
         return MESSAGES[message](header=self._member.header(revision), **fields)

@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Any, Final
 
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.results import Kv
+from raftkv.base.kv.results import CREATE_REVISION, KEY, MOD_REVISION, VALUE, VERSION, Kv
 from raftkv.errors import InvalidRequest
 
 __all__ = ["Arrangement", "arranged", "check_sorting", "needs_all"]
@@ -22,11 +22,11 @@ BY_KEY: Final = 0
 PAIR_BYTES: Final = 240
 """The memory of the Python objects of one pair, apart from the contents of its key and value."""
 TARGETS: Final[dict[int, Callable[[Kv], Any]]] = {
-    BY_KEY: lambda pair: pair[0],
-    1: lambda pair: pair[4],  # VERSION
-    2: lambda pair: pair[2],  # CREATE
-    3: lambda pair: pair[3],  # MOD
-    4: lambda pair: pair[1],  # VALUE
+    BY_KEY: lambda pair: pair[KEY],
+    1: lambda pair: pair[VERSION],
+    2: lambda pair: pair[CREATE_REVISION],
+    3: lambda pair: pair[MOD_REVISION],
+    4: lambda pair: pair[VALUE],
 }
 
 
@@ -102,7 +102,7 @@ class Arrangement:
                 self.held_bytes = 0
             run, _ = arranged(request, page)
             self._runs.append(run)
-            self.held_bytes += sum(len(pair[0]) + len(pair[1]) + PAIR_BYTES for pair in run)
+            self.held_bytes += sum(len(pair[KEY]) + len(pair[VALUE]) + PAIR_BYTES for pair in run)
             return ()
         if 0 < request.limit < self._given + len(page):
             page, self.is_cut = page[: request.limit - self._given], True

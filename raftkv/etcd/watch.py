@@ -23,7 +23,7 @@ from raftkv.base.grpc.protocol import Parts
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.results import Event
+from raftkv.base.kv.results import VALUE, Event, revision_of
 from raftkv.base.streams import only_error
 from raftkv.errors import AuthError, Compacted, KvError, NoLeader, Unavailable
 from raftkv.etcd.member import Member, Session
@@ -237,7 +237,7 @@ class WatchCall:
         start = 0
         while start < len(rows):
             stop = _response_end(rows, start, watching.fragment)
-            revision = _revision_of(rows[stop - 1])
+            revision = revision_of(rows[stop - 1])
             is_fragment = watching.fragment and stop < len(rows)
             await self._call.wait_room()
             self._seen(revision)
@@ -247,22 +247,17 @@ class WatchCall:
             start = stop
 
 
-def _revision_of(row: Event) -> int:
-    _, (_, _, _, revision, _, _), _ = row
-    return revision
-
-
 def _response_end(rows: Sequence[Event], start: int, may_fragment: bool) -> int:
     """Return the index after the last event of the response that begins at `start`."""
     room = thresholds.current.message_bytes
     for place in range(start, len(rows)):
         _, (key, value, _, revision, _, _), previous = rows[place]
         room -= EVENT_BYTES + len(key) + len(value)
-        room -= len(key) + len(previous[1]) if previous else 0
+        room -= len(key) + len(previous[VALUE]) if previous else 0
         if room < 0 and place > start:
-            if revision != _revision_of(rows[start]):
-                return bisect_left(rows, revision, start, place, key=_revision_of)
-            return place if may_fragment else bisect_right(rows, revision, place, key=_revision_of)
+            if revision != revision_of(rows[start]):
+                return bisect_left(rows, revision, start, place, key=revision_of)
+            return place if may_fragment else bisect_right(rows, revision, place, key=revision_of)
     return len(rows)
 
 

@@ -21,11 +21,12 @@ from operator import itemgetter
 from sortedcontainers import SortedList
 
 from raftkv.base.kv import thresholds
+from raftkv.base.kv.results import KEY, MOD_REVISION, VALUE, VERSION
 from raftkv.mvcc.commands import FROM_KEY, Kv
 
 __all__ = ["KeyIndex"]
 
-_mod_revision = itemgetter(3)
+_mod_revision = itemgetter(MOD_REVISION)
 
 
 class KeyIndex:
@@ -43,9 +44,9 @@ class KeyIndex:
 
     def put(self, pair: Kv, previous: Kv | None) -> None:
         """Make `pair` the newest version of its key. `previous`: the live pair that it replaces."""
-        key = pair[0]
+        key = pair[KEY]
         self.live[key] = pair
-        self.size += len(key) + len(pair[1])
+        self.size += len(key) + len(pair[VALUE])
         if previous is not None:
             versions = self.old.get(key, ())
             if isinstance(versions, list):
@@ -78,7 +79,7 @@ class KeyIndex:
     def at(self, key: bytes, revision: int) -> Kv | None:
         """The pair as of `revision`, or None if the key did not exist then."""
         pair = self.live.get(key)
-        if pair is not None and pair[3] <= revision:
+        if pair is not None and pair[MOD_REVISION] <= revision:
             return pair
         versions = self.old.get(key)
         if versions is None:
@@ -87,7 +88,7 @@ class KeyIndex:
         if place == 0:
             return None
         pair = versions[place - 1]
-        return pair if pair[4] else None
+        return pair if pair[VERSION] else None
 
     def live_keys(self, key: bytes, end: bytes | None) -> Iterator[bytes]:
         """The existing keys in a range, in order. Copy them before changing the index."""
@@ -128,16 +129,16 @@ class KeyIndex:
         # which stops right after those that it deletes.
         keep = 0
         for newer in versions:
-            if newer[3] > revision:
+            if newer[MOD_REVISION] > revision:
                 break
             keep += 1
         else:  # Only the live pair can be newer. A deleted key ends with its tombstone instead.
             newer = self.live.get(key, newer)
         # A read at `revision` sees the version before `newer`, unless that is a tombstone.
-        if keep and newer[3] > revision and versions[keep - 1][4]:
+        if keep and newer[MOD_REVISION] > revision and versions[keep - 1][VERSION]:
             keep -= 1
         for version in versions[:keep]:
-            self.size -= len(key) + len(version[1])
+            self.size -= len(key) + len(version[VALUE])
         if keep < len(versions):
             if isinstance(versions, list):
                 del versions[:keep]
@@ -151,10 +152,10 @@ class KeyIndex:
     def load(self, pairs: list[Kv]) -> None:
         """Add pairs of a snapshot's base, which are sorted by key and follow all earlier ones."""
         assert not self.old
-        keys = [pair[0] for pair in pairs]
+        keys = [pair[KEY] for pair in pairs]
         self.live.update(zip(keys, pairs, strict=True))
         self._live_keys.update(keys)
-        self.size += sum(len(pair[0]) + len(pair[1]) for pair in pairs)
+        self.size += sum(len(pair[KEY]) + len(pair[VALUE]) for pair in pairs)
 
 
 def _count(keys: SortedList[bytes], key: bytes, end: bytes) -> int:

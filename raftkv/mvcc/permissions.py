@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary
 import attrs
 
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.commands import Delete, Put, Txn
+from raftkv.base.kv.commands import ONCE_WRITE, OP_END, OP_KEY, Delete, Put, Txn
 from raftkv.errors import (
     AuthOldRevision,
     InvalidAuthToken,
@@ -154,7 +154,7 @@ def rights_of(table: AuthTable, principal: Principal) -> Rights:
 def check(rights: Rights, leases: LeaseTable, request: Request) -> None:
     """Raise an AuthError unless the rights allow this well-formed request."""
     if request[0] == "once":
-        request = request[4]
+        request = request[ONCE_WRITE]
     rule = KEY_RULES.get(request[0])
     if rule is not None:
         if rights.is_outdated:
@@ -166,11 +166,12 @@ def check(rights: Rights, leases: LeaseTable, request: Request) -> None:
 
 
 def _range(rights: Rights, leases: LeaseTable, request: Request) -> None:
-    rights.readable.require(request[1], request[2])
+    rights.readable.require(request[OP_KEY], request[OP_END])
 
 
 def _watch(rights: Rights, leases: LeaseTable, request: Request) -> None:
-    rights.readable.require(request[2], request[3])
+    _, _, key, end, *_ = request
+    rights.readable.require(key, end)
 
 
 def _put(rights: Rights, leases: LeaseTable, request: Put) -> None:

@@ -11,6 +11,7 @@ from itertools import islice
 
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.commands import End, Range
+from raftkv.base.kv.results import KEY
 from raftkv.mvcc.commands import FROM_KEY, Kv, RangeResult
 from raftkv.mvcc.paging import KnownCount
 from raftkv.mvcc.steps import Steps
@@ -67,7 +68,7 @@ def read_range(
     if 0 < limit < count:
         del kvs[limit:]
         if counts:  # Counting from the last key leaves a cached count where the next page starts.
-            count = limit - 1 + (yield from _count(store, kvs[-1][0], end, revision))
+            count = limit - 1 + (yield from _count(store, kvs[-1][KEY], end, revision))
     return RangeResult(kvs, count, len(kvs) < count, newest)
 
 

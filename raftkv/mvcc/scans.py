@@ -11,7 +11,7 @@ from itertools import accumulate
 from typing import Final
 
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.commands import Range, Txn
+from raftkv.base.kv.commands import OP_END, Range, Txn
 from raftkv.errors import RequestTooLarge
 from raftkv.mvcc.commands import RangeResult
 from raftkv.mvcc.ranges import read_range
@@ -50,7 +50,7 @@ def has_ranges(txn: Txn) -> bool:
         if end:
             return True
     for operation in (*success, *failure):
-        if operation[0] == "txn" or (operation[0] != "put" and operation[2]):
+        if operation[0] == "txn" or (operation[0] != "put" and operation[OP_END]):
             return True
     return False
 

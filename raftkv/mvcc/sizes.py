@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final, cast
 
 from raftkv.base.kv.commands import Operation
-from raftkv.base.kv.results import Result, TxnResult
+from raftkv.base.kv.results import KEY, VALUE, Result, TxnResult
 from raftkv.errors import RequestTooLarge
 from raftkv.mvcc.commands import Command, Kv, unwrapped
 from raftkv.mvcc.ranges import pairs_at
@@ -31,7 +31,7 @@ def fitting(pairs: Sequence[Kv]) -> int:
     """How many of these pairs fit into one response; at least one, if there are any."""
     left = ANSWER_BYTES_MAX
     for number, pair in enumerate(pairs):
-        left -= len(pair[0]) + len(pair[1]) + PAIR_BYTES
+        left -= len(pair[KEY]) + len(pair[VALUE]) + PAIR_BYTES
         if left < 0:
             return max(number, 1)
     return len(pairs)
@@ -59,7 +59,7 @@ def check_answer_in_steps(
             continue
         for pairs in pairs_at(store, key, end, revision or newest, limit):
             count += len(pairs)
-            size += sum(len(pair[0]) + (0 if keys_only else len(pair[1])) for pair in pairs)
+            size += sum(len(pair[KEY]) + (0 if keys_only else len(pair[VALUE])) for pair in pairs)
             if count > 1 and size + count * PAIR_BYTES > ANSWER_BYTES_MAX:
                 raise RequestTooLarge(
                     f"etcdserver: the answer would be larger than {ANSWER_BYTES_MAX} bytes; "

@@ -32,6 +32,7 @@ from zlib import crc32
 import msgpack
 
 from raftkv.base.kv import thresholds
+from raftkv.base.kv.results import LEASE, VALUE
 from raftkv.errors import SnapshotDamaged
 from raftkv.mvcc.commands import FROM_KEY, Event, Kv
 from raftkv.mvcc.leases import Lease, LeaseTable
@@ -57,6 +58,8 @@ MAGIC: Final = b"raftkvS3"
 MAGIC_WITH_SESSIONS: Final = b"raftkvS4"
 MAGIC_WITH_ADDITIONS: Final = b"raftkvS5"
 _CHECKSUM: Final = struct.Struct(">I")
+ADDITIONS: Final = 6
+"""The position of the additions in a snapshot's head."""
 PIECE: Final = 1000
 """Keys or revisions per array. It is part of the format, since it affects the checksum."""
 MAGICS: Final = (MAGIC, MAGIC_WITH_SESSIONS, MAGIC_WITH_ADDITIONS)
@@ -120,7 +123,7 @@ def _pieces(
 
 def _packed(packer: msgpack.Packer, pairs: list[Kv]) -> Iterator[bytes]:
     """An array of pairs, in pieces if it is large."""
-    if sum(len(pair[1]) for pair in pairs) <= thresholds.current.snapshot_piece_bytes:
+    if sum(len(pair[VALUE]) for pair in pairs) <= thresholds.current.snapshot_piece_bytes:
         yield packer.pack(pairs)
     else:
         yield packer.pack_array_header(len(pairs))
@@ -142,7 +145,7 @@ def _packed_revisions(
     if sum(map(len, revisions)) <= 2 * PIECE:
         arrays = [[pair for _, pair, _ in events] for events in revisions]
         if (
-            sum(len(pair[1]) for pairs in arrays for pair in pairs)
+            sum(len(pair[VALUE]) for pairs in arrays for pair in pairs)
             <= thresholds.current.snapshot_piece_bytes
         ):
             return iter([packer.pack(arrays)])
@@ -263,7 +266,7 @@ class Reader:
             file.read(1)
         self._unpacker = msgpack.Unpacker(file, use_list=False, max_buffer_size=0)
         self.head: tuple[Any, ...] = self._unpacker.unpack()
-        self.additions = self.head[6] if self.head[6:] else None
+        self.additions = self.head[ADDITIONS] if len(self.head) > ADDITIONS else None
 
     def base(self) -> Iterator[Kv]:
         while count := self._unpacker.read_array_header():
@@ -290,7 +293,7 @@ def loading(reader: Reader) -> Steps[tuple[Store, LeaseTable, MemberTable, Sessi
     keys = store.index.live_keys(b"", FROM_KEY)
     while granted and (part := list(islice(keys, PIECE))):
         for key in part:
-            if lease := live[key][5]:
+            if lease := live[key][LEASE]:
                 leases.attach(key, lease)
         yield
     return store, leases, MemberTable.load(members), SessionTable.load(rest[0] if rest else ())

@@ -12,6 +12,7 @@ from typing import TypeAlias, TypeVar
 import attrs
 
 from raftkv.base.kv import thresholds
+from raftkv.base.kv.results import KEY, KIND, PAIR
 from raftkv.mvcc.commands import FROM_KEY, Event
 
 __all__ = ["STEP", "LargeRevision", "Steps", "finish"]
@@ -65,7 +66,7 @@ class LargeRevision(list[Event]):
         """Index the runs. Call this once, after all events were added."""
         self._starts, step = [0], thresholds.current.step_keys
         for place, (before, event) in enumerate(pairwise(self), 1):
-            if before[0] != event[0] or before[1][0] > event[1][0]:
+            if before[KIND] != event[KIND] or _key_of(before) > _key_of(event):
                 self._starts.append(place)
             if not place % step:
                 yield
@@ -81,4 +82,4 @@ class LargeRevision(list[Event]):
 
 
 def _key_of(event: Event) -> bytes:
-    return event[1][0]
+    return event[PAIR][KEY]

@@ -22,6 +22,7 @@ from typing import Final
 from zlib import crc32
 
 from raftkv.base.kv import thresholds
+from raftkv.base.kv.results import CREATE_REVISION, KEY, MOD_REVISION, VERSION, revision_of
 from raftkv.errors import Compacted, FutureRevision
 from raftkv.mvcc.commands import FROM_KEY, Event, Kv, RangeResult
 from raftkv.mvcc.keyindex import KeyIndex
@@ -79,7 +80,14 @@ class Store:
         if before is None:
             pair: Kv = (key, value, revision, revision, 1, lease)
         else:  # all versions share the bytes of the key
-            pair = (before[0], value, before[2], revision, before[4] + 1, lease)
+            pair = (
+                before[KEY],
+                value,
+                before[CREATE_REVISION],
+                revision,
+                before[VERSION] + 1,
+                lease,
+            )
         self.index.put(pair, before)
         self._pending.append(("put", pair, before))
         return before
@@ -93,7 +101,7 @@ class Store:
         if before is None:
             pair: Kv = (key, value, revision, revision, 1, 0)
         else:
-            pair = (before[0], value, before[2], revision, before[4] + 1, 0)
+            pair = (before[KEY], value, before[CREATE_REVISION], revision, before[VERSION] + 1, 0)
         self.index.put(pair, before)
         event: Event = ("put", pair, before)
         self._log.append((event,))
@@ -138,7 +146,7 @@ class Store:
     def _add_revision(self, events: Sequence[Event], digest: int) -> None:
         self._pending = []
         self.revision += 1
-        assert events[0][1][3] == self.revision
+        assert revision_of(events[0]) == self.revision
         self._log.append(events)
         self.digest = digest
 
@@ -226,9 +234,9 @@ class Store:
         changed: dict[bytes, None] = {}
         for events in self.events(revision + 1, self.revision + 1):
             for _, pair, _ in events:
-                changed[pair[0]] = None
+                changed[pair[KEY]] = None
         for _, pair, _ in self._pending:
-            changed[pair[0]] = None
+            changed[pair[KEY]] = None
         for each in changed:
             if in_range(each, key, end):
                 live += (index.at(each, revision) is not None) - (each in index.live)
@@ -288,7 +296,7 @@ class Store:
                 left = 0
             else:
                 for _, pair, _ in events:
-                    prune(pair[0], bound)
+                    prune(pair[KEY], bound)
                 left -= len(events) or 1
             if revision < compacted:
                 log[revision - first] = SWEPT
@@ -316,7 +324,7 @@ class Store:
             del events[-count:]
             is_done, self._swept_events = not events, 0
         for _, pair, _ in part:
-            self.index.prune(pair[0], bound)
+            self.index.prune(pair[KEY], bound)
         return is_done
 
     @property
@@ -400,7 +408,7 @@ class Store:
             else:
                 store._log.append(tuple(events))
         store._log_first = revision - len(store._log) + 1
-        assert all(pair[3] == revision for _, pair, _ in store._at(revision)[:1])
+        assert all(pair[MOD_REVISION] == revision for _, pair, _ in store._at(revision)[:1])
         return store
 
     def _replay(self, pair: Kv) -> Event:
@@ -446,7 +454,7 @@ class Held:
             if not piece:
                 return
             pairs = (index.at(key, bound) for key in piece)
-            yield [pair for pair in pairs if pair is not None and pair[3] < bound]
+            yield [pair for pair in pairs if pair is not None and pair[MOD_REVISION] < bound]
             start = piece[-1] + b"\0"
 
     def log(self, revisions: int) -> Iterator[Sequence[Sequence[Event]]]:

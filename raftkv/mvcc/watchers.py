@@ -29,7 +29,7 @@ from typing import Final
 from sortedcontainers import SortedList
 
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.results import revision_of
+from raftkv.base.kv.results import KEY, KIND, PAIR, revision_of
 from raftkv.errors import Compacted
 from raftkv.mvcc.commands import FROM_KEY, Event, is_prefix
 from raftkv.mvcc.machine import Machine
@@ -68,11 +68,11 @@ class Watch:
         self.synced = False
 
     def wants(self, event: Event) -> bool:
-        if self.no_put and event[0] == "put":
+        if self.no_put and event[KIND] == "put":
             return False
-        if self.no_delete and event[0] == "delete":
+        if self.no_delete and event[KIND] == "delete":
             return False
-        return in_range(event[1][0], self.key, self.end)
+        return in_range(event[PAIR][KEY], self.key, self.end)
 
 
 GroupKey = tuple[bytes, bytes | None, bool, bool]
@@ -188,8 +188,8 @@ class WatchHub:
         """
         if not events:
             return {}
-        last = events[-1][1][3]
-        assert events[0][1][3] == self.revision + 1
+        last = revision_of(events[-1])
+        assert revision_of(events[0]) == self.revision + 1
         started = self._advance_to(last)
         told = self._match(events)
         for watch_id, start in started:
@@ -206,7 +206,7 @@ class WatchHub:
         The result is for the watchers that were synced at the first step, even if they have been
         removed since. No command may be applied between the steps.
         """
-        assert events[0][1][3] == self.revision + 1
+        assert revision_of(events[0]) == self.revision + 1
         groups = [(group.sample, list(group.watches)) for group in self._groups.values()]
         self._advance_to(self.revision + 1)
         found: dict[int, Sequence[Event]] = {}
@@ -235,11 +235,11 @@ class WatchHub:
             return {}
         found: dict[_Group, list[Event]] = {}
         for event in events:
-            key = event[1][0]
+            key = event[PAIR][KEY]
             for group in self._groups_of(key):
                 sample = group.sample
-                if (event[0] == "put" and sample.no_put) or (
-                    event[0] == "delete" and sample.no_delete
+                if (event[KIND] == "put" and sample.no_put) or (
+                    event[KIND] == "delete" and sample.no_delete
                 ):
                     continue
                 matched = found.get(group)
@@ -264,7 +264,7 @@ class WatchHub:
 
     def _match_ranges(self, events: Sequence[Event], found: dict[_Group, list[Event]]) -> None:
         """Add the events of each range that is no prefix, without trying every pair of them."""
-        keys = [key for _, (key, *_), _ in events]
+        keys = [pair[KEY] for _, pair, _ in events]
         places = sorted(range(len(keys)), key=keys.__getitem__)
         keys.sort()
         for group in self._ranges:
@@ -296,7 +296,7 @@ class WatchHub:
         examined = 0
         for events in self._store.events(start, stop):
             if events and examined and examined + len(events) > thresholds.current.history_events:
-                stop = events[0][1][3]
+                stop = revision_of(events[0])
                 break
             examined += len(events)
             if isinstance(events, LargeRevision):
@@ -311,7 +311,7 @@ class WatchHub:
     def _of_large(self, watch: Watch, events: LargeRevision) -> list[Event]:
         """Return a watcher's events in a large revision, whether or not it has been swept."""
         found = _select(watch, events)
-        if events[0][1][3] == self._store.compact_revision:
+        if revision_of(events[0]) == self._store.compact_revision:
             return [(kind, pair, None) for kind, pair, _ in found]
         return found
 

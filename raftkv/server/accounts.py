@@ -37,6 +37,8 @@ PASSWORD_BYTES_MAX: Final = 72
 """bcrypt reads no further."""
 REMEMBERED_MAX: Final = 4_096
 SECRET_BYTES: Final = 32
+PASSWORD: Final = 2
+"""The position of the password in the requests that have one."""
 WITH_PASSWORD: Final = ("user_add", "user_change_password")
 
 Job = Callable[[], Awaitable[None]]
@@ -105,7 +107,7 @@ class Accounts:
 
         async def hash_and_propose() -> None:
             hashed = await trio.to_thread.run_sync(
-                _hash, request[2], self._cost, abandon_on_cancel=True
+                _hash, request[PASSWORD], self._cost, abandon_on_cancel=True
             )
             propose(_with_hash(request, hashed))
 
@@ -174,11 +176,12 @@ def _failed_login(name: str, reason: str) -> AuthFailed:
 
 
 def _has_password(request: list[Any]) -> bool:
-    return request[0] in WITH_PASSWORD and len(request) > 2 and type(request[2]) is str
+    is_complete = request[0] in WITH_PASSWORD and len(request) > PASSWORD
+    return is_complete and type(request[PASSWORD]) is str
 
 
 def _with_hash(request: list[Any], hashed: bytes) -> list[Any]:
-    return [*request[:2], hashed, *request[3:]]
+    return [*request[:PASSWORD], hashed, *request[PASSWORD + 1 :]]
 
 
 def _hash(password: str, cost: int) -> bytes:

@@ -24,7 +24,8 @@ import trio
 
 from raftkv.base.host import Listener, Tls
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.commands import MemberChange, SessionOpen
+from raftkv.base.kv.commands import ONCE_WRITE, MemberChange, SessionOpen
+from raftkv.base.kv.results import KEY, MOD_REVISION, VALUE, revision_of
 from raftkv.base.polling import Poller
 from raftkv.base.streams import GONE, Flusher, secured
 from raftkv.base.tls import certified_name
@@ -41,15 +42,19 @@ from raftkv.mvcc.commands import Event, check_once, is_read_only, validate
 from raftkv.outbox import DirectOutbox, Outbox
 from raftkv.server.access import Access, Caller, Replies
 from raftkv.server.announcements import Announcements
+from raftkv.server.arguments import RANGE_ARGUMENTS, WATCH_ARGUMENTS, only_argument, only_number
 from raftkv.server.effort import Effort
 from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.reading import SHAPES, SWAMPED, check_arguments
 from raftkv.server.request_metrics import RequestMetrics, RequestTimer
 from raftkv.wire.framing import FrameReader, ProtocolError, pack
 from raftkv.wire.protocol import (
+    CLIENT_ADDRESS,
     EVENTS,
+    LEADS,
     MAX_FRAME_FROM_CLIENT,
     MAX_REQUEST_BYTES,
+    MEMBER_ID,
     ONCE,
     SERIALIZABLE,
     VERSION,
@@ -170,13 +175,15 @@ class DirectSession(Session):
         rows: list[Event] = []
         size = 0
         for kind, pair, previous in events:
-            if size >= thresholds.current.push_bytes and pair[3] != rows[-1][1][3]:
-                self.outbox.add([0, watches, EVENTS, rows[-1][1][3], rows], size)
+            if size >= thresholds.current.push_bytes and pair[MOD_REVISION] != revision_of(
+                rows[-1]
+            ):
+                self.outbox.add([0, watches, EVENTS, revision_of(rows[-1]), rows], size)
                 rows, size = [], 0
-            size += EVENT_BYTES + len(pair[0]) + len(pair[1])
-            size += len(previous[1]) if prev_kv and previous else 0
+            size += EVENT_BYTES + len(pair[KEY]) + len(pair[VALUE])
+            size += len(previous[VALUE]) if prev_kv and previous else 0
             rows.append((kind, pair, previous if prev_kv else None))
-        self.outbox.add([0, watches, EVENTS, rows[-1][1][3], rows], size)
+        self.outbox.add([0, watches, EVENTS, revision_of(rows[-1]), rows], size)
 
 
 class Sessions:
@@ -363,7 +370,7 @@ class Sessions:
                     command = write = message[1:]
                     if command[0] == ONCE:
                         check_once(command)
-                        write = command[4]
+                        write = command[ONCE_WRITE]
                     if large and len(pack([request_id, *write])) > MAX_REQUEST_BYTES:
                         raise RequestTooLarge(
                             f"{RequestTooLarge.text}: the limit is {MAX_REQUEST_BYTES} bytes"
@@ -393,7 +400,8 @@ class Sessions:
             inbox.propose(proposals)
 
     def _hello(self, session: Session, request_id: int, message: list[Any]) -> None:
-        if message[2:3] != [VERSION]:
+        _, _, *arguments = message
+        if arguments[:1] != [VERSION]:
             raise ProtocolError(f"this member speaks version {VERSION} of the protocol")
         if not session.greeted:
             session.caller = Caller(session.outbox, certified_name=certified_name(session.stream))
@@ -401,16 +409,17 @@ class Sessions:
         session.reply(request_id, self._service.hello())
 
     def _token(self, session: Session, request_id: int, message: list[Any]) -> None:
-        if len(message) != 3 or type(message[2]) is not str:
-            raise ProtocolError("token has one argument, a text")
-        session.caller = Caller(session.outbox, message[2])
+        try:
+            session.caller = Caller(session.outbox, only_argument(message, str, "a text"))
+        except InvalidRequest as error:  # Later requests must not run as the previous user.
+            raise ProtocolError(str(error)) from None
 
     def _account_request(self, session: Session, request_id: int, message: list[Any]) -> None:
         self._service.account_request(session.caller, request_id, message[1:])
 
     def _leader(self, session: Session, request_id: int, message: list[Any]) -> None:
-        rows = [[row[0], "", "", *row[3:]] for row in self._service.members() if row[4]]
-        session.reply(request_id, rows)
+        rows = [row for row in self._service.members() if row[LEADS]]
+        session.reply(request_id, [[row[MEMBER_ID], "", "", *row[CLIENT_ADDRESS:]] for row in rows])
 
     def _watch_leader(self, session: Session, request_id: int, message: list[Any]) -> None:
         session.reply(request_id, [])
@@ -418,8 +427,9 @@ class Sessions:
 
     def _watch(self, session: Session, request_id: int, message: list[Any]) -> None:
         if len(message) != 7:
-            raise InvalidRequest("watch has 5 arguments: id, key, end, start revision, options")
-        if type(message[3]) is not bytes or not isinstance(message[4], bytes | None):
+            raise InvalidRequest(WATCH_ARGUMENTS)
+        _, _, _, key, end, _, _ = message
+        if type(key) is not bytes or not isinstance(end, bytes | None):
             raise InvalidRequest("the key and the end of a watch are bytes")
         self._service.access.check_local_read(session.caller, message[1:])
         self._service.watch(session, request_id, message)
@@ -433,16 +443,20 @@ class Sessions:
         self._service.inbox.propose([Proposal(session.caller, request_id, command)])
 
     def _range(self, session: Session, request_id: int, message: list[Any]) -> None:
-        if len(message) != 7 or not _are_integers(message[4:]):
-            raise InvalidRequest("range has 5 arguments: key, end, limit, revision, options")
-        validate(["delete", message[2], message[3], False])  # its checks of key and end
-        if message[6] & SERIALIZABLE:
+        if len(message) != 7:
+            raise InvalidRequest(RANGE_ARGUMENTS)
+        _, _, key, end, limit, revision, options = message
+        are_integers = type(limit) is type(revision) is type(options) is int
+        if not are_integers or limit < 0 or revision < 0 or options < 0:
+            raise InvalidRequest(RANGE_ARGUMENTS)
+        validate(["delete", key, end, False])  # its checks of key and end
+        if options & SERIALIZABLE:
             self._service.access.check_local_read(session.caller, message[1:])
             if session.backlogged:
                 raise TooManyRequests(SWAMPED)
-            read = Read(session, request_id, "range", message[2:])
+            read = Read(session, request_id, "range", [key, end, limit, revision, options])
             if not (self._effort and self._effort.queue_if_long(read)):
-                session.reply_packed(request_id, self._service.range_now(message[2:]))
+                session.reply_packed(request_id, self._service.range_now(read.arguments))
         else:
             self._read(session, request_id, message)
 
@@ -450,21 +464,18 @@ class Sessions:
         refusal = self._service.refusal()
         if refusal is not None:
             raise refusal
-        if message[1] != "range":
-            check_arguments(message[1], message[2:])
+        _, operation, *arguments = message
+        if operation != "range":
+            check_arguments(operation, arguments)
         inbox = self._service.inbox
-        inbox.reads.append(Read(session.caller, request_id, message[1], message[2:]))
+        inbox.reads.append(Read(session.caller, request_id, operation, arguments))
         inbox.wake()
 
     def _move_leader(self, session: Session, request_id: int, message: list[Any]) -> None:
-        if not _are_integers(message[2:]) or len(message) != 3:
-            raise InvalidRequest("move_leader has one argument, a member id")
-        self._service.move_leader(session, request_id, message[2])
+        self._service.move_leader(session, request_id, only_number(message, "a member id"))
 
     def _members(self, session: Session, request_id: int, message: list[Any]) -> None:
-        if len(message) != 3 or type(message[2]) is not bool:
-            raise InvalidRequest("members has one argument: whether it is to be linearizable")
-        if not message[2]:
+        if not only_argument(message, bool, "whether it is to be linearizable"):
             self._service.access.check(session.caller, message[1:])
             session.reply(request_id, self._service.members())
             return
@@ -476,22 +487,12 @@ class Sessions:
         inbox.wake()
 
     def _hash(self, session: Session, request_id: int, message: list[Any]) -> None:
-        if not _are_integers(message[2:]) or len(message) != 3:
-            raise InvalidRequest("hash has one argument, a revision")
-        self._service.hash(session, request_id, message[2])
+        self._service.hash(session, request_id, only_number(message, "a revision"))
 
     def _change_membership(self, session: Session, request_id: int, message: list[Any]) -> None:
         command = message[1:]
         if command[0] == "member_promote":
-            if len(command) != 2 or not _are_integers(command[1:]):
-                raise InvalidRequest("member_promote has one argument, a member id")
+            only_number(message, "a member id")
         else:
             validate(command)
         self._service.change_membership(session, request_id, cast("MemberChange", command))
-
-
-def _are_integers(values: list[Any]) -> bool:
-    for value in values:  # noqa: SIM110  # `all` would take a twentieth of the time of a get
-        if type(value) is not int or value < 0:
-            return False
-    return True

@@ -49,7 +49,7 @@ from raftkv.server.peer import Greeting, Offer, Peer, Self, TlsInstead, greeting
 from raftkv.server.transfers import SnapshotEnds, WholeSnapshots, receive_snapshot, send_snapshot
 from raftkv.wire import protocol
 from raftkv.wire.framing import FrameReader, ProtocolError, encode, flatten
-from raftkv.wire.protocol import MAX_FRAME_FROM_MEMBER, OTHER_LOG
+from raftkv.wire.protocol import LEADS, MAX_FRAME_FROM_MEMBER, MEMBER_ID, OTHER_LOG, PEER_ADDRESS
 
 __all__ = ["PeerHost", "Peers", "Self"]
 
@@ -276,7 +276,7 @@ class Peers:
         if answer.store is not None:
             counts = is_credible(peer.id, answer.store, ours)
         elif kind == "removed":  # An older member does not say who it is.
-            counts = not any(row[4] for row in self._owner.members())
+            counts = not any(row[LEADS] for row in self._owner.members())
         else:
             counts = not ours.is_established
         if counts and kind == "removed":
@@ -402,13 +402,14 @@ class Peers:
         its log may be longer than ours and contain members that we do not know yet (thesis 4.1).
         """
         sender, incarnation = hello.sender, hello.incarnation
+        recorded = {row[MEMBER_ID]: row[PEER_ADDRESS] for row in self._owner.members()}
         refusal = refusal_of(
             hello,
             first.store,
             self.me.store(),
             self.me.id,
             is_removed=self._owner.is_removed(sender),
-            recorded_address=next((r[2] for r in self._owner.members() if r[0] == sender), ""),
+            recorded_address=recorded.get(sender, ""),
         )
         if refusal is not None:
             return None, refusal

@@ -11,6 +11,7 @@ from typing import Any, Final
 import attrs
 import trio
 
+from raftkv.base.kv.commands import ONCE_WRITE
 from raftkv.base.prometheus import DEFAULT_BUCKETS, Metrics, Series
 from raftkv.errors import LeaderChanged, NotApplied, NotLeader
 from raftkv.wire.grpc_errors import rpc_error
@@ -84,7 +85,8 @@ class RequestTimer:
         now = self._now()
         for request in requests:
             try:
-                method = methods[request[5][0] if request[1] == ONCE else request[1]]
+                operation = request[1]
+                method = methods[request[1 + ONCE_WRITE][0] if operation == ONCE else operation]
                 waiting[request[0]] = method, now
             except (LookupError, TypeError):  # not measured, or malformed
                 continue

@@ -67,14 +67,11 @@ class Roster(ReplyTo):
 
     def refresh(self, configuration: Configuration, table: MemberTable) -> None:
         """Connect to the current members, and to no others. Cheap if nothing has changed."""
-        seen = self._seen
-        if (
-            seen is not None
-            and seen[0] is configuration
-            and seen[1] is table
-            and seen[2] == table.changes
-        ):
-            return
+        if self._seen is not None:
+            seen_configuration, seen_table, changes = self._seen
+            is_same = seen_configuration is configuration and seen_table is table
+            if is_same and changes == table.changes:
+                return
         self._seen = (configuration, table, table.changes)
         members = configuration.members or tuple(sorted(self._config.peers))
         addresses = {id_: self.peer_address(id_, table) for id_ in members}

@@ -29,12 +29,14 @@ import attrs
 import trio
 
 from raftkv.base.kv import thresholds
+from raftkv.base.kv.results import KIND, PAIR, VALUE, revision_of
 from raftkv.base.streams import Wakeup
 from raftkv.errors import Compacted, InvalidRequest, KvError, NoLeader, TooManyRequests
 from raftkv.mvcc.commands import Event
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.steps import LargeRevision, Steps, slices
 from raftkv.mvcc.watchers import Watch, WatchHub
+from raftkv.server.arguments import WATCH_ARGUMENTS, only_argument
 from raftkv.server.connections import DirectSession, Session
 from raftkv.server.steps import finish_steps
 from raftkv.wire.framing import pack, pack_array_header
@@ -110,9 +112,11 @@ class WatchStreams:
 
     def create(self, session: Session, request_id: int, message: list[Any]) -> None:
         """Start a watch: `[id, "watch", watch id, key, end, start, options]`. Raises KvError."""
-        if tuple(map(type, message[2:3] + message[5:])) != (int, int, int) or message[5] < 0:
-            raise InvalidRequest("watch has 5 arguments: id, key, end, start revision, options")
+        if len(message) != 7:
+            raise InvalidRequest(WATCH_ARGUMENTS)
         _, _, client_id, key, end, start, options = message
+        if not (type(client_id) is type(start) is type(options) is int) or start < 0:
+            raise InvalidRequest(WATCH_ARGUMENTS)
         if client_id in session.watches or client_id < 0:
             raise InvalidRequest(f"watch id {client_id} is in use on this connection")
         if len(session.watches) >= WATCHES_PER_SESSION_MAX:
@@ -143,20 +147,17 @@ class WatchStreams:
             self._lag(watch.id)
 
     def cancel(self, session: Session, request_id: int, message: list[Any]) -> None:
-        if len(message) != 3 or type(message[2]) is not int:
-            raise InvalidRequest("watch_cancel has one argument, a watch id")
-        watch_id = session.watches.get(message[2])
+        watch_id = session.watches.get(only_argument(message, int, "a watch id"))
         if watch_id is not None:
             self._remove(watch_id)
         session.reply(request_id, [self.hub.revision])
 
     def ask_progress(self, session: Session, request_id: int, message: list[Any]) -> None:
-        if len(message) != 3 or type(message[2]) is not int:
-            raise InvalidRequest("watch_progress has one argument, a watch id")
+        client_id = only_argument(message, int, "a watch id")
         self._tell()
-        watch_id = session.watches.get(message[2])
+        watch_id = session.watches.get(client_id)
         session.reply(request_id, [self.hub.revision])
-        if message[2] == ALL_WATCHES:
+        if client_id == ALL_WATCHES:
             if not self._send_common_progress(session):
                 self._common_asked[session] = None
         elif watch_id is not None and not self._send_progress(watch_id):
@@ -219,7 +220,7 @@ class WatchStreams:
             if stream is None:
                 continue
             if stream.session.outbox.crowded:
-                self.hub.fall_behind(watch_id, matched[0][1][3])
+                self.hub.fall_behind(watch_id, revision_of(matched[0]))
                 self._lag(watch_id)
                 continue
             stream.active = True
@@ -263,7 +264,7 @@ class WatchStreams:
             if not client_ids:
                 continue
             if isinstance(session, DirectSession):
-                message = [0, client_ids, EVENTS, rows[-1][1][3], rows]
+                message = [0, client_ids, EVENTS, revision_of(rows[-1]), rows]
                 retained = value_bytes[id(rows)] if session in stalled else 0
                 session.outbox.add_large(message, REFERENCE_BYTES * len(rows) + retained)
             else:
@@ -437,14 +438,14 @@ def _without_previous(events: Sequence[Event]) -> Steps[list[Event]]:
 def _count_value_bytes(events: Sequence[Event]) -> Steps[int]:
     size = 0
     for part in slices(events):
-        size += sum(len(pair[1]) + (len(old[1]) if old else 0) for _, pair, old in part)
+        size += sum(len(pair[VALUE]) + (len(old[VALUE]) if old else 0) for _, pair, old in part)
         yield
     return size
 
 
 def _pack_in_steps(events: Sequence[Event]) -> Steps[bytes]:
     """Encode events in steps, in the format of `_pack_events`."""
-    parts = [pack(events[-1][1][3]), pack_array_header(len(events))]
+    parts = [pack(revision_of(events[-1])), pack_array_header(len(events))]
     for part in slices(events):
         parts.append(b"".join(map(pack, part)))
         yield
@@ -458,12 +459,12 @@ def _pack_events(
 
     `singles`: cache of encoded events, shared by several lists.
     """
-    parts = [pack(events[-1][1][3]), pack_array_header(len(events))]
+    parts = [pack(revision_of(events[-1])), pack_array_header(len(events))]
     for event in events:
         place = (id(event), prev_kv)
         single = singles.get(place)
         if single is None:
-            single = pack(event if prev_kv else (event[0], event[1], None))
+            single = pack(event if prev_kv else (event[KIND], event[PAIR], None))
             singles[place] = single
         parts.append(single)
     return b"".join(parts)

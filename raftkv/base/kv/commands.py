@@ -11,7 +11,7 @@ at run time: unpack it, and do not hash it or compare it with a tuple. Untrusted
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 End: TypeAlias = bytes | None
 """The exclusive end of a range. None or empty: a single key. A zero byte: no upper bound."""
@@ -29,6 +29,9 @@ Operator: TypeAlias = Literal["=", "!=", "<", ">"]
 Compare: TypeAlias = tuple[bytes, End, Target, Operator, int | bytes]
 """key, end, target, operator, operand"""
 Operation: TypeAlias = Put | Delete | Range
+OP_KEY: Final = 1
+OP_END: Final = 2
+"""The positions of the key in an operation, and of the end in a delete or a range."""
 Txn: TypeAlias = tuple[
     Literal["txn"], Sequence[Compare], Sequence["Operation | Txn"], Sequence["Operation | Txn"]
 ]
@@ -49,6 +52,8 @@ LeaseCommand: TypeAlias = LeaseGrant | LeaseRevoke | LeaseCheckpoint
 Write: TypeAlias = Put | Delete | Txn | Compact | LeaseGrant | LeaseRevoke
 Once: TypeAlias = tuple[Literal["once"], int, int, int, Write]
 """session, serial, floor, write. See `raftkv.mvcc.sessions`."""
+ONCE_SERIAL: Final = 2
+ONCE_WRITE: Final = 4
 SessionOpen: TypeAlias = tuple[Literal["session_open"], int]
 """session"""
 SessionSweep: TypeAlias = tuple[Literal["session_sweep"]]

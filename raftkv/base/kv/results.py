@@ -6,12 +6,24 @@ Like commands, they are tuples that become lists when msgpack decodes them.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Literal, TypeAlias
+from typing import Final, Literal, TypeAlias
 
 Kv: TypeAlias = tuple[bytes, bytes, int, int, int, int]
 """key, value, create_revision, mod_revision, version, lease. A tombstone has version 0."""
 Event: TypeAlias = tuple[str, Kv, Kv | None]
 """kind ("put" or "delete"), the new pair or tombstone, the previous pair"""
+
+# The positions in a pair and in an event. A named tuple is slower to make, and the garbage
+# collector would keep examining it.
+KEY: Final = 0
+VALUE: Final = 1
+CREATE_REVISION: Final = 2
+MOD_REVISION: Final = 3
+VERSION: Final = 4
+LEASE: Final = 5
+
+KIND: Final = 0
+PAIR: Final = 1
 
 PutResult: TypeAlias = tuple[int, Kv | None]
 """revision, the previous pair if it was requested"""
@@ -19,6 +31,7 @@ DeleteResult: TypeAlias = tuple[int, int, Sequence[Kv]]
 """revision, number of deleted keys, their pairs if they were requested"""
 Page: TypeAlias = tuple[Sequence[Kv], int, bool, int]
 """pairs, number of keys in the whole range, whether more pairs follow, the store's revision"""
+PAGE_REVISION: Final = 3
 TxnResult: TypeAlias = tuple[int, bool, Sequence["PutResult | DeleteResult | Page | TxnResult"]]
 """revision, whether the comparisons held, the result of each executed operation"""
 OperationResult: TypeAlias = PutResult | DeleteResult | Page | TxnResult
@@ -49,5 +62,4 @@ Result: TypeAlias = (
 
 
 def revision_of(event: Event) -> int:
-    _, (_, _, _, revision, _, _), _ = event
-    return revision
+    return event[PAIR][MOD_REVISION]
