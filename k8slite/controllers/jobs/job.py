@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+import trio
+
 from k8slite.api.kinds import JOBS
-from k8slite.api.meta import deleting, uid
+from k8slite.api.meta import Obj, controller_of, deleting, key, uid
+from k8slite.client.events import EventRecorder
+from k8slite.client.informer import Informer
+from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Note, Update
 from k8slite.controllers.context import Context
 from k8slite.controllers.execute import carry_out
@@ -58,4 +63,27 @@ async def run_job_controller(context: Context) -> None:
         return planned.again
 
     await fleet.wait_synced()
-    await context.run_workers("job", fleet.queue, reconcile)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(_release_orphans, context, recorder, fleet.pods)
+        await context.run_workers("job", fleet.queue, reconcile)
+
+
+async def _release_orphans(context: Context, recorder: EventRecorder, pods: Informer) -> None:
+    """Remove our finalizer from pods that no Job counts, as after `delete --cascade=orphan`."""
+    queue: WorkQueue[str] = WorkQueue()
+
+    def on_pod(old: Obj | None, new: Obj | None) -> None:
+        if new is not None and _is_tracked_orphan(new):
+            queue.add(key(new))
+
+    async def release(where: str) -> None:
+        pod = pods.get(where)
+        if pod is not None and _is_tracked_orphan(pod):
+            await carry_out(context.api, recorder, [release_tracking(pod)])
+
+    pods.add_handler(on_pod)
+    await context.run_workers("job_orphan_pod", queue, release)
+
+
+def _is_tracked_orphan(pod: Obj) -> bool:
+    return is_tracked(pod) and controller_of(pod) is None

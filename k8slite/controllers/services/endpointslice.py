@@ -124,10 +124,18 @@ def plan(
                 of_ports = endpoints.setdefault(ports_of(service, pod), {})
                 of_ports[meta.uid(pod)] = endpoint_of(service, pod, family, zone)
         own = [one for one in slices if one["addressType"] == family]
+        # Like Kubernetes, replace what an earlier Service of this name has left, once it has pods.
+        inherited = [one for one in own if endpoints and not _is_owned_by(service, one)]
+        own = [one for one in own if one not in inherited]
         together = {uid: each for some in endpoints.values() for uid, each in some.items()}
         actions += add_hints(service, family, together, own, processors)
         actions += _plan_family(service, family, endpoints, own, now)
+        actions += [delete(ENDPOINT_SLICES, one) for one in inherited]
     return actions
+
+
+def _is_owned_by(service: Obj, one: Obj) -> bool:
+    return any(owner["uid"] == meta.uid(service) for owner in meta.owner_references(one))
 
 
 def _plan_family(

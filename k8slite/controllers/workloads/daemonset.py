@@ -15,7 +15,7 @@ from k8slite.api import meta
 from k8slite.api.helpers.node_affinity import REQUIRED, allows, required_terms
 from k8slite.api.helpers.taints import NOT_READY, UNREACHABLE, UNSCHEDULABLE, tolerates
 from k8slite.api.kinds import CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS
-from k8slite.api.meta import Obj, deleting, generation, labels, name, uid
+from k8slite.api.meta import Obj, deleting, generation, labels, name
 from k8slite.api.status import ApiError
 from k8slite.client.errors import ClientError
 from k8slite.controllers.actions import Action, Create, Note, Update, delete
@@ -311,7 +311,7 @@ async def run_daemonset_controller(context: Context) -> None:
             failures.pop(where, None)
             return None
         pods = await fleet.claimed(where, daemon_set, finished=True)
-        history = revisions.by_index("controller", uid(daemon_set))
+        history = await fleet.claimed_revisions(daemon_set, revisions)
         live = [labels(p).get(HASH_LABEL, "") for p in pods]
         await carry_out(context.api, recorder, plan_history(DAEMON_SETS, daemon_set, history, live))
         now = context.host.now()

@@ -14,6 +14,7 @@ from k8slite.api.selectors import LabelSelector, from_map, from_object
 from k8slite.api.status import ApiError
 from k8slite.client.errors import ClientError
 from k8slite.client.events import EventRecorder
+from k8slite.client.informer import Informer
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Delete
 from k8slite.controllers.context import Context, enqueue_to
@@ -100,6 +101,23 @@ class PodFleet:
         if actions:
             await carry_out(self._api, self._recorder, actions)
         return [*claims.owned, *claims.adopt]
+
+    async def claimed_revisions(self, owner: Obj, revisions: Informer) -> list[Obj]:
+        """Return the owner's ControllerRevisions, after adopting matching orphans.
+
+        An owner that was deleted with `--cascade=orphan` and created again needs their names.
+        """
+        owned = [*revisions.by_index("controller", uid(owner))]
+        orphans = revisions.by_index("controller", f"orphan/{namespace(owner)}")
+        adopted = claim(owner, selector_of(self._kind, owner), orphans).adopt
+        if adopted:
+            await self._check_alive(owner)
+        for orphan in adopted:
+            patch = adoption(revisions.kind, self._kind, owner, orphan).patch
+            owned.append(
+                await self._api.patch(revisions.kind, name(orphan), namespace(owner), patch)
+            )
+        return owned
 
     def refreshed(self, where: str, pods: Sequence[Obj]) -> list[Obj]:
         """Return the pods, updated by what `change` has done."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from k8slite.api.kinds import CONTROLLER_REVISIONS, PERSISTENT_VOLUME_CLAIMS, STATEFUL_SETS
-from k8slite.api.meta import Obj, deleting, key, labels, name, uid
+from k8slite.api.meta import Obj, deleting, key, labels, name
 from k8slite.api.status import ApiError
 from k8slite.client.errors import ClientError
 from k8slite.controllers.actions import Action, Create, Update
@@ -99,7 +99,7 @@ class _Controller:
             self._fleet.forget(where)
             return None
         pods = await self._fleet.claimed(where, stateful_set, finished=True)
-        history = self._revisions.by_index("controller", uid(stateful_set))
+        history = await self._fleet.claimed_revisions(stateful_set, self._revisions)
         if not deleting(stateful_set):
             live = _live_hashes(stateful_set, pods)
             actions = plan_history(STATEFUL_SETS, stateful_set, history, live)
