@@ -17,6 +17,7 @@ from typing import IO, Any, Final, TypeAlias
 
 import attrs
 
+from k8slite.api.encoding.yaml_dialect import as_encoded
 from k8slite.api.meta import Obj
 from k8slite.grammar.documents import BadFile, Document, parse_documents, read_text
 from k8slite.lab.objects.programs import find_program
@@ -142,7 +143,7 @@ def _parse(text: str, name: str) -> ManifestFile:
         text = textwrap.dedent(text)
     repeated: list[str] = []
     try:
-        documents = parse_documents(text, name, repeated)
+        documents = parse_documents(text, name, repeated, is_manifest=True)
     except BadFile as error:
         return ManifestFile(name, error=error, is_template="{{" in text)
     warnings = [f"{key} is given twice, and the last one counts" for key in repeated]
@@ -156,8 +157,7 @@ def _as_sent(value: Any) -> Any:
         return {key: _as_sent(item) for key, item in value.items()}
     if isinstance(value, list):
         return list(map(_as_sent, value))
-    is_whole = isinstance(value, float) and value.is_integer() and abs(value) < 2**53
-    return int(value) if is_whole else value
+    return as_encoded(value) if isinstance(value, float) else value
 
 
 def _documents_of(file: ManifestFile) -> list[Document]:

@@ -8,6 +8,7 @@ from typing import Any, Final
 import attrs
 import yaml
 
+from k8slite.api.encoding.yaml_dialect import Quoting
 from k8slite.grammar.fields import (
     NAME,
     TEXT,
@@ -349,7 +350,7 @@ def mapping_of(scenario: Scenario) -> dict[str, Any]:
     return {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
 
 
-class _Dumper(yaml.SafeDumper):
+class _Dumper(Quoting, yaml.SafeDumper):
     def ignore_aliases(self, data: Any) -> bool:
         return True
 

@@ -10,6 +10,7 @@ import pytest
 from k8slite.grammar.documents import BadFile, parse_documents
 from k8slite.lab.objects.manifests import read_manifests
 from k8slite.lab.scenario.files import include_from
+from k8slite.lab.scenario.format import dump
 from k8slite.lab.scenario.manifests import objects_of
 from k8slite.lab.tools.suites.preflight.sources import Source, split_names
 from tests.k8slite.lab.tools.suites.preflight.samples import named
@@ -35,6 +36,8 @@ TEXTS = {
     "merge key": MAP + "data: {<<: {a: p, b: q}, b: r}\n",
     "repeated key": MAP + "data: {a: p, a: q}\n",
     "whole float": MAP.replace("name: m", "name: m, generation: 2.0"),
+    "numbers and booleans": MAP + "data: {1e+06: a, 0o644: b, 08: c, y: d, e: !!binary aGk=}\n",
+    "late merge key": MAP + "data: {a: p, <<: {a: q}}\n",
     "dates": MAP + "data: {a: 2024-01-01, b: 1:30, 80: http}\n",
     "empty documents": f"---\n# nothing\n--- # comment\n{MAP}...\n---\n",
     "Windows": "\ufeff" + MAP.replace("\n", "\r\n"),
@@ -108,6 +111,11 @@ def test_each_invalid_item_of_a_list_is_reported_with_its_line():
     text = f"{LIST}\n- {as_json('Upper')}\n- {as_json('a')}\n- 7\n"
     source = Source(write("a.yaml", text)).read()
     assert [obstacle.file for obstacle in source.obstacles] == ["a.yaml:4", "a.yaml:6"]
+
+
+def test_a_saved_manifest_keeps_strings_that_look_like_other_values():
+    obj = named("v1", "ConfigMap", "m", data={"y": "n", "08": "1e3"})
+    assert read_manifests(write("a.yaml", dump(obj))) == [obj]
 
 
 def test_a_syntax_error_in_a_json_stream_is_reported_with_its_line():
