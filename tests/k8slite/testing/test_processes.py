@@ -20,6 +20,7 @@ from k8slite.cluster.launcher.start import CannotStart
 from k8slite.cluster.layout import Layout, known
 from k8slite.kubelet.images.store import ImageStore
 from k8slite.lab.worlds.processes.fixture import open_processes
+from k8slite.testing import WaitFailed, open_light
 from tests.k8slite.kubelet.archives import docker_archive, member, tar
 from tests.waiting import eventually
 
@@ -193,3 +194,30 @@ def test_the_plugin_costs_others_nothing() -> None:
     ours = {name for name in loaded.stdout.split() if name.startswith(("k8slite.", "raftkv"))}
     aliases = {"k8slite.moved", "raftkv", "raftkv.moved", "raftkv.base", "raftkv.base.aliases"}
     assert ours - aliases == {"k8slite.testing", "k8slite.testing.plugin", "raftkv.base.exports"}
+
+
+@pytest.mark.long
+def test_a_test_finds_the_new_leader_and_waits_until_the_cluster_is_healthy() -> None:
+    with open_processes(api_only=True) as cluster:
+        former = cluster.wait_leader()
+        with cluster.partition(former):
+            successor = cluster.wait_leader(other_than=former)
+            assert successor in {"raftkv-1", "raftkv-2", "raftkv-3"} - {former}
+            with pytest.raises(WaitFailed, match=f"a healthy cluster: .*{former}"):
+                cluster.wait_healthy(timeout=0)
+        cluster.wait_healthy()
+        assert cluster.status()["faults"] == []
+        with pytest.raises(control.Refused, match="this cluster has no scheduler"):
+            cluster.leader("scheduler")
+
+
+@pytest.mark.long
+def test_a_cluster_without_raftkv_says_how_to_get_it() -> None:
+    with open_light() as cluster:
+        assert cluster.wait_leader("scheduler") == "scheduler-1"
+        cluster.wait_healthy()
+        for attempt in (cluster.wait_leader, lambda: cluster.kill("raft-leader")):
+            with pytest.raises(control.Refused, match=r"has no raftkv.*control_planes=3"):
+                attempt()
+        with pytest.raises(ValueError, match="use raft, scheduler or controller-manager"):
+            cluster.leader("apiserver")

@@ -3,7 +3,8 @@
     with open_processes(nodes=1) as cluster:
         config.load_kube_config(str(cluster.kubeconfig))      # or any other client
         cluster.kubectl("apply", "-f", "web.yaml")
-        cluster.kill("raft-leader")
+        cluster.kill(cluster.wait_leader())
+        cluster.wait_healthy()
         with cluster.partition("node-1"):
             ...
 
@@ -14,13 +15,13 @@ it.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.control import Refused
+from k8slite.cluster.control import NotRunning, Refused
 from k8slite.cluster.launcher import start, stop
 from k8slite.cluster.options.reading import with_config
 from k8slite.grammar.fields import Invalid
@@ -30,15 +31,19 @@ from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.methods import ActiveFault, BasicFaultMethods, FaultMethods
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes.remote import RemoteFaults, is_unknown_target, no_such_target
-from k8slite.lab.targets.notation import TargetLike
+from k8slite.lab.targets.notation import Named, Role, TargetLike
 from k8slite.lab.worlds.fixtures.api_faults import OF_PROCESSES, OperatorFault, recorded_requests
 from k8slite.lab.worlds.fixtures.cluster import Cluster
 from k8slite.lab.worlds.fixtures.operators import Operator
 from k8slite.lab.worlds.fixtures.options import plan_cluster
+from raftkv.base.duration import Duration
 
 __all__ = ["ProcessCluster", "ServedCluster", "open_processes"]
 
 HITS_SHOWN = 10
+ELECTED: Final = ("raftkv", "scheduler", "controller-manager")
+LEADER_SECONDS: Final = 60.0
+HEALTHY_SECONDS: Final = 120.0
 
 
 @attrs.frozen
@@ -55,6 +60,73 @@ class ServedCluster(Cluster, BasicFaultMethods):
     @_faults.default
     def _make_faults(self) -> RemoteFaults:
         return RemoteFaults(self.layout.socket)
+
+    def leader(self, role: str = "raft") -> str | None:
+        """Return the component that leads, such as "raftkv-2", or None during an election.
+
+        The roles are "raft", "scheduler" and "controller-manager".
+        """
+        role = "raftkv" if role == "raft" else role
+        if role not in ELECTED:
+            raise ValueError(f"{role!r} has no leader: use raft, scheduler or controller-manager")
+        if role == "raftkv":
+            self._need_raftkv("raft-leader")
+        rows = {
+            name: row for name, row in self.status()["components"].items() if row["role"] == role
+        }
+        if not rows:
+            raise Refused(f"there is no {role}-leader: this cluster has no {role}")
+        # A leader that is cut off may not know yet that it has a successor.
+        terms = {
+            name: status.get("term") or status.get("transitions") or 0
+            for name, row in rows.items()
+            if (status := row["status"]).get("leading") or status.get("role") == "leader"
+        }
+        return max(terms, key=terms.__getitem__, default=None)
+
+    def wait_leader(
+        self, role: str = "raft", *, other_than: str = "", timeout: Duration = LEADER_SECONDS
+    ) -> str:
+        """Wait until a component leads, and return its name. Raises WaitFailed.
+
+        To wait for a failover, name the former leader in `other_than`.
+        """
+
+        def poll() -> tuple[str, str]:
+            leader = self.leader(role)
+            if leader is None:
+                return "none is elected", ""
+            return f"{leader} still leads" if leader == other_than else "", leader
+
+        return self._wait_on_status(f"a {role} leader", poll, timeout)
+
+    def wait_healthy(self, *, timeout: Duration = HEALTHY_SECONDS) -> None:
+        """Wait until the cluster is healthy, as `k8slite wait` does: no fault may be active.
+
+        Raises WaitFailed with the reasons of `k8slite status`.
+        """
+        self._wait_on_status(
+            "a healthy cluster", lambda: ("; ".join(self.status()["reasons"]), ""), timeout
+        )
+
+    def _wait_on_status(
+        self, what: str, poll: Callable[[], tuple[str, str]], timeout: Duration
+    ) -> str:
+        def poll_if_running() -> tuple[str, str]:
+            try:
+                return poll()
+            except (NotRunning, TimeoutError):
+                return "the cluster does not answer", ""
+
+        return self._wait(what, poll_if_running, timeout)
+
+    def _need_raftkv(self, target: object) -> None:
+        if not self.spec.raft_members:
+            raise Refused(
+                f"there is no {target}: this cluster has no raftkv. To get it, use "
+                "@pytest.mark.k8slite(control_planes=3) or open_processes(control_planes=3), "
+                "without another `store`"
+            )
 
     def heal(self, target: TargetLike | None = None) -> None:
         """Undo the faults of a target, or all faults."""
@@ -98,6 +170,9 @@ class ServedCluster(Cluster, BasicFaultMethods):
         return parts
 
     def begin_fault(self, fault: Fault) -> Injection:
+        for target in fault.targets():
+            if isinstance(target, Named | Role) and target.role == "raftkv":
+                self._need_raftkv(target)
         return self._faults.begin_fault(fault)
 
     def inspect_fault(self, id: int) -> Injection:  # noqa: A002
