@@ -96,6 +96,11 @@ def pin(manifest: Manifest, remedy: str) -> None:
         sys.meta_path.insert(0, _GUARD)
 
 
+def pinned() -> Manifest:
+    """Return the files that this process has pinned, if any."""
+    return _GUARD.manifest
+
+
 def require_unchanged(path: str | os.PathLike[str] = ROOT) -> None:
     """Raise CodeChanged if this pinned file, or one in this directory, has changed.
 

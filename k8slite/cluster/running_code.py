@@ -26,7 +26,7 @@ def _path(layout: Layout) -> Path:
 
 def record(layout: Layout) -> None:
     """Record the installed code, and pin the calling supervisor to it. Raises OSError."""
-    files = pinned_code.scan()
+    files = pinned_code.pinned() or pinned_code.scan()  # a template has pinned what it imported
     stored = {"format": FORMAT, "pid": os.getpid(), "version": VERSION, "files": files}
     _path(layout).write_text(json.dumps(stored))
     pinned_code.pin(files, _remedy(layout))

@@ -9,6 +9,7 @@ from raftkv.base.python import collect_less_often
 
 if TYPE_CHECKING:
     from k8slite.cluster.messages import Json
+    from k8slite.cluster.processes.launch import ZygoteMain
     from k8slite.cluster.supervision.supervisor import Supervisor
 
 
@@ -22,8 +23,12 @@ async def _answer_on_faults(supervisor: Supervisor, request: Json) -> object:
     return await Requests(supervisor, supervisor.faults).handle(request)
 
 
-if __name__ == "__main__":
+def main(arguments: list[str], zygote_main: ZygoteMain | None = None) -> int:
     collect_less_often()
-    from k8slite.cluster.supervision.daemon import main
+    from k8slite.cluster.supervision import daemon
 
-    sys.exit(main(sys.argv[1:], _answer_on_faults))
+    return daemon.main(arguments, _answer_on_faults, zygote_main)
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))

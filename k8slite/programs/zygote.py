@@ -12,6 +12,7 @@ from typing import Any
 
 from k8slite.cluster import running_code
 from k8slite.cluster.layout import MARK, Layout
+from k8slite.cluster.processes.proc_self import set_title
 from k8slite.cluster.processes.zygote import main
 
 
@@ -32,8 +33,14 @@ def _run(message: dict[str, Any], descriptors: list[int]) -> int:
     return child.run(message, descriptors, hooks.with_faults, jobs.JOBS)
 
 
+def run(arguments: list[str]) -> None:
+    set_title("zygote", Layout(Path(os.environ[MARK])).owner() or "")
+    fd, where, *roles = arguments
+    main(int(fd), where, roles, _load, _run)
+
+
 if __name__ == "__main__":
     running_code.pin(Layout(Path(os.environ[MARK])))
     # No `collect_less_often`: garbage that is freed late leaves holes among the modules' objects,
     # and each component would copy the pages in which it fills them.
-    main(int(sys.argv[1]), sys.argv[2], sys.argv[3:], _load, _run)
+    run(sys.argv[1:])

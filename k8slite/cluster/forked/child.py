@@ -29,7 +29,9 @@ from k8slite.cluster.health import dns
 from k8slite.cluster.health.crashes import HelperCrashes
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Json, Request, as_line, from_json, parse
+from k8slite.cluster.processes.forking import redirect_output
 from k8slite.cluster.processes.logs import open_log
+from k8slite.cluster.processes.proc_self import set_title
 from k8slite.cluster.processes.protocol import (
     GetStatus,
     JobResult,
@@ -85,13 +87,11 @@ def run(message: Json, fds: list[int], equip: Equip, more_jobs: Jobs) -> int:
 
 
 def _run(spawn: Spawn, fds: list[int], equip: Equip, more_jobs: Jobs) -> int:
+    set_title(spawn.name, spawn.spec.name)
     layout = Layout(Path(spawn.root))
     path = layout.log("supervisor" if spawn.job else spawn.name)
     open_log(spawn.name, path)
-    output = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600)
-    os.dup2(output, 1)
-    os.dup2(output, 2)
-    os.close(output)
+    redirect_output(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600))
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if soft != hard:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))

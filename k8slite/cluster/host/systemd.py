@@ -18,6 +18,7 @@ from k8slite.kubelet.runtime.local.oci.delegated import (
     BASE,
     CONTROLLERS,
     SYSTEMCTL_SECONDS,
+    delegated_group,
     own_group,
 )
 from k8slite.text_files import read_host_file
@@ -38,6 +39,11 @@ DELEGATE_CONTROLLERS: Final = (
 """systemd merges the Delegate= lists of all drop-ins, so other tools keep their controllers."""
 DESKTOP_SCOPES: Final = ("app-gnome-", "app-flatpak-")
 """Prefixes of the scopes that GNOME stops together with the graphical session."""
+
+
+def scope_command() -> tuple[str, ...]:
+    """Return the prefix that runs a command in a scope, if that is both needed and possible."""
+    return () if delegated_group() or why_no_scope() else IN_SCOPE
 
 
 def why_no_scope() -> Problem | None:

@@ -3,8 +3,7 @@
 `start` claims the directory, finds ports, and starts the supervisor. Unless detached, the cluster
 ends with this process, however that ends. A failed start leaves only its logs.
 
-There is no template of a cluster, because most of a start goes into imports and handshakes, which a
-template would not save.
+A command that starts many clusters saves their imports with `processes.template.open_template`.
 """
 
 from __future__ import annotations
@@ -12,7 +11,6 @@ from __future__ import annotations
 import contextlib
 import json
 import socket
-import subprocess
 import sys
 from collections.abc import Callable
 
@@ -120,7 +118,7 @@ class Started:
 
     name: str
     layout: Layout
-    _process: subprocess.Popen[bytes]
+    _process: launch.SupervisorProcess
     _socket: socket.socket
     made: bool = attrs.field(kw_only=True)
     """Whether the cluster is new."""

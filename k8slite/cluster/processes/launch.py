@@ -1,5 +1,6 @@
 """Starts the two processes that are not forked from the zygote: the supervisor and the zygote.
 
+Each is a new program, unless a template has imported their code (`template.py`).
 Descriptors passed to a new process stay open here until it has them.
 """
 
@@ -7,18 +8,26 @@ from __future__ import annotations
 
 import socket
 import subprocess
+from collections.abc import Callable
+from typing import TypeAlias
 
 import attrs
 
 from k8slite.cluster.host.environment import UMASK, cluster_environment
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.lock import Lock
+from k8slite.cluster.processes.forking import Process, fork, redirect_output
+from k8slite.cluster.processes.template import ForkedSupervisor, fork_supervisor
 from k8slite.cluster.processes.zygote import IN_USER_NAMESPACE, ON_MACHINE
 from k8slite.cluster.spec import ClusterSpec, components
 from k8slite.pinned_code import require_unchanged
 from raftkv.base.python import module_command
 
 __all__ = ["Progress", "start_supervisor", "start_zygote"]
+
+SupervisorProcess: TypeAlias = "subprocess.Popen[bytes] | ForkedSupervisor"
+ZygoteMain = Callable[[list[str]], None]
+"""The main function of the zygote, given its arguments."""
 
 
 @attrs.frozen
@@ -38,7 +47,7 @@ class Progress:
 
 def start_supervisor(
     layout: Layout, lock: Lock, api: socket.socket, block: socket.socket
-) -> tuple[subprocess.Popen[bytes], socket.socket]:
+) -> tuple[SupervisorProcess, socket.socket]:
     """Start the supervisor. Returns it, and the socket on which it reports. Raises OSError.
 
     It gets the lock, which is closed here, and the sockets that reserve the cluster's ports.
@@ -47,7 +56,7 @@ def start_supervisor(
     ours, theirs = socket.socketpair()
     with theirs, open(layout.log("supervisor"), "ab") as output:
         fds = [theirs.fileno(), lock.fd, api.fileno(), block.fileno()]
-        process = subprocess.Popen(
+        process = fork_supervisor(layout, output.fileno(), fds) or subprocess.Popen(
             module_command("k8slite.programs.supervisor", str(layout.root), *map(str, fds)),
             pass_fds=fds,
             stdin=subprocess.DEVNULL,
@@ -64,31 +73,41 @@ def start_supervisor(
 
 
 def start_zygote(
-    layout: Layout, spec: ClusterSpec
-) -> tuple[subprocess.Popen[bytes], socket.socket]:
-    """Start the zygote. Returns it, and the socket for `link.Link`. Raises OSError."""
+    layout: Layout, spec: ClusterSpec, main: ZygoteMain | None = None
+) -> tuple[Process, socket.socket]:
+    """Start the zygote. Returns it, and the socket for `link.Link`. Raises OSError.
+
+    With `main` it is forked if possible, so the caller must have one thread and no event loop.
+    """
     require_unchanged()
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     scope: tuple[str, ...] = ()
     if spec.user_namespace:
         from k8slite.cluster.host import systemd
-        from k8slite.kubelet.runtime.local.oci.delegated import delegated_group
 
-        if not delegated_group() and not systemd.why_no_scope():
-            scope = systemd.IN_SCOPE
+        scope = systemd.scope_command()
         # The zygote gets its own PID namespace, and the kernel translates pids.
         ours.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
     where = IN_USER_NAMESPACE if spec.user_namespace else ON_MACHINE
-    command = module_command("k8slite.programs.zygote", str(theirs.fileno()), where)
+    arguments = [str(theirs.fileno()), where, *_roles(spec)]
+    process: Process
     with theirs, open(layout.log("zygote"), "ab") as output:
-        process = subprocess.Popen(
-            [*scope, *command, *_roles(spec)],
-            pass_fds=[theirs.fileno()],
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            env=cluster_environment(layout),
-        )
+        if main and not scope:
+
+            def run() -> None:
+                redirect_output(output.fileno())
+                main(arguments)
+
+            process = fork(run, [theirs.fileno(), output.fileno()])
+        else:
+            process = subprocess.Popen(
+                [*scope, *module_command("k8slite.programs.zygote", *arguments)],
+                pass_fds=[theirs.fileno()],
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                env=cluster_environment(layout),
+            )
     ours.setblocking(False)
     return process, ours
 

@@ -13,7 +13,6 @@ import io
 import json
 import os
 import socket
-import subprocess
 from collections.abc import Sequence
 from typing import Any, Final, TypeVar
 
@@ -21,6 +20,7 @@ import attrs
 import trio
 
 from k8slite.cluster.messages import Request, as_line, from_json, to_json
+from k8slite.cluster.processes.forking import Process
 from k8slite.cluster.processes.protocol import Reply, Spawn
 from k8slite.cluster.processes.zygote import CREDENTIALS, PACKET_BYTES
 
@@ -145,7 +145,7 @@ class _Waiter:
 class Link:
     """The connection to a zygote that `launch.start_zygote` started. `run` must be running."""
 
-    def __init__(self, process: subprocess.Popen[bytes], sock: socket.socket) -> None:
+    def __init__(self, process: Process, sock: socket.socket) -> None:
         self._process = process
         self._socket = trio.socket.from_stdlib_socket(sock)
         self._waiters: list[_Waiter] = []

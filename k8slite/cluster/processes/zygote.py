@@ -113,9 +113,7 @@ class Zygote:
             return
         self._load(role)
         self._prepared.add(role)
-        gc.collect()
-        gc.freeze()  # garbage collection writes to all objects, which would unshare their memory
-        _fill_heap_holes()
+        prepare_sharing()
 
     def _fork(self, request: dict[str, Any], fds: list[int]) -> int:
         parent = os.getpid()
@@ -157,6 +155,13 @@ class Zygote:
             credentials = CREDENTIALS.pack(about, os.getuid(), os.getgid())
             ancillary = [(socket.SOL_SOCKET, socket.SCM_CREDENTIALS, credentials)]
         self._socket.sendmsg([json.dumps(message).encode()], ancillary)
+
+
+def prepare_sharing() -> None:
+    """Keep the processes that are forked from this one from copying its memory."""
+    gc.collect()
+    gc.freeze()  # garbage collection writes to all objects, which would unshare their memory
+    _fill_heap_holes()
 
 
 def _fill_heap_holes() -> None:

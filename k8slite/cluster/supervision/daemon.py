@@ -22,8 +22,9 @@ from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.identity.certificates import begin_certificates
 from k8slite.cluster.layout import Layout, NoSuchCluster
 from k8slite.cluster.lock import Lock
-from k8slite.cluster.processes.launch import Progress, start_zygote
+from k8slite.cluster.processes.launch import Progress, ZygoteMain, start_zygote
 from k8slite.cluster.processes.logs import open_log
+from k8slite.cluster.processes.proc_self import set_title
 from k8slite.cluster.supervision.reporter import Reporter
 from raftkv.base.linux.syscalls import PR_SET_NAME, libc
 
@@ -36,8 +37,11 @@ __all__ = ["main"]
 log = logging.getLogger(__name__)
 
 
-def main(arguments: list[str], extension: Extension) -> int:
-    """Run the supervisor. Returns the exit code."""
+def main(arguments: list[str], extension: Extension, zygote_main: ZygoteMain | None = None) -> int:
+    """Run the supervisor. Returns the exit code.
+
+    A process that has already imported the zygote's code passes `zygote_main`, to have it forked.
+    """
     libc.prctl(PR_SET_NAME, b"k8slite", 0, 0, 0)
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     layout = Layout(Path(arguments[0]))
@@ -49,9 +53,10 @@ def main(arguments: list[str], extension: Extension) -> int:
     open_log("supervisor", layout.log("supervisor"))
     try:
         spec, place = layout.read()
+        set_title("supervisor", spec.name)
         running_code.record(layout)
         reporter.step("certificates")
-        zygote = start_zygote(layout, spec)
+        zygote = start_zygote(layout, spec, zygote_main)
         certificates = begin_certificates(
             layout, spec, place, distribution_of(spec).make_credentials
         )

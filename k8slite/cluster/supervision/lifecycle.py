@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import signal
 import socket
-import subprocess
 import time
 from typing import Final
 
@@ -16,6 +15,7 @@ from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.identity.certificates import FAILED, Certificates
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
+from k8slite.cluster.processes.forking import Process
 from k8slite.cluster.processes.launch import Progress
 from k8slite.cluster.processes.protocol import ClaimEtcd, Clean, WaitReady
 from k8slite.cluster.publishing import PortTaken
@@ -45,7 +45,7 @@ def live(
     layout: Layout,
     spec: ClusterSpec,
     place: Place,
-    zygote: tuple[subprocess.Popen[bytes], socket.socket],
+    zygote: tuple[Process, socket.socket],
     certificates: Certificates,
     api: socket.socket,
     reporter: Reporter,

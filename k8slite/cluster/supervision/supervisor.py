@@ -16,7 +16,6 @@ import math
 import os
 import signal
 import socket
-import subprocess
 import time
 from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import asynccontextmanager
@@ -29,6 +28,7 @@ from k8slite.cluster.health.store import needs_repair
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Request, from_json
 from k8slite.cluster.nodes import machines
+from k8slite.cluster.processes.forking import Process
 from k8slite.cluster.processes.launch import start_zygote
 from k8slite.cluster.processes.link import SIGKILLED, Link, LinkLost, Spawned
 from k8slite.cluster.processes.logs import end_of, last_error
@@ -161,7 +161,7 @@ class Supervisor:
         self._inner, self.machine = sock, machine
         self.endpoint.add(sock)
 
-    async def keep_link(self, process: subprocess.Popen[bytes], sock: socket.socket) -> None:
+    async def keep_link(self, process: Process, sock: socket.socket) -> None:
         """Run a zygote, and start a new one whenever it dies."""
         deaths = 0
         while True:
@@ -183,7 +183,7 @@ class Supervisor:
                 self._network = trio.Event()
                 self.nursery.start_soon(self._renew_network)
 
-    async def _restart_zygote(self) -> tuple[subprocess.Popen[bytes], socket.socket]:
+    async def _restart_zygote(self) -> tuple[Process, socket.socket]:
         """Start a zygote as soon as that is possible. Until then, `status` shows the error."""
         while True:
             try:
@@ -459,7 +459,7 @@ async def open_supervisor(
     layout: Layout,
     spec: ClusterSpec,
     place: Place,
-    zygote: tuple[subprocess.Popen[bytes], socket.socket],
+    zygote: tuple[Process, socket.socket],
     listeners: Sequence[socket.socket],
 ) -> AsyncIterator[Supervisor]:
     """A supervisor with its zygote. On exit, all forked processes have ended."""
