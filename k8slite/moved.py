@@ -288,6 +288,7 @@ MODULES: Final[dict[str, str]] = {
     "k8slite.lab.worlds.fixtures.manifests": "k8slite.lab.objects.manifests",
     "k8slite.lab.worlds.fixtures.programs": "k8slite.lab.objects.programs",
     "k8slite.lab.worlds.simulation.shrinking": "k8slite.lab.experiments.shrinking",
+    "k8slite.lab.worlds.simulation.workers": "k8slite.lab.former.workers",
     "k8slite.network.abroad": "k8slite.network.netns_thread",
     "k8slite.network.way_out": "k8slite.network.egress",
     "k8slite.proxy.answering": "k8slite.proxy.status_server",
@@ -547,7 +548,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     },
     "k8slite.lab.tools.search.trials": {"Kind": "ViolationKind"},
     "k8slite.lab.tools.suites.service.results": {
-        "INTERRUPTED": "k8slite.lab.tools.suites.shared.results:INTERRUPTED",
+        "INTERRUPTED": "k8slite.lab.journal.verdict:INTERRUPTED",
         "Results": "k8slite.lab.tools.suites.shared.results:Results",
         "Row": "ServiceRow",
         "TEXT_WIDTH_MIN": "k8slite.lab.tools.suites.shared.results:TEXT_WIDTH_MIN",
@@ -556,7 +557,8 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "ServiceTest": "k8slite.lab.tools.suites.shared.plans:SuiteTest"
     },
     "k8slite.lab.tools.suites.shared.base": {
-        "UNWRAPPED": "k8slite.lab.tools.suites.shared.output:UNWRAPPED"
+        "UNWRAPPED": "k8slite.lab.tools.suites.shared.output:UNWRAPPED",
+        "in_world": "k8slite.lab.tools.suites.shared.clusters:in_world",
     },
     "k8slite.lab.tools.suites.leader.scenarios": {"Replicas.service": "workload"},
     "k8slite.lab.worlds.light": {
@@ -568,6 +570,7 @@ NAMES: Final[dict[str, dict[str, str]]] = {
         "check": "k8slite.lab.worlds.simulation.limits:check",
         "simulate": "k8slite.lab.worlds.simulation.world:simulate",
     },
+    "k8slite.lab.tools.search.workers": {"Workers": "k8slite.lab.former.workers:Workers"},
     "k8slite.lab.workloads.table": {
         "Load": "k8slite.lab.workloads.workload:Workload",
         "NAME": "k8slite.grammar.fields:NAME",

@@ -13,6 +13,7 @@ from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError, print_json
 
 if TYPE_CHECKING:
+    from k8slite.lab.journal.verdict import Result
     from k8slite.lab.tools.explorer.subject import OperatorSpec
 
 __all__ = ["add_commands", "is_plan", "repeat"]
@@ -32,7 +33,6 @@ examples:
 
 exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error
 """
-TOOL_ERROR: Final = 4
 
 
 def add_commands(actions: Any) -> None:
@@ -98,7 +98,7 @@ def _run(arguments: argparse.Namespace) -> int:
         raise UsageError(f"--{flags[str(error.path[0])]}: {error.message}") from None
     only = [name for names in arguments.only or () for name in names.split(",")]
     jobs = {} if arguments.jobs is None else {"jobs": arguments.jobs}
-    return _explore(spec, arguments.output, only=only, report=arguments.report, **jobs)
+    return _explore(spec, arguments.output, only=only, report=arguments.report, **jobs).exit_code
 
 
 def is_plan(file: str) -> bool:
@@ -115,10 +115,11 @@ def is_plan(file: str) -> bool:
 def repeat(arguments: argparse.Namespace) -> int:
     """Rerun saved operator bugs for `k8slite chaos run`, and return the most severe exit code."""
     from k8slite.grammar.documents import BadFile
+    from k8slite.lab.journal.verdict import Result, overall
     from k8slite.lab.tools.explorer.plan_files import read_plan
 
-    for flag in ("name", "simulate", "seed", "keep", "set", "vary", "repeat"):
-        if getattr(arguments, flag) not in (None, False):
+    for flag in ("name", "simulate", "seed", "keep", "set", "vary", "repeat", "jobs"):
+        if getattr(arguments, flag, None) not in (None, False):
             raise UsageError(
                 f"--{flag} does not apply to an OperatorPlan, which creates its own clusters"
             )
@@ -131,12 +132,12 @@ def repeat(arguments: argparse.Namespace) -> int:
         plans = [(file, *read_plan(file)) for file in files]
     except (BadFile, OSError) as error:
         raise UsageError(str(error)) from None
-    codes = [0]
+    results = [Result.PASS]
     for file, spec, plan in () if arguments.dry_run else plans:
         report = arguments.report and arguments.report / (file.stem if len(files) > 1 else "")
         options = {"plans": [plan], "report": report, "file": file}
-        codes.append(_explore(spec, arguments.output, **options))
-    return min(codes, key=(1, TOOL_ERROR, 3, 0).index)
+        results.append(_explore(spec, arguments.output, **options))
+    return overall(results).exit_code
 
 
 def _say(line: str) -> None:
@@ -144,10 +145,11 @@ def _say(line: str) -> None:
         print("".join(each if each.isprintable() else " " for each in line), file=sys.stderr)
 
 
-def _explore(spec: OperatorSpec, output: str, **options: Any) -> int:
+def _explore(spec: OperatorSpec, output: str, **options: Any) -> Result:
     from k8slite.api.status import ApiError
     from k8slite.cluster.launcher.start import CannotStart
     from k8slite.grammar.fields import Invalid
+    from k8slite.lab.journal.verdict import Result
     from k8slite.lab.tools.explorer.exploring import Options, explore
     from k8slite.lab.world import WorldError
 
@@ -160,9 +162,9 @@ def _explore(spec: OperatorSpec, output: str, **options: Any) -> int:
         raise UsageError(str(error)) from None
     except (CannotStart, WorldError, ApiError, OSError) as error:
         _say(f"error: {error}")
-        return TOOL_ERROR
+        return Result.ERROR
     if output == "json":
         print_json(exploration.to_json())
     else:
         print(f"\n{exploration.summary(color=True)}")
-    return exploration.verdict.exit_code
+    return exploration.verdict.result

@@ -152,6 +152,14 @@ def add_commands(actions: Any) -> None:
         help="run each combination N times with consecutive seeds, and show the spread",
     )
     add(
+        "-j",
+        "--jobs",
+        metavar="N",
+        type=whole_number,
+        help="run up to N scenarios, seeds or repeats at once, each on its own cluster "
+        "(default: one for each CPU if seeds or repeats are simulated, otherwise 1)",
+    )
+    add(
         "--keep",
         action="store_true",
         help="after healing, keep the cluster and the scenario's objects",
@@ -180,6 +188,8 @@ def _run(arguments: argparse.Namespace) -> int:
         raise UsageError(f"{flag} is for real clusters, and cannot be combined with --simulate")
     if arguments.name == "":
         raise UsageError("--name is empty: name a running cluster, or leave the flag out")
+    if arguments.name and (arguments.jobs or 1) > 1:
+        raise UsageError("--jobs must be 1 with --name, because all runs use that cluster")
     _check_comparison(arguments)
     if arguments.shard and not arguments.dry_run:
         return _run_shard(arguments)
@@ -198,6 +208,7 @@ def _run(arguments: argparse.Namespace) -> int:
         settings=dict(arguments.set or ()),
         vary=dict(arguments.vary or ()),
         repeat=arguments.repeat,
+        jobs=arguments.jobs,
     )
     try:
         return batch.check(arguments.files) if arguments.dry_run else batch.run(arguments.files)
@@ -217,9 +228,10 @@ def _run_shard(arguments: argparse.Namespace) -> int:
     settings = dict(arguments.set or ())
     as_json = arguments.output == "json"
     try:
-        return run_shard(file, settings, seeds, shard, arguments.report, as_json).exit_code
+        result = run_shard(file, settings, seeds, shard, arguments.report, as_json, arguments.jobs)
     except BadFile as error:
         raise UsageError(str(error)) from None
+    return result.exit_code
 
 
 def _check_comparison(arguments: argparse.Namespace) -> None:

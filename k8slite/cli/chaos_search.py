@@ -43,7 +43,6 @@ examples:
 
 exit codes: 0 no failure, 1 failure found, 2 bad file or usage, 3 inconclusive, 4 tool error
 """
-INTERRUPTED: Final = 130
 USUAL_SECONDS: Final = 600.0
 """The default of --for. It is compared with `is`, to tell it from an explicit 10m."""
 
@@ -185,11 +184,12 @@ def _run(arguments: argparse.Namespace) -> int:
     from k8slite.cluster.layout import NoSuchCluster
     from k8slite.grammar.documents import BadFile
     from k8slite.grammar.fields import Invalid
+    from k8slite.lab.journal.verdict import overall
     from k8slite.lab.tools.search.run import plan_search
     from k8slite.lab.tools.search.terminal import TerminalProgress, summary
 
     progress = TerminalProgress()
-    code = None
+    is_interrupted = False
     try:
         search = plan_search(
             arguments.file,
@@ -222,7 +222,7 @@ def _run(arguments: argparse.Namespace) -> int:
     except Invalid as error:
         raise UsageError(f"{arguments.file}: {error}") from None
     except KeyboardInterrupt:
-        code = INTERRUPTED
+        is_interrupted = True
     result = search.result
     page = (search.directory / "report.html").absolute()
     progress.say("")
@@ -230,4 +230,4 @@ def _run(arguments: argparse.Namespace) -> int:
         print_json({**result.to_json(), "report": str(page)})
     else:
         print(summary(result, page))
-    return code or result.exit_code
+    return overall([result.result], is_interrupted=is_interrupted).exit_code

@@ -126,6 +126,14 @@ class OwnFiles:
         if gone := [n for n in names if self._owns(n) or not os.path.lexists(self.directory / n)]:
             self._delete(gone)
 
+    def move_to(self, other: OwnFiles) -> None:
+        """Move our files to another directory, and leave the user's where they are."""
+        for name in sorted({*self._listed, *self._recognized}):
+            if self._owns(name):
+                with (self.directory / name).open("rb") as file:
+                    other.write(name, file)
+        self.remove("*")
+
     def _owns(self, name: str) -> bool:
         if name in self._recognized:
             return not self._link_in(name) and (self.directory / name).is_file()

@@ -1,16 +1,27 @@
-"""Makes SIGTERM end a command in the same orderly way as Ctrl-C."""
+"""Makes SIGTERM and SIGHUP end a command in the same orderly way as Ctrl-C."""
 
 from __future__ import annotations
 
 import contextlib
 import signal
+import threading
 from collections.abc import Iterator
 from types import FrameType
 
 
+def ending_signals() -> list[signal.Signals]:
+    """List the signals that stop a run gracefully. Only the main thread can catch signals."""
+    if threading.current_thread() is not threading.main_thread():
+        return []
+    is_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
+    if is_nohup:
+        return [signal.SIGINT, signal.SIGTERM]
+    return [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]
+
+
 @contextlib.contextmanager
 def terminating_like_ctrl_c() -> Iterator[None]:
-    """Pass SIGTERM to the current SIGINT handler during the block.
+    """Pass SIGTERM and SIGHUP to the current SIGINT handler during the block.
 
     Raising KeyboardInterrupt directly could break trio's scheduler, whose handler defers it.
     """
@@ -20,8 +31,10 @@ def terminating_like_ctrl_c() -> Iterator[None]:
         (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
 
     with contextlib.ExitStack() as stack:
-        stack.callback(signal.signal, signal.SIGTERM, signal.signal(signal.SIGTERM, forward))
-        if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:  # trio would install no handler
-            signal.signal(signal.SIGINT, signal.default_int_handler)
-            stack.callback(signal.signal, signal.SIGINT, signal.SIG_IGN)
+        for number in ending_signals():
+            if number is not signal.SIGINT:
+                stack.callback(signal.signal, number, signal.signal(number, forward))
+            elif signal.getsignal(number) is signal.SIG_IGN:  # trio would install no handler
+                signal.signal(number, signal.default_int_handler)
+                stack.callback(signal.signal, number, signal.SIG_IGN)
         yield

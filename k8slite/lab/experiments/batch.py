@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import io
 import itertools
 import json
 import math
@@ -12,14 +13,16 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import attrs
 
 from k8slite.cluster.layout import NoSuchCluster
 from k8slite.grammar.documents import BadFile, Document
+from k8slite.lab.experiments.capacity import Admission
 from k8slite.lab.experiments.comparison.results import label_of
 from k8slite.lab.experiments.comparison.run import Comparison, Variant
+from k8slite.lab.experiments.events import Event
 from k8slite.lab.experiments.experiment import (
     Experiment,
     Outcome,
@@ -27,9 +30,15 @@ from k8slite.lab.experiments.experiment import (
     plan,
     problem_of,
 )
-from k8slite.lab.experiments.progress import close_with_progress, run_with_progress, several
+from k8slite.lab.experiments.pool import Pool, WorkerFailed
+from k8slite.lab.experiments.progress import (
+    close_with_progress,
+    run_with_progress,
+    several,
+    show_event,
+)
 from k8slite.lab.journal.secrets.hiding import HIDDEN, Passwords
-from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result, Verdict
+from k8slite.lab.journal.verdict import Result, Verdict, overall
 from k8slite.lab.report.directory import check_report
 from k8slite.lab.report.results import show_verdict
 from k8slite.lab.scenario.files import read_scenarios
@@ -40,7 +49,6 @@ from raftkv.base.own_files import ForeignFile
 
 __all__ = ["Batch", "UsageProblem", "run_and_show"]
 
-INTERRUPTED: Final = 130
 COMBINATIONS_MAX: Final = 1000
 RUNS_MAX: Final = 10_000
 
@@ -63,6 +71,11 @@ class _Job:
     @property
     def document(self) -> Document:
         return self.variants[0].document
+
+
+class _Report(NamedTuple):
+    result: Result
+    output: str
 
 
 @contextlib.contextmanager
@@ -90,6 +103,7 @@ class Batch:
     settings: Mapping[str, str] = attrs.field(factory=dict)
     vary: Mapping[str, Sequence[str]] = attrs.field(factory=dict)
     repeat: int | None = None
+    jobs: int | None = None
 
     def check(self, files: Sequence[str]) -> int:
         """Validate the scenario files without running them. Raises UsageProblem."""
@@ -106,16 +120,45 @@ class Batch:
         jobs = self._plan(files)
         for job in jobs:
             _make_directory(job.report, job.experiment)
-        results = []
-        for job in jobs:
-            try:
-                results.append(self._run_guarded(job))
-            except KeyboardInterrupt:
-                return INTERRUPTED
+        results: dict[int, Result] = {}
+        try:
+            for index, result in self._run_all(jobs):
+                results[index] = result
+        except KeyboardInterrupt:
+            return overall(results.values(), is_interrupted=True).exit_code
         if len(jobs) > 1 and not self.as_json:
-            for job, result in zip(jobs, results, strict=True):
-                print(f"{result.upper():14}{job.experiment.scenario.name}")
-        return min(results, key=GRAVEST_FIRST.index).exit_code
+            for index, job in enumerate(jobs):
+                print(f"{results[index].upper():14}{job.experiment.scenario.name}")
+        return overall(results.values()).exit_code
+
+    def _run_all(self, jobs: Sequence[_Job]) -> Iterator[tuple[int, Result]]:
+        """Run the scenarios, and yield the index and the result of each as it ends."""
+        # A sweep or a comparison needs the parallelism for its own runs.
+        limit = 1 if self.seeds or self._compares else min(self.jobs or 1, len(jobs))
+
+        def perform(index: int, series: Series) -> _Report | UsageProblem:
+            """Hold back a worker's standard output, so that verdicts do not interleave."""
+            held = io.StringIO()
+            try:
+                with contextlib.redirect_stdout(held if limit > 1 else sys.stdout):
+                    return _Report(self._run_guarded(jobs[index]), held.getvalue())
+            except UsageProblem as problem:
+                return problem
+
+        def on_event(index: int, event: Event) -> None:
+            show_event(event, jobs[index].experiment.scenario.name)
+
+        pool = Pool(perform, self.simulate, on_event=on_event, prefers_terminal=True)
+        # A run in this process handles signals itself.
+        with pool if limit > 1 else contextlib.closing(pool):
+            for index, report in pool.run(range(len(jobs)), Admission(limit)):
+                if isinstance(report, UsageProblem):
+                    raise report
+                if isinstance(report, WorkerFailed):
+                    yield index, self._show_error(jobs[index], str(report))
+                else:
+                    print(report.output, end="", flush=True)
+                    yield index, report.result
 
     def _plan(self, files: Sequence[str]) -> list[_Job]:
         count = math.prod(map(len, self.vary.values()))
@@ -176,7 +219,9 @@ class Batch:
         except (UsageProblem, BrokenPipeError):
             raise
         except Exception as error:
-            problem = passwords.hide(problem_of(error))
+            return self._show_error(job, passwords.hide(problem_of(error)))
+
+    def _show_error(self, job: _Job, problem: str) -> Result:
         print(f"error: {problem}", file=sys.stderr)
         if self.as_json:
             name, result = job.experiment.scenario.name, Result.ERROR
@@ -208,12 +253,13 @@ class Batch:
             command=shlex.join([*words, "--repeat", str(count), "--seed", str(first)]),
             report=job.report,
             as_json=self.as_json,
+            jobs=self.jobs,
         ).run()
 
     def _sweep(self, job: _Job, seeds: range) -> Result:
         from k8slite.lab.experiments.sweep import Sweep
 
-        return Sweep(job.experiment, seeds, job.report, self.as_json).run()
+        return Sweep(job.experiment, seeds, job.report, self.as_json, self.jobs).run()
 
 
 def run_and_show(

@@ -10,9 +10,7 @@ import re
 import resource
 import secrets
 import shlex
-import signal
 import tempfile
-import threading
 import traceback
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
@@ -29,6 +27,7 @@ from k8slite.cluster.spec import ClusterSpec
 from k8slite.grammar.documents import BadFile
 from k8slite.grammar.fields import Invalid, key_of
 from k8slite.lab.base.table import extended
+from k8slite.lab.base.termination import ending_signals
 from k8slite.lab.base.user_code import as_invalid
 from k8slite.lab.checkers import CHECKERS, Checker, judge
 from k8slite.lab.checkers.control_plane.programs import PROGRAMS
@@ -209,16 +208,6 @@ def _open_journal(
     files = check_report(report, (load.name for load in scenario.load or ()))
     files.remove(*RESULTS)  # or a run that is killed would seem to have the verdict of the last one
     return files.open(JOURNAL)
-
-
-def ending_signals() -> list[signal.Signals]:
-    """List the signals that stop a run gracefully. Only the main thread can catch signals."""
-    if threading.current_thread() is not threading.main_thread():
-        return []
-    is_nohup = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
-    if is_nohup:
-        return [signal.SIGINT, signal.SIGTERM]
-    return [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]
 
 
 async def _cancel_at_signal(

@@ -13,6 +13,7 @@ from typing import Final, TextIO
 
 from k8slite.lab import journal as j
 from k8slite.lab.checkers.scope import targets_control_plane
+from k8slite.lab.experiments.events import ClusterUp, Event, Printed, Warned, emit
 from k8slite.lab.experiments.experiment import Experiment, Outcome
 from k8slite.lab.journal.fault_records import FaultArmed, StepStarted
 from k8slite.lab.journal.verdict import Cause
@@ -63,6 +64,8 @@ class RunProgress:
             self._errors[record.load] += record.outcome != "ok"
             if self._is_terminal and time.monotonic() > self._drawn_at + REDRAW_SECONDS:
                 self._draw_totals(record.end)
+        elif type(record) is j.Run:
+            emit(ClusterUp())
         elif type(record) is j.LoadStarted and record.kind in ("api", "store"):
             self._own_loads.add(record.load)
         elif type(record) in (j.LoadStarted, j.AppState):
@@ -232,7 +235,7 @@ def close_with_progress(series: Series) -> None:
         try:
             series.close()
         except WorldError as error:
-            progress.say(f"warning: {error}", "yellow")
+            warn(str(error))
 
 
 def _headline(experiment: Experiment, series: Series | None) -> str:
@@ -256,6 +259,21 @@ def say(text: str) -> None:
     """Print a progress message above the terminal's status line."""
     show("")
     print(printable(text), file=sys.stderr, flush=True)
+
+
+def warn(text: str) -> None:
+    """Print a warning, which a display of many jobs never leaves out."""
+    if not emit(Warned(text)):
+        say(f"warning: {text}")
+
+
+def show_event(event: Event, job: str = "") -> None:
+    """Print a worker's line or warning. `job` tells apart the lines of jobs that run at once."""
+    match event:
+        case Printed():
+            say(f"{job} | {event.text}" if job else event.text)
+        case Warned():
+            warn(event.text)
 
 
 def show(status: str) -> None:

@@ -16,12 +16,14 @@ from typing import Any
 
 import attrs
 
+from k8slite.lab.experiments.capacity import cores
 from k8slite.lab.experiments.experiment import Experiment, directory_names
 from k8slite.lab.experiments.progress import say, several, show
 from k8slite.lab.experiments.shrinking import faults_of, shrink
+from k8slite.lab.experiments.simulating import in_parallel
 from k8slite.lab.faults.vocabulary import describe
 from k8slite.lab.journal.leniency import Leniency, leniency_caveat, leniency_notes
-from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result, Verdict
+from k8slite.lab.journal.verdict import GRAVEST_FIRST, Result, Verdict, overall
 from k8slite.lab.report.directory import report_files
 from k8slite.lab.report.results import show_verdict, write_junit
 from k8slite.lab.report.results.summary import printable, remark_lines
@@ -29,7 +31,6 @@ from k8slite.lab.scenario.format import dump, mapping_of
 from k8slite.lab.scenario.passwords import passwords_of
 from k8slite.lab.scenario.steps import expand
 from k8slite.lab.scenario.values import Scenario
-from k8slite.lab.worlds.simulation.workers import cores, in_parallel
 from k8slite.lab.worlds.simulation.world import warm_up
 from raftkv.base.cli.progress import bar
 
@@ -67,6 +68,8 @@ class Sweep:
     seeds: range
     report: Path | None = None
     as_json: bool = False
+    jobs: int | None = None
+    """How many simulations run at once. The default is one for each usable CPU."""
 
     def run(self) -> Result:
         """Run all seeds, print the results, and return the worst. Raises Invalid or OSError."""
@@ -76,10 +79,12 @@ class Sweep:
         """Like `run`, but also return each seed's verdict and the shrunk scenario."""
         name, seeds = self.experiment.scenario.name, self.seeds
         count = (seeds.stop - seeds.start - 1) // seeds.step + 1  # `len` overflows for large ranges
-        say(f"{name}: simulating {several(count, 'seed')} on {several(cores(), 'core')}")
+        jobs = self.jobs or cores()
+        say(f"{name}: simulating {several(count, 'seed')} on {several(jobs, 'core')}")
         warm_up()
         verdicts = self._run_seeds(count)
-        gravest = min(verdicts, key=lambda verdict: GRAVEST_FIRST.index(verdict.result))
+        worst = overall(verdict.result for verdict in verdicts).result
+        gravest = next(verdict for verdict in verdicts if verdict.result is worst)
         assert gravest.seed is not None
         if self.report is not None:
             report_files(self.report).remove("shrunk*.yaml")
@@ -95,7 +100,7 @@ class Sweep:
     def _run_seeds(self, count: int) -> list[Verdict]:
         verdicts: list[Verdict] = []
         began = time.monotonic()
-        results = in_parallel(self._judge_seed, self.seeds)
+        results = in_parallel(self._judge_seed, self.seeds, self.jobs)
         with contextlib.closing(results):
             for verdict in results:
                 verdicts.append(verdict)
@@ -128,7 +133,7 @@ class Sweep:
 
         def first_failing(candidates: Iterator[Scenario]) -> Scenario | None:
             nonlocal best, runs
-            with contextlib.closing(in_parallel(judge, candidates)) as results:
+            with contextlib.closing(in_parallel(judge, candidates, self.jobs)) as results:
                 for candidate, verdict in results:
                     runs += 1
                     show(f"{runs} runs, {several(len(faults_of(best[0].steps)), 'fault')} left")

@@ -1,4 +1,4 @@
-"""Adapters for programs from before checkers and workloads were classes.
+"""Adapters for released names that nothing in k8slite uses any more.
 
 `k8slite.moved` gives them their former import paths. New programs use `k8slite.experiments`.
 """

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Any, Final, Literal, NamedTuple
 
@@ -94,6 +94,25 @@ class Cause(StrEnum):
 
 
 GRAVEST_FIRST: Final = (Result.FAIL, Result.ERROR, Result.INCONCLUSIVE, Result.PASS)
+INTERRUPTED: Final = 130
+"""The exit code after Ctrl-C."""
+
+
+class Overall(NamedTuple):
+    result: Result
+    exit_code: int
+
+
+def overall(results: Iterable[Result], *, is_interrupted: bool = False) -> Overall:
+    """Return the worst of many results, and the exit code of the command that produced them.
+
+    If nothing passed or failed, nothing was shown, so the result is inconclusive.
+    """
+    seen = set(results)
+    worst = next((result for result in GRAVEST_FIRST if result in seen), Result.INCONCLUSIVE)
+    return Overall(worst, INTERRUPTED if is_interrupted else worst.exit_code)
+
+
 LABELS: Final = {
     "changes": "leader changes",
     "none": "time without a leader",
@@ -308,8 +327,7 @@ class Verdict:
     @property
     def result(self) -> Result:
         """The worst result of a check. Without a check that passed, nothing was shown."""
-        results = {check.result for check in self.checks}
-        return next((each for each in GRAVEST_FIRST if each in results), Result.INCONCLUSIVE)
+        return overall(check.result for check in self.checks).result
 
     @property
     def exit_code(self) -> int:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import bisect
 import collections
 import statistics
 from collections.abc import Iterator, Mapping, Sequence
@@ -10,13 +11,12 @@ from typing import Any, Final, NamedTuple
 import attrs
 
 from k8slite.lab.experiments.comparison.figures import METRICS, Figure
-from k8slite.lab.journal.verdict import GRAVEST_FIRST, Check, Result, Subject, Verdict
+from k8slite.lab.journal.verdict import GRAVEST_FIRST, Check, Result, Subject, Verdict, overall
 from raftkv.base.version import VERSION
 
 __all__ = ["Configuration", "Results", "Run", "Spread", "label_of", "without_verdict"]
 
 NOT_RUN: Final = "not run"
-INTERRUPTED: Final = 130
 
 
 def label_of(settings: Mapping[str, str]) -> str:
@@ -61,6 +61,10 @@ class Configuration:
     """The seeds of all its planned runs."""
     runs: list[Run] = attrs.field(factory=list)
 
+    def add(self, run: Run) -> None:
+        """Add a run in the order of the seeds, since parallel runs finish in any order."""
+        bisect.insort(self.runs, run, key=lambda other: other.verdict.seed or 0)
+
     @property
     def counts(self) -> dict[str, int]:
         """How many runs had each result, the worst first."""
@@ -75,7 +79,7 @@ class Configuration:
         results = [run.verdict.result for run in self.runs]
         if NOT_RUN in self.counts:
             results.append(Result.INCONCLUSIVE)
-        return min(results, key=GRAVEST_FIRST.index)
+        return overall(results).result
 
     @property
     def troubles(self) -> list[Verdict]:
@@ -123,7 +127,7 @@ class Results:
 
     @property
     def result(self) -> Result:
-        return min((each.result for each in self.configurations), key=GRAVEST_FIRST.index)
+        return overall(configuration.result for configuration in self.configurations).result
 
     @property
     def figures(self) -> list[Figure]:
@@ -171,9 +175,11 @@ class Results:
     def verdicts(self) -> Iterator[Verdict]:
         """Yield a uniquely named verdict for each planned run, for the JUnit report."""
         for each in self.configurations:
+            finished = {run.verdict.seed for run in each.runs}
             missing = [
                 without_verdict(self.name, seed, Result.INCONCLUSIVE, "it was not finished")
-                for seed in each.seeds[len(each.runs) :]
+                for seed in each.seeds
+                if seed not in finished
             ]
             for verdict in (*(run.verdict for run in each.runs), *missing):
                 words = (self.name, label_of(each.settings), f"seed {verdict.seed}")
@@ -186,7 +192,7 @@ class Results:
         return {
             "name": self.name,
             "result": self.result.value,
-            "exitCode": self.result.exit_code if is_whole else INTERRUPTED,
+            "exitCode": overall([self.result], is_interrupted=not is_whole).exit_code,
             "reason": self.headline,
             "caveats": self.caveats,
             "command": self.command,

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import math
 import shutil
 import sys
 import time
-from collections.abc import Generator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import attrs
 
 from k8slite.grammar.documents import Document
-from k8slite.lab.base.termination import terminating_like_ctrl_c
 from k8slite.lab.checkers.starvation import was_starved
+from k8slite.lab.experiments.capacity import Admission, cores
 from k8slite.lab.experiments.comparison.figures import figures_of
 from k8slite.lab.experiments.comparison.page import comparison_page
 from k8slite.lab.experiments.comparison.results import (
@@ -28,12 +27,13 @@ from k8slite.lab.experiments.comparison.results import (
 )
 from k8slite.lab.experiments.comparison.table import show_results
 from k8slite.lab.experiments.experiment import Experiment, directory_names, problem_of
+from k8slite.lab.experiments.pool import Pool, WorkerFailed
 from k8slite.lab.experiments.progress import (
-    close_with_progress,
     run_with_progress,
     say,
     several,
     show,
+    show_event,
 )
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.report.directory import report_files
@@ -84,6 +84,8 @@ class Comparison:
     command: str = ""
     report: Path | None = None
     as_json: bool = False
+    jobs: int | None = None
+    """How many runs overlap. By default only simulations do, since real runs measure time."""
 
     def run(self) -> Result:
         """Run all variants, print the table, and return the worst result. Raises OSError.
@@ -102,11 +104,10 @@ class Comparison:
         hint = "" if self.report else "; add --report DIR to get an HTML report"
         say(f"{results.name}: {sizes[0]}, {sizes[1]} of each{hint}")
         self._write(results)  # or one that is killed would seem to have the last one's results
-        with terminating_like_ctrl_c(), contextlib.ExitStack() as stack:
-            series = Series()
-            stack.callback(close_with_progress, series)
+        tasks = self._tasks(results)
+        with self._pool(tasks, results.is_simulated) as pool:
             try:
-                self._run_all(results, series)
+                self._run_all(pool, tasks, results)
             finally:
                 show("")
                 self._write(results)
@@ -127,43 +128,42 @@ class Comparison:
             for variant, directory, configuration in rows
         ]
 
-    def _run_all(self, results: Results, series: Series) -> None:
-        tasks = self._tasks(results)
+    def _pool(self, tasks: Sequence[_Task], is_simulated: bool) -> Pool[int, Run | None]:
+        """Make a pool whose jobs are indexes into `tasks`, which cannot be pickled."""
+        if is_simulated:
+            from k8slite.lab.worlds.simulation.world import warm_up
+
+            warm_up()
+        return Pool(
+            lambda index, series: self._run(tasks[index], series),
+            is_simulated=is_simulated,
+            open_series=None if is_simulated else Series,
+            on_event=lambda index, event: show_event(event, tasks[index].text),
+            prefers_terminal=not is_simulated,
+        )
+
+    def _run_all(
+        self, pool: Pool[int, Run | None], tasks: Sequence[_Task], results: Results
+    ) -> None:
         began = time.monotonic()
-        real = (self._run(task, series) for task in tasks)
-        runs = self._simulate(tasks) if results.is_simulated else real
-        with contextlib.closing(runs):
-            for number, (task, run) in enumerate(zip(tasks, runs, strict=True), 1):
-                if run is None:
-                    raise KeyboardInterrupt
-                task.configuration.runs.append(run)
-                result = run.verdict.result
-                why = "" if result is Result.PASS else f" {run.verdict.reason}"
-                say(f"[{number}/{len(tasks)}] {task.text}: {result.upper()}{why}")
-                spent = time.monotonic() - began
-                share = number / len(tasks)
-                show(bar(share, spent, spent / share))
-                if not results.is_simulated:
-                    self._write(results)
+        admission = Admission(self.jobs or (cores() if results.is_simulated else 1))
+        for number, (index, run) in enumerate(pool.run(range(len(tasks)), admission), 1):
+            task = tasks[index]
+            if run is None:
+                raise KeyboardInterrupt
+            if isinstance(run, WorkerFailed):
+                run = task.erred(str(run))
+            task.configuration.add(run)
+            result = run.verdict.result
+            why = "" if result is Result.PASS else f" {run.verdict.reason}"
+            say(f"[{number}/{len(tasks)}] {task.text}: {result.upper()}{why}")
+            spent = time.monotonic() - began
+            share = number / len(tasks)
+            show(bar(share, spent, spent / share))
+            if not results.is_simulated:
+                self._write(results)
 
-    def _simulate(self, tasks: Sequence[_Task]) -> Generator[Run | None, None, None]:
-        """Run the simulations on all cores. If a worker is killed, only its own run is lost."""
-        from k8slite.lab.worlds.simulation.workers import WorkerFailed, in_parallel
-        from k8slite.lab.worlds.simulation.world import warm_up
-
-        warm_up()
-        done = 0
-        while done < len(tasks):
-            try:
-                with contextlib.closing(in_parallel(self._run, tasks[done:])) as runs:
-                    for run in runs:
-                        yield run
-                        done += 1
-            except WorkerFailed as error:
-                yield tasks[done].erred(str(error))
-                done += 1
-
-    def _run(self, task: _Task, series: Series | None = None) -> Run | None:
+    def _run(self, task: _Task, series: Series) -> Run | None:
         """Execute one run, or return None if it is interrupted.
 
         An error becomes the run's result, so that the remaining runs continue.

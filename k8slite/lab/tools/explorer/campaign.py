@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from math import inf
@@ -15,6 +14,7 @@ import trio
 from k8slite.api.status import ApiError
 from k8slite.cluster.launcher.start import CannotStart
 from k8slite.lab.checkers.operators.differences import EFFECTS
+from k8slite.lab.experiments.capacity import LIGHT_CLUSTER_BYTES, jobs_max
 from k8slite.lab.scenario.steps import Action, Step, StopSteps
 from k8slite.lab.tools.explorer.comparing import Comparer
 from k8slite.lab.tools.explorer.findings import PlanResult, result_of
@@ -37,19 +37,18 @@ LEARNING_RUNS: Final = 3
 ATTEMPTS: Final = 3
 """How often a plan is tried whose fault does not fire."""
 OPEN_RUNS_PER_JOB: Final = 8
-RUN_BYTES: Final = 250 * 2**20
-"""A generous guess of the memory of one cluster with its operator."""
+JOBS_PER_CPU: Final = 3
 
 
 def default_jobs() -> int:
     """How many plans run at once by default: several per CPU, as they mostly wait."""
-    return 3 * len(os.sched_getaffinity(0))
+    return jobs_max(JOBS_PER_CPU, LIGHT_CLUSTER_BYTES)
 
 
 def _runs_that_fit() -> int:
     """How many runs fit into half of the available memory."""
     available = available_memory()
-    return int(available / 2 / RUN_BYTES) if available < inf else LEARNING_RUNS
+    return int(available / 2 / LIGHT_CLUSTER_BYTES) if available < inf else LEARNING_RUNS
 
 
 async def _for_each(count: int, at_once: int, work: Callable[[int], Awaitable[None]]) -> None:

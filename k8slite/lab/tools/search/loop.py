@@ -53,7 +53,7 @@ from k8slite.lab.tools.search.surveys import untraced
 from k8slite.lab.tools.search.trial_runner import run_trial
 from k8slite.lab.tools.search.trial_stats import TrialStats
 from k8slite.lab.tools.search.trials import Trial, Use
-from k8slite.lab.tools.search.workers import Workers
+from k8slite.lab.tools.search.workers import TrialWorkers
 from k8slite.lab.worlds.processes.series import Series
 
 NO_FAULTS: Final = Schedule(3.0)
@@ -77,7 +77,7 @@ class _Shrinking:
     """Starts the runs that a shrinker asks for, under the number and seed of the failed trial."""
 
     shrinker: Shrinker
-    _workers: Workers
+    _workers: TrialWorkers
     _first: Trial
     _purposes: dict[tuple[Schedule, float], Purpose] = attrs.Factory(dict)
 
@@ -187,19 +187,19 @@ class Search:
             write_reports(self.result, self.directory)
         return self.result
 
-    def _make_workers(self) -> Workers:
+    def _make_workers(self) -> TrialWorkers:
         (least, most), is_simulated = self.jobs, self.part.is_simulated
         if is_simulated:
             from k8slite.lab.worlds.simulation.world import warm_up
 
             warm_up()
-        workers = Workers(self._perform, least, most, self.subject.needs_disks, is_simulated)
+        workers = TrialWorkers(self._perform, least, most, self.subject.needs_disks, is_simulated)
         workers.width = max(least, min(most, 2))
         return workers
 
     # Searching
 
-    def _search(self, workers: Workers, start_trials: Callable[[], bool]) -> bool:
+    def _search(self, workers: TrialWorkers, start_trials: Callable[[], bool]) -> bool:
         """Run trials until one shows a new failure. Returns False if the search is over."""
         while not self.part.problem and (self.keep_going or not self.part.failure):
             if self._postponed:
@@ -217,7 +217,7 @@ class Search:
                 return True
         return False
 
-    def _start_trials(self, workers: Workers, seconds: float, most: float) -> bool:
+    def _start_trials(self, workers: TrialWorkers, seconds: float, most: float) -> bool:
         """Give each free worker a trial. Returns whether any is running."""
         while len(pending := workers.pending) < workers.width:
             if (planned := self._next(pending, seconds, most)) is None:
@@ -268,7 +268,7 @@ class Search:
             )
         return None
 
-    def _add(self, trial: Trial, workers: Workers) -> None:
+    def _add(self, trial: Trial, workers: TrialWorkers) -> None:
         """Record a finished trial, and save its scenario and journal for the user."""
         if trial.lack_of_disks and (workers.disks or trial.use is not Use.TRIAL):
             if workers.disks:
@@ -317,7 +317,9 @@ class Search:
 
     # Shrinking
 
-    def _shrink(self, workers: Workers, seconds: float, start_trials: Callable[[], bool]) -> None:
+    def _shrink(
+        self, workers: TrialWorkers, seconds: float, start_trials: Callable[[], bool]
+    ) -> None:
         """Shrink the latest finding, and drop it if it turns out to be a duplicate."""
         if not self.part.findings:
             return
@@ -369,7 +371,7 @@ class Search:
     # Running
 
     def _wait(
-        self, workers: Workers, label: Callable[[Trial], str], start_more: Callable[[], object]
+        self, workers: TrialWorkers, label: Callable[[Trial], str], start_more: Callable[[], object]
     ) -> Trial:
         """Wait for the next run to finish, and report it. Raises Invalid for a bad scenario."""
         width = workers.width

@@ -27,6 +27,7 @@ def run_shard(
     shard: tuple[int, int],
     report: Path,
     as_json: bool,
+    jobs: int | None = None,
 ) -> Result:
     """Simulate every Nth seed, starting with the Kth. Raises BadFile and OSError."""
     (scenario, document), *others = read_scenarios(file, settings=settings)
@@ -37,7 +38,7 @@ def run_shard(
         files = check_report(report)
         files.check(STATE)
         files.remove(STATE)  # a shard that is interrupted must count as missing
-        sweep = Sweep(experiment, seeds[shard[0] - 1 :: shard[1]], report, as_json)
+        sweep = Sweep(experiment, seeds[shard[0] - 1 :: shard[1]], report, as_json, jobs)
         result, verdicts, shrunk = sweep.perform()
     trials = (
         Trial(

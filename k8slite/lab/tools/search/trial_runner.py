@@ -9,6 +9,7 @@ from typing import Final
 import attrs
 
 from k8slite.cluster.layout import find
+from k8slite.lab.experiments.events import Doing, emit
 from k8slite.lab.experiments.experiment import Experiment
 from k8slite.lab.journal import FaultStarted, LoadEnded, Note, Phase, Record, Run
 from k8slite.lab.journal.codec import encode
@@ -16,7 +17,6 @@ from k8slite.lab.journal.fault_records import FaultArmed
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.tools.search.private_files import Collector, directory_of
 from k8slite.lab.tools.search.trials import Trial, trial_of
-from k8slite.lab.tools.search.workers import report_activity
 from k8slite.lab.worlds.processes.series import Series
 
 ACTIVITIES: Final = {
@@ -48,7 +48,7 @@ def run_trial(
         if journal.tell() or isinstance(record, Run):
             journal.write(encode(record))
         if activity := _activity_of(record):
-            report_activity(activity)
+            emit(Doing(activity))
         if collector:
             collector.saw_record(record)
 

@@ -120,3 +120,19 @@ def test_nothing_starts_if_anything_is_wrong(flags, spec, words, run, tmp_path):
 def test_python_gets_the_path_of_a_mistake():
     with pytest.raises(Invalid, match=r"spec\.steps\[0\]\.wait: .*no unit"):
         run_scenario({"steps": [{"wait": 2}]}, simulate=True)
+
+
+@pytest.mark.long
+@pytest.mark.slow
+def test_simulated_files_print_their_verdicts_in_order_whichever_ends_first(run):
+    longer = f"{SMALL}  steps: [{{pause: {{target: raftkv-1, for: 1s}}}}, {{wait: 8s}}]\n"
+    strict = f"{SMALL}{FAULT}  expect: [{{writeGap: 500ms}}]"
+    code, out, err = run("--simulate", "--jobs", "2", longer=longer, strict=strict)
+    assert code == 1
+    assert out.index("PASS longer") < out.index("FAIL strict")
+    assert err.index("strict | ") < err.rindex("longer | ")
+
+
+def test_parallel_runs_cannot_share_a_users_cluster(run):
+    code, _, err = run("--name", "mine", "--jobs", "2", good=SMALL)
+    assert (code, "--jobs must be 1 with --name" in err) == (2, True)

@@ -169,3 +169,23 @@ def test_a_kind_that_cannot_be_listed_blocks_no_single_run(tmp_path, capfd):
         apply_in_a_run([secret], cluster, tmp_path)
         assert cluster.list("secrets") == []
     assert "note: kept any Toy.example.com objects" in "".join(capfd.readouterr())
+
+
+@on_real_clusters
+def test_repeats_with_jobs_overlap_on_clusters_of_their_own(compare, tmp_path, monkeypatch):
+    monkeypatch.setenv("K8SLITE_HOME", str(tmp_path / "home"))
+    (tmp_path / "s.yaml").write_text("""\
+apiVersion: k8slite.io/v1
+kind: Scenario
+spec:
+  cluster: {controlPlanes: 1, nodes: 0}
+  steps:
+  - run:
+      command: echo $K8SLITE_CLUSTER >> seen; until [ $(wc -l < seen) -ge 2 ]; do sleep 0.2; done
+      timeout: 3m
+""")
+    runs, seen = compare("--repeat", "3", "--jobs", "2", "--seed", "5")
+    assert [run["seed"] for run in runs] == [5, 6, 7]
+    assert len(seen) == 3
+    assert seen[0] != seen[1]
+    assert not list((tmp_path / "home").glob("chaos-*"))

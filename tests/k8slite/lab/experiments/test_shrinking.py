@@ -1,19 +1,12 @@
 """Shrinking finds the faults that matter, and workers keep the order of their results."""
 
-import os
 import random
-import signal
-import time
-from contextlib import closing
 
 import pytest
 
-from k8slite.grammar.fields import Invalid
 from k8slite.lab.experiments.shrinking import faults_of, shrink
 from k8slite.lab.scenario.format import scenario_from
 from k8slite.lab.scenario.steps import Heal, Wait, planned_seconds, walk
-from k8slite.lab.worlds.simulation import workers
-from k8slite.lab.worlds.simulation.workers import WorkerFailed, in_parallel
 
 
 def scenario_of(steps, **spec):
@@ -64,41 +57,3 @@ def test_a_fault_that_a_window_names_stays():
     expect = [{"errors": {"max": "1%", "window": {"fault": "this"}}}]
     scenario = scenario_of([kill(1), kill(2, name="this")], expect=expect)
     assert numbers_in(shrink(scenario, 0, failing_if(lambda _: True))) == {2}
-
-
-def test_results_come_in_order_from_other_processes(monkeypatch):
-    monkeypatch.setattr(workers, "cores", lambda: 3)
-
-    def work(number):
-        time.sleep(0.05 if number == 0 else 0)
-        return number, os.getpid()
-
-    numbers, pids = zip(*in_parallel(work, range(5)), strict=True)
-    assert numbers == (0, 1, 2, 3, 4)
-    assert len({*pids, os.getpid()}) == 6
-
-
-def test_closing_ends_the_workers(monkeypatch):
-    monkeypatch.setattr(workers, "cores", lambda: 2)
-    of_other_tests = set(workers.multiprocessing.active_children())
-    with closing(in_parallel(time.sleep, [0, 600])) as results:
-        next(results)
-        (worker,) = set(workers.multiprocessing.active_children()) - of_other_tests
-    assert worker.exitcode == -signal.SIGKILL
-
-
-def refuse(_):
-    raise Invalid("no", "spec", 1)
-
-
-@pytest.mark.parametrize(
-    ("work", "error", "words"),
-    [
-        (lambda _: os.kill(os.getpid(), signal.SIGKILL), WorkerFailed, "code -9"),
-        (lambda _: 1 / 0, WorkerFailed, "ZeroDivisionError"),
-        (refuse, Invalid, r"spec\[1\]: no"),
-    ],
-)
-def test_a_worker_that_fails_is_reported(work, error, words):
-    with pytest.raises(error, match=words):
-        list(in_parallel(work, [0]))

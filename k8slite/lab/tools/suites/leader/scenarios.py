@@ -121,7 +121,7 @@ def plan_tests(
         given: dict[str, Any] = {key: value for key, value in spec.items() if value}
         if kind != "control-plane":
             given["backgroundLoad"] = False
-        yield SuiteTest(kind, kind, given)
+        yield SuiteTest(kind, kind, given, needs_ha=kind == "control-plane")
 
 
 def _why_not(kind: str, controller: Controller) -> str:

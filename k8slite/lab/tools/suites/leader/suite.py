@@ -14,9 +14,10 @@ from k8slite.lab.objects.templates import templates_in
 from k8slite.lab.tools.suites.leader.results import LeaderRow
 from k8slite.lab.tools.suites.leader.scenarios import Options, plan_tests
 from k8slite.lab.tools.suites.leader.survey import SUBJECT, Survey, try_work
-from k8slite.lab.tools.suites.shared.base import BaseSuite, in_world
+from k8slite.lab.tools.suites.shared.base import BaseSuite
+from k8slite.lab.tools.suites.shared.clusters import in_world
+from k8slite.lab.tools.suites.shared.contract import Discovery, Needs
 from k8slite.lab.tools.suites.shared.deployment import from_directory
-from k8slite.lab.tools.suites.shared.plans import SuiteTest
 
 
 @attrs.frozen(kw_only=True)
@@ -24,8 +25,6 @@ class LeaderSuite(BaseSuite):
     """One `k8slite chaos leader`."""
 
     row = LeaderRow
-    audits_pods = True
-    awaits_pods = False  # some standbys are never ready
 
     lease: str
     """The Lease, as NAMESPACE/NAME, or "" to discover it."""
@@ -37,23 +36,26 @@ class LeaderSuite(BaseSuite):
         return self.lease or next(iter(self._discovered), SUBJECT)
 
     @property
-    def _sensitive(self) -> Sequence[str]:
+    def sensitive(self) -> Sequence[str]:
         return [self.options.work]
 
     @property
-    def _creates_objects(self) -> bool:
-        return bool(self.options.work) and not self.save
+    def needs(self) -> Needs:
+        return Needs(
+            command_flag="--work" if self.options.work and not self.save else "",
+            audits_pods=True,
+            awaits_pods=False,  # some standbys are never ready
+        )
 
-    def _needs_ha(self, test: SuiteTest) -> bool:
-        return test.kind == "control-plane"
-
-    def _plan(self, layout: Layout) -> tuple[Survey, list[SuiteTest]]:
-        objects = self._deployment.manifests.objects if self._deployment else ()
+    def discover(self, layout: Layout) -> Discovery:
+        deployment = self.clusters.deployment
+        objects = deployment.manifests.objects if deployment else ()
         deployed = {
             f"{template.namespace or 'default'}/{meta.name(template.owner)}"
             for template in templates_in(objects)
         }
-        survey = Survey(self.lease, layout.read()[0], self._waiter(), deployed, self.namespace)
+        waiter = self.clusters.waiter()
+        survey = Survey(self.lease, layout.read()[0], waiter, deployed, self.namespace)
         say(f"waiting until a pod holds {self.lease or 'a Lease'}")
         controller = in_world(layout, survey.find)
         self._discovered.append(controller.lease)
@@ -66,4 +68,4 @@ class LeaderSuite(BaseSuite):
             options = attrs.evolve(options, work=from_directory(self.save, options.work))
         elif options.work:
             in_world(layout, partial(try_work, options.work))
-        return survey, list(plan_tests(controller, options, self.kinds))
+        return Discovery(survey, list(plan_tests(controller, options, self.kinds)))

@@ -41,6 +41,7 @@ from k8slite.lab.tools.suites.leader.discovery import (
     is_meant,
 )
 from k8slite.lab.tools.suites.leader.scenarios import Controller, Replicas
+from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.rollback import Rollback
 from k8slite.lab.tools.suites.shared.waiting import Waiter
 from k8slite.lab.workloads import NotReady
@@ -242,7 +243,7 @@ class Survey:
             attempt = partial(self._check_replicas, client, world)
             await self._waiter.until(attempt, client, self._is_awaited, subject=SUBJECT)
 
-    async def reset(self, world: World) -> None:
+    async def reset(self, failed: SuiteTest, world: World) -> None:
         """Replace all replicas, since a broken former leader would pass for a busy standby."""
         async with world.open_api(2) as client:
             with contextlib.suppress(NotReady):

@@ -40,6 +40,7 @@ from k8slite.lab.tools.suites.service.trial_requests import (
     other_protocol,
     try_requests,
 )
+from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.rollback import Rollback
 from k8slite.lab.tools.suites.shared.waiting import Waiter
 from k8slite.lab.workloads.http import GOOD_REQUESTS, NO_WEBSOCKETS, PROTOCOLS, HttpLoad
@@ -68,8 +69,6 @@ class Survey:
     waiter: Waiter = attrs.Factory(Waiter)
     awaits_services: bool = False
     """Whether an operator may still create the Services."""
-    has_damaged_pods: bool = False
-    """Whether a failed test may have left pods with dead connections or a crash back-off."""
     keeps_data: bool = False
     """See `Deployed.keeps_data`."""
     _workloads: Sequence[Template] = ()
@@ -210,11 +209,11 @@ class Survey:
                     cause=Cause.BROKEN,
                 )
 
-    async def reset(self, world: World) -> None:
+    async def reset(self, failed: SuiteTest, world: World) -> None:
         """Replace damaged pods, whose errors the next test would take for its own."""
-        if not self.has_damaged_pods:
+        # Only the outage of a dependency leaves dead connections or a crash back-off behind.
+        if failed.kind != "dependency":
             return
-        self.has_damaged_pods = False
         async with world.open_api(2) as client:
             own, *_ = await self._backends(client)
             pods = [pod for pod in own.pods if not why_not_deleted(pod, keeps_data=self.keeps_data)]

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from k8slite.lab.experiments.progress import say
+from k8slite.lab.experiments.progress import warn
 from k8slite.lab.report.directory import SUMMARY, check_report, report_files
 from k8slite.lab.report.results import write_junit
 from k8slite.lab.report.results.summary import printable
@@ -56,5 +56,5 @@ def _write_report(results: Results, directory: Path) -> Path:
     try:
         files.write(SUMMARY, as_markdown(results))
     except ForeignFile as error:  # scripts for older releases may keep their own summary here
-        say(f"warning: {error}")
+        warn(str(error))
     return files.write("report.html", results.as_page()).absolute()

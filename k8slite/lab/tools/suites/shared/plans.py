@@ -14,6 +14,8 @@ from k8slite.lab.scenario.format import API_VERSION, KIND
 from k8slite.lab.scenario.steps import Inject, Maintenance, WaitUntil, planned_seconds
 from k8slite.lab.scenario.values import Scenario
 
+ROLLOUT: Final = "rollout"
+"""The kind of test that changes a pod template, which is undone in a user's cluster."""
 OPEN_STEP_SECONDS: Final = 15.0
 """A guess at a step that waits for the software, such as a failover or a rolling update."""
 
@@ -29,6 +31,8 @@ class SuiteTest:
     caveats: Sequence[str] = ()
     """What a PASS would not show."""
     propagation_delay: float = 0.0
+    needs_ha: bool = False
+    """Whether it needs all the control planes that the flags ask for. The other tests get one."""
 
     @property
     def estimated_seconds(self) -> float:

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import contextlib
-import io
 import os
 import shutil
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, TextIO
 
 import attrs
 
+from k8slite.lab.experiments.events import Event, Printed, Warned
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.report.results.summary import COLOURS, printable
 from raftkv.base.cli.colour import colour
@@ -59,15 +59,22 @@ class SuiteProgress:
             self.say(f"{name}: started")
         self.refresh()
 
-    def report(self, name: str, text: str) -> None:
-        """Take a line of a test's own progress."""
-        self._lines[name].activity = text.strip()
-        if self._is_verbose:
-            self.say(f"{name:{self._width}} | {text}")
-        elif text.startswith("warning:") and text not in self._warnings:
-            self._warnings.add(text)
-            self.say(text)
+    def report(self, name: str, event: Event) -> None:
+        """Show an event of a running test."""
+        match event:
+            case Printed():
+                self._lines[name].activity = event.text.strip()
+                if self._is_verbose:
+                    self.say(f"{name:{self._width}} | {event.text}")
+            case Warned():
+                self.warn(event.text)
         self.refresh()
+
+    def warn(self, text: str) -> None:
+        """Print a warning, unless another test has already given it."""
+        if text not in self._warnings:
+            self._warnings.add(text)
+            self.say(f"warning: {text}")
 
     def finish(self, name: str, result: Result) -> None:
         line = self._lines[name]
@@ -136,23 +143,3 @@ class SuiteProgress:
 
 def _minutes(seconds: float) -> str:
     return "{}:{:02}".format(*divmod(int(seconds), 60))
-
-
-class _LineWriter(io.StringIO):
-    def __init__(self, take: Callable[[str], None]) -> None:
-        super().__init__()
-        self._take = take
-        self._unfinished = ""
-
-    def write(self, text: str) -> int:
-        *lines, self._unfinished = (self._unfinished + text).split("\n")
-        for line in lines:
-            self._take(line)
-        return len(text)
-
-
-@contextlib.contextmanager
-def capturing_progress(take: Callable[[str], None]) -> Iterator[None]:
-    """Pass each line that the block prints to standard error to `take` instead."""
-    with contextlib.redirect_stderr(_LineWriter(take)):
-        yield

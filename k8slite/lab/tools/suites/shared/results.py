@@ -12,7 +12,14 @@ import attrs
 from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
-from k8slite.lab.journal.verdict import GRAVEST_FIRST, Cause, Check, Result, Subject, Verdict
+from k8slite.lab.journal.verdict import (
+    Cause,
+    Check,
+    Result,
+    Subject,
+    Verdict,
+    overall,
+)
 from k8slite.lab.report.conclusion import remark_rows
 from k8slite.lab.report.results.summary import COLOURS, printable, remark_lines
 from k8slite.lab.tools.suites.preflight.findings import Findings
@@ -22,7 +29,8 @@ from raftkv.base.cli.table import format_table
 from raftkv.base.page import Child, badge, banner, command, page, section, table, tag
 from raftkv.base.version import VERSION
 
-INTERRUPTED: Final = 130
+FIRST_ATTEMPT: Final = "first-attempt"
+"""The subdirectory of a repeated test's report that keeps the report of its first run."""
 TEXT_WIDTH_MIN: Final = 40
 
 
@@ -42,6 +50,8 @@ class Row:
     report: str | None = None
     """The path of its report.html, relative to that of the suite."""
     is_repeat: bool = False
+    first_report: str | None = None
+    """Like `report`, for the first attempt of a repeated test."""
 
     @classmethod
     def not_run(cls, test: SuiteTest, result: Result, why: str) -> Row:
@@ -65,7 +75,8 @@ class Row:
         """Return this result as the second attempt, with a note about the first."""
         note = f"repeated on its own, because the first run lacked CPU time: {first.finding}"
         verdict = attrs.evolve(self.verdict, caveats=[*self.verdict.caveats, note])
-        return attrs.evolve(self, verdict=verdict, is_repeat=True)
+        first_report = first.report and f"{self.test.name}/{FIRST_ATTEMPT}/report.html"
+        return attrs.evolve(self, verdict=verdict, is_repeat=True, first_report=first_report)
 
     @property
     def figures(self) -> list[str]:
@@ -126,6 +137,7 @@ class Row:
             "notes": self.notes,
             "repeated": self.is_repeat,
             "report": self.report,
+            "firstReport": self.first_report,
             "verdict": self.verdict.to_json() if self.verdict.duration else None,
         }
 
@@ -143,12 +155,11 @@ class Results:
 
     @property
     def result(self) -> Result:
-        results = {row.result for row in self.rows}
-        return next((each for each in GRAVEST_FIRST if each in results), Result.INCONCLUSIVE)
+        return overall(row.result for row in self.rows).result
 
     @property
     def exit_code(self) -> int:
-        return INTERRUPTED if self.is_interrupted else self.result.exit_code
+        return overall([self.result], is_interrupted=self.is_interrupted).exit_code
 
     @property
     def _sentence(self) -> str:
@@ -216,8 +227,9 @@ class Results:
         def cells(row: Row) -> list[Child]:
             name = tag("strong", row.test.name)
             question = tag("div", row.questions[row.test.kind], class_="muted")
+            first = [tag("a", "first attempt", href=row.first_report)] if row.first_report else []
             return [
-                [tag("a", name, href=row.report) if row.report else name, question],
+                [tag("a", name, href=row.report) if row.report else name, question, *first],
                 badge(row.result.value),
                 *row.figures,
                 [row.finding, *(tag("div", each, class_="muted") for each in row.notes)],

@@ -25,6 +25,7 @@ from k8slite.lab.tools.search.run import identity_of
 from k8slite.lab.tools.suites.leader.suite import LeaderSuite
 from k8slite.lab.tools.suites.service.suite import Suite
 from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
+from k8slite.lab.tools.suites.shared.saving import save_tests
 from k8slite.lab.worlds.light.world import _hide_values
 from tests.k8slite.lab.tools.suites.preflight.samples import SERVICE, deployment, named, reading
 
@@ -194,7 +195,7 @@ def test_a_suite_hides_the_secret_of_one_file_in_all_others(suite, flags, tmp_pa
     piped = yaml.dump_all([SERVICE, deployment(container={"args": [VALUE]})])
     monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(piped.encode())))
     suite = suite(kinds=[], files=["secret.yaml", "-"], commands=[f"./login {VALUE}"], **flags)
-    suite._save([SuiteTest("crash", "crash")], Path("saved"))
+    save_tests(suite.clusters, [SuiteTest("crash", "crash")], Path("saved"))
     texts = [path.read_text() for path in Path("saved").rglob("*.yaml")]
     assert [(VALUE in text, "[hidden]" in text) for text in texts] == [(False, True)] * 2
 

@@ -58,7 +58,9 @@ def modelled(monkeypatch):
         made = trial(planned.schedule, fails[0](planned), planned.number)
         return attrs.evolve(made, seed=planned.seed, pods=())
 
-    monkeypatch.setattr(loop, "Workers", lambda _, least, *rest: VirtualWorkers(run_one, least))
+    monkeypatch.setattr(
+        loop, "TrialWorkers", lambda _, least, *rest: VirtualWorkers(run_one, least)
+    )
     monkeypatch.setattr(loop.Search, "_write_run", lambda search: None)
     monkeypatch.setattr("k8slite.lab.worlds.simulation.world.warm_up", lambda: None)
     return fails

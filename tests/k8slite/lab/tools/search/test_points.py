@@ -80,7 +80,7 @@ def search(tmp_path, monkeypatch):
         breaks=lambda fault: False, trials=26, change=lambda done: done, file="app.yaml", **options
     ):
         workers = VirtualWorkers(lambda planned: change(played(planned, breaks)))
-        monkeypatch.setattr(loop, "Workers", lambda *_: workers)
+        monkeypatch.setattr(loop, "TrialWorkers", lambda *_: workers)
         options = {"faults": ["kill", "io-error", "evict"], "jobs": 2, "report": "out", **options}
         planned = plan_search(file, seed=1, **options)
         return planned.run(math.inf, math.inf, trials, Progress())

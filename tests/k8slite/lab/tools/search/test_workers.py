@@ -18,7 +18,7 @@ from k8slite.lab.tools.search import workers as module
 from k8slite.lab.tools.search.schedule import Schedule
 from k8slite.lab.tools.search.subject import jobs_of
 from k8slite.lab.tools.search.trials import Trial, Use
-from k8slite.lab.tools.search.workers import Workers
+from k8slite.lab.tools.search.workers import TrialWorkers
 
 pytestmark = pytest.mark.slow
 
@@ -44,7 +44,7 @@ def one(workers, **fields):
 
 
 def test_a_worker_is_kept_for_the_next_trial_and_replaced_if_it_dies():
-    with contextlib.closing(Workers(perform, 1, 1)) as workers:
+    with contextlib.closing(TrialWorkers(perform, 1, 1)) as workers:
         pid = one(workers)[1]
         assert one(workers)[1] == pid != b"%d" % os.getpid()
         assert one(workers, reason="die")[0].reason == "the worker was killed"
@@ -56,7 +56,7 @@ def test_a_worker_is_kept_for_the_next_trial_and_replaced_if_it_dies():
 
 def test_more_run_at_once_while_none_is_starved_and_fewer_when_one_is():
     widths = []
-    with contextlib.closing(Workers(perform, 1, 3)) as workers:
+    with contextlib.closing(TrialWorkers(perform, 1, 3)) as workers:
         for starved in (0.0, 0.5):
             for _ in range(3):
                 while len(workers.pending) < workers.width:
@@ -68,7 +68,7 @@ def test_more_run_at_once_while_none_is_starved_and_fewer_when_one_is():
 
 
 def test_trials_that_were_starved_together_cost_only_one_worker():
-    with contextlib.closing(Workers(perform, 1, 3, width=3)) as workers:
+    with contextlib.closing(TrialWorkers(perform, 1, 3, width=3)) as workers:
         for _ in range(3):
             workers.start(planned(starved=0.5), frozenset())
         while workers.pending:
@@ -89,7 +89,7 @@ def test_idle_processors_make_room_for_another_trial_before_one_ends(
     idle = idle_share * len(os.sched_getaffinity(0))
     monkeypatch.setattr(capacity, "sample_cpus", lambda: (t := time.monotonic(), idle * t))
     monkeypatch.setattr(capacity, "available_memory", lambda: capacity.CLUSTER_BYTES)
-    with contextlib.closing(Workers(until_told, 1, 3)) as workers:
+    with contextlib.closing(TrialWorkers(until_told, 1, 3)) as workers:
         workers.start(planned(starved=0.3), frozenset())
         workers.wait((tmp_path / "told").touch)
         assert workers.width == width
@@ -103,7 +103,7 @@ def test_sigterm_interrupts_the_trials_and_waits_for_their_cleanup(tmp_path):
         finally:
             (tmp_path / "running").rename(tmp_path / "cleaned")
 
-    workers, handler = Workers(endless, 1, 1), signal.getsignal(signal.SIGTERM)
+    workers, handler = TrialWorkers(endless, 1, 1), signal.getsignal(signal.SIGTERM)
     with workers.closing():
         workers.start(planned(), frozenset())
         while not (tmp_path / "running").exists():

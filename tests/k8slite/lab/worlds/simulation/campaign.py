@@ -13,10 +13,10 @@ import sys
 import time
 
 from k8slite.lab.checkers import judge
+from k8slite.lab.experiments.simulating import in_parallel
 from k8slite.lab.journal import read_journal
 from k8slite.lab.scenario.format import scenario_from, yaml_of
 from k8slite.lab.worlds.simulation.limits import check
-from k8slite.lab.worlds.simulation.workers import in_parallel
 from k8slite.lab.worlds.simulation.world import simulate, warm_up
 
 WEB = "pods:default/app=web"

@@ -13,10 +13,10 @@ from k8slite.cli.command import main
 from k8slite.grammar.fields import Invalid
 from k8slite.kubelet.kubelet import Kubelet
 from k8slite.lab.experiments.experiment import run_scenario
+from k8slite.lab.experiments.simulating import in_parallel
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.scenario.format import scenario_from, yaml_of
 from k8slite.lab.worlds.simulation.limits import check
-from k8slite.lab.worlds.simulation.workers import in_parallel
 from tests.k8slite.lab.worlds.simulation import campaign
 
 HEADER = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "mine"}}

@@ -17,6 +17,7 @@ from k8slite.lab.tools.suites.preflight.supplies import namespaces_for
 from k8slite.lab.tools.suites.service.suite import Suite
 from k8slite.lab.tools.suites.shared.deployment import this_machine
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
+from k8slite.lab.tools.suites.shared.saving import save_tests
 from tests.k8slite.lab.tools.suites.preflight.samples import (
     LABELS,
     MONITOR,
@@ -271,9 +272,9 @@ def test_a_saved_scenario_deploys_the_same_objects_on_the_same_nodes(monkeypatch
     pipe(monkeypatch, yaml.dump(SERVICE))
     flags = {"files": ["k8s", "-"], "namespace": "shop", "is_recursive": True}
     suite = Suite(service="shop/web", load={}, kinds=[], **flags)
-    suite._save([SuiteTest("crash", "crash")], Path("saved"))
+    save_tests(suite.clusters, [SuiteTest("crash", "crash")], Path("saved"))
     scenario = read_scenario("saved/crash.yaml")
-    assert scenario.setup == (suite._deployment.manifests,)
+    assert scenario.setup == (suite.clusters.deployment.manifests,)
     assert [obj.get("spec") for obj in scenario.setup[0].objects[2:]] == [
         pods["spec"],
         SERVICE["spec"],

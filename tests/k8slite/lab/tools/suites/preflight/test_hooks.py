@@ -20,6 +20,7 @@ from k8slite.lab.scenario.steps import Manifests
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.tools.suites.service.suite import Suite
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
+from k8slite.lab.tools.suites.shared.saving import save_tests
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
 from k8slite.testing import open_light
@@ -112,8 +113,8 @@ def test_other_files_precede_a_chart_unless_they_override_it():
     database = write(deployment("db"), name="db.yaml")
     files = [chart, override, database]
     suite = Suite(service="shop/web", load={}, kinds=[], files=files, namespace="shop")
-    suite._save([SuiteTest("crash", "crash")], Path("saved"))
-    stages = suite._deployment.stages
+    save_tests(suite.clusters, [SuiteTest("crash", "crash")], Path("saved"))
+    stages = suite.clusters.deployment.stages
     assert list(read_scenario("saved/crash.yaml").setup) == stages
     names = [list(map(meta.name, stage.objects)) for stage in stages]
     assert names == [["shop", "db"], ["web", "web", "migrate"], ["web"]]

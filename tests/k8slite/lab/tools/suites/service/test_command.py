@@ -17,6 +17,7 @@ from k8slite.lab.tools.suites.service.scenarios import QUESTIONS, Backends, plan
 from k8slite.lab.tools.suites.service.suite import Suite
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.results import Results
+from k8slite.lab.tools.suites.shared.saving import save_tests
 from tests.k8slite.lab.checkers.test_diagnoses import rollout, verdict_of
 from tests.k8slite.lab.tools.suites.service.test_simulated import DEPLOYED, POD, apart, manifests
 from tests.test_lessons import terminal  # noqa: F401
@@ -87,9 +88,8 @@ def test_saved_tests_are_valid_scenarios_without_credentials(tmp_path, monkeypat
     load = {"service": "shop", "headers": {"X-Key": "hunter22"}}
     database = Backends("default/db", "app=db", [attrs.evolve(POD, name="db")])
     tests = list(plan_tests(attrs.evolve(DEPLOYED, dependencies=[database]), load, TESTS))
-    Suite(service="default/shop", load=load, kinds=TESTS, files=["naive/shop.yaml"])._save(
-        tests, tmp_path
-    )
+    suite = Suite(service="default/shop", load=load, kinds=TESTS, files=["naive/shop.yaml"])
+    save_tests(suite.clusters, tests, tmp_path)
     assert len(files := list(tmp_path.iterdir())) == len(TESTS)
     assert all(read_scenario(e).setup and "hunter22" not in e.read_text() for e in files)
 

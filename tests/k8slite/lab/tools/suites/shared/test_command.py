@@ -5,23 +5,21 @@ import os
 import signal
 import subprocess
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 import yaml
 
-from k8slite.cli import chaos_leader, chaos_suites
+from k8slite.cli import chaos_suites
 from k8slite.cli.main import main
 from k8slite.cluster.host import user_namespace
 from k8slite.cluster.layout import find
 from k8slite.kubelet.images.export import write_archive
 from k8slite.kubelet.images.store import ImageStore
-from k8slite.lab.tools.suites.leader.scenarios import Options, plan_tests
 from k8slite.lab.tools.suites.shared.images import ImageArchive, open_shared_images
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
+from k8slite.lab.tools.suites.shared.saving import save_tests
 from raftkv.base.python import module_command
 from tests.k8slite.kubelet.archives import docker_archive, member, tar
-from tests.k8slite.lab.tools.suites.leader.test_command import CONTROLLER
 from tests.k8slite.lab.tools.suites.service.test_simulated import manifests
 
 BILLING = str(Path(__file__).parents[6] / "examples/leader/billing.yaml")
@@ -62,21 +60,13 @@ def test_a_mistake_is_refused_and_leaves_nothing(flags, words, home, capsys):
 
 @pytest.mark.parametrize("flag", ["--setup", "--work"])
 def test_commands_keep_a_suite_on_one_cluster_unless_jobs_is_given(flag, monkeypatch):
-    assert flag in suite_of(monkeypatch, flag, "true")._why_one_cluster
-    assert not suite_of(monkeypatch, flag, "true", "--jobs", "1")._why_one_cluster
-
-
-def test_the_longest_tests_start_first(monkeypatch):
-    order = []
-    pool = SimpleNamespace(run=lambda tests, *_: order.extend(test.name for test in tests))
-    tests = list(plan_tests(CONTROLLER, Options(), chaos_leader.TESTS))
-    suite_of(monkeypatch)._run_in_parallel(pool, tests, {}, None)
-    assert (order[:2], order[-1]) == (["control-plane", "freeze"], "rollout")
+    assert flag in suite_of(monkeypatch, flag, "true").clusters.why_only_one
+    assert not suite_of(monkeypatch, flag, "true", "--jobs", "1").clusters.why_only_one
 
 
 def test_a_saved_scenario_loads_the_image(monkeypatch):
     suite = suite_of(monkeypatch, "--load-image", "billing:1=my app.tar")
-    suite._save([SuiteTest("crash", "crash")], Path("out"))
+    save_tests(suite.clusters, [SuiteTest("crash", "crash")], Path("out"))
     entry = yaml.safe_load(Path("out/crash.yaml").read_text())["spec"]["setup"][0]
     assert "cd .. && k8slite image load './my app.tar' --as billing:1" in entry["run"]["command"]
 

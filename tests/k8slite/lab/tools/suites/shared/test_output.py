@@ -7,6 +7,7 @@ import string
 
 from markdown_it import MarkdownIt
 
+from k8slite.lab.experiments.events import Printed, Warned
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.tools.suites.service.results import ServiceRow
 from k8slite.lab.tools.suites.shared.markdown import as_markdown
@@ -33,8 +34,9 @@ def play(stream, **options):
     progress.start("node")
     progress.start("crash")
     for now in range(1, 66):
-        progress.report("node", "warning: odd")
-        progress.report("node", f"step {now} \x1b[2J{'x' * 99}")
+        progress.report("node", Warned("odd"))
+        progress.report("node", Printed("warning: this is only what a pod printed"))
+        progress.report("node", Printed(f"step {now} \x1b[2J{'x' * 99}"))
         if now == 40:
             progress.finish("crash", Result.FAIL)
     return progress

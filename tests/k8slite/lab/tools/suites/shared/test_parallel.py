@@ -6,19 +6,27 @@ import os
 import signal
 import time
 from itertools import accumulate
+from types import SimpleNamespace
 
+import attrs
 import pytest
 
+from k8slite.cli import chaos_leader
 from k8slite.cluster.janitor import deleted_if_killed
 from k8slite.cluster.layout import find
 from k8slite.lab.experiments import capacity
+from k8slite.lab.experiments.events import ClusterUp, emit
 from k8slite.lab.journal.verdict import Cause, Check, Result, Verdict
+from k8slite.lab.report.directory import report_files
+from k8slite.lab.tools.suites.leader.scenarios import Options, plan_tests
 from k8slite.lab.tools.suites.service.results import ServiceRow
-from k8slite.lab.tools.suites.shared import parallel
+from k8slite.lab.tools.suites.shared.attempts import Attempts
+from k8slite.lab.tools.suites.shared.parallel import InParallel
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.progress import SuiteProgress
 from k8slite.lab.tools.suites.shared.results import Results
 from raftkv.base.linux.limits import available_memory
+from tests.k8slite.lab.tools.suites.leader.test_command import CONTROLLER
 
 FORK = multiprocessing.get_context("fork")
 PASSED = Check("errors", Result.PASS, "fine")
@@ -32,12 +40,43 @@ def row_of(test, *checks):
     return ServiceRow(test, verdict, verdict.result)
 
 
-def run(perform, names, limit, *, is_adaptive=False, release=lambda: None, progress=None):
+def run(perform, names, limit, *, is_adaptive=False, release=lambda: None, progress=None, out=None):
+    def attempt(test):
+        return perform(test, lambda: emit(ClusterUp()))
+
     rows = {}
-    pool = parallel.Pool(perform, release, perform, ServiceRow, limit, is_adaptive)
-    tests = [SuiteTest(name, "crash") for name in names]
-    pool.run(tests, rows, progress or SuiteProgress(names, io.StringIO()))
+    clusters = SimpleNamespace(flags=SimpleNamespace(report=out))
+    attempts = Attempts(clusters, "default/web", ServiceRow, discover=None)
+    tests = [name if isinstance(name, SuiteTest) else SuiteTest(name, "crash") for name in names]
+    pool = InParallel(attempt, release, attempt, attempts, capacity.Admission(limit, is_adaptive))
+    pool.run(tests, rows, progress or SuiteProgress([test.name for test in tests], io.StringIO()))
     return rows
+
+
+def test_the_longest_tests_start_first():
+    tests = list(plan_tests(CONTROLLER, Options(), chaos_leader.TESTS))
+    order = list(run(lambda test, started: row_of(test), tests, 1))
+    assert (order[:2], order[-1]) == (["control-plane", "freeze"], "rollout")
+
+
+def test_a_repeated_test_keeps_the_report_of_its_first_attempt(tmp_path):
+    def attempt_with(*results):
+        def perform(test, started):
+            is_repeat = (tmp_path / "a/first-attempt/report.html").exists()
+            check = results[is_repeat]
+            report_files(tmp_path / "a").write("report.html", check.text)
+            return attrs.evolve(row_of(test, check), report="a/report.html")
+
+        return run(perform, "a", 1, out=tmp_path)["a"].to_json()
+
+    (tmp_path / "a").mkdir()
+    (tmp_path / "a/notes.txt").write_text("mine")
+    row = attempt_with(STARVED, PASSED)
+    assert (tmp_path / row["firstReport"]).read_text() == STARVED.text
+    assert (tmp_path / row["report"]).read_text() == PASSED.text
+    assert (tmp_path / "a/notes.txt").exists()
+    assert attempt_with(PASSED)["firstReport"] is None
+    assert not (tmp_path / row["firstReport"]).exists()
 
 
 @pytest.mark.parametrize(
@@ -48,7 +87,7 @@ def test_as_many_tests_run_at_once_as_the_limit_and_the_cpus_allow(
     limit, is_adaptive, has_room, most, monkeypatch
 ):
     monkeypatch.setattr(capacity, "has_room", lambda *_: has_room)
-    monkeypatch.setattr(parallel, "SAMPLE_SECONDS", 0)
+    monkeypatch.setattr(capacity, "SAMPLE_SECONDS", 0)
     together = FORK.Barrier(most)
 
     def perform(test, started):

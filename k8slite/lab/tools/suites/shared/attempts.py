@@ -1,0 +1,100 @@
+"""Runs one test of a suite, on a cluster that is ready or on a fresh one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+import attrs
+
+from k8slite.cluster.layout import Layout
+from k8slite.grammar.fields import Invalid
+from k8slite.lab.experiments.events import ClusterUp, emit
+from k8slite.lab.experiments.experiment import plan, problem_of
+from k8slite.lab.experiments.progress import run_with_brief_progress, run_with_progress, say, warn
+from k8slite.lab.journal.verdict import Result
+from k8slite.lab.report.directory import report_files
+from k8slite.lab.tools.suites.preflight.findings import Obstructed
+from k8slite.lab.tools.suites.shared.clusters import SuiteClusters, in_world
+from k8slite.lab.tools.suites.shared.contract import Discovery, Subject
+from k8slite.lab.tools.suites.shared.images import SharedImages
+from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
+from k8slite.lab.tools.suites.shared.results import FIRST_ATTEMPT, Row
+from k8slite.lab.workloads import NotReady
+
+
+@attrs.frozen
+class Attempts:
+    """Turns a test into its row of results."""
+
+    clusters: SuiteClusters
+    title: str
+    row: type[Row]
+    discover: Callable[[Layout], Discovery]
+
+    def prepare(self, test: SuiteTest, is_repeat: bool) -> None:
+        """Keep the report of a test's first attempt, or remove one that an earlier suite kept."""
+        if directory := self.clusters.flags.report:
+            kept = report_files(directory / test.name / FIRST_ATTEMPT)
+            kept.remove("*")
+            if is_repeat:
+                report_files(directory / test.name).move_to(kept)
+
+    def run(self, test: SuiteTest, layout: Layout, subject: Subject) -> Row:
+        """Run a test. Raises NotReady or Invalid if an earlier test has left the pods broken."""
+        flags = self.clusters.flags
+        report = flags.report and flags.report / test.name
+        try:
+            in_world(layout, subject.wait_until_serving)
+            experiment = plan(scenario_of(test.name, test.spec), name=layout.read()[0].name)
+            command = flags.command([test.kind], self.clusters.passwords)
+            # Deleting objects between tests would disturb the software, so the suite does it last.
+            experiment = attrs.evolve(experiment, command=command, keep=True)
+            run = run_with_progress if flags.is_verbose else run_with_brief_progress
+            outcome = run(experiment, report)
+        except (NotReady, Invalid):
+            raise
+        except Exception as error:
+            return self._row_of_error(test, error)
+        if outcome.is_interrupted:
+            raise KeyboardInterrupt
+        page = f"{test.name}/report.html" if report else None
+        return self.row(test, outcome.verdict, outcome.verdict.result, page)
+
+    def run_on_first_cluster(self, layout: Layout, subject: Subject, test: SuiteTest) -> Row:
+        """Run a test on the cluster that was started to plan the tests."""
+        emit(ClusterUp())
+        try:
+            return self.run(test, layout, subject)
+        except (NotReady, Invalid) as error:
+            return self._row_of_error(test, error)
+
+    def run_on_fresh_cluster(self, images: SharedImages, test: SuiteTest) -> Row:
+        """Start a cluster, deploy the software, run one test, and delete the cluster."""
+        row = None
+        try:
+            with self.clusters.open(self.clusters.spec_for(test), images) as layout:
+                emit(ClusterUp())
+                self.clusters.deploy(layout, self.title)
+                # The plan depends on where the pods run, so each cluster makes its own.
+                subject, tests = self.discover(layout)
+                row = self.run(_own_plan(test, tests), layout, subject)
+                say("deleting the cluster")
+        except Exception as error:
+            if row is None:
+                return self._row_of_error(test, error)
+            warn(problem_of(error))
+        return row
+
+    def _row_of_error(self, test: SuiteTest, error: Exception) -> Row:
+        hide = self.clusters.passwords.hide
+        if isinstance(error, (NotReady, Invalid, Obstructed)):
+            return self.row.not_run(test, Result.INCONCLUSIVE, hide(str(error)))
+        return self.row.not_run(test, Result.ERROR, hide(problem_of(error)))
+
+
+def _own_plan(test: SuiteTest, planned: Sequence[SuiteTest]) -> SuiteTest:
+    """Find a test among those that were planned for its own cluster. Raises NotReady."""
+    own = next((own for own in planned if own.name == test.name), None)
+    if own is None or own.skipped:
+        raise NotReady("the software was deployed differently on this test's cluster")
+    return own

@@ -1,0 +1,175 @@
+"""Provides a suite's clusters, with the user's images loaded and the software deployed."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from functools import cached_property, partial
+from typing import Any, TypeVar
+
+import attrs
+import trio
+
+from k8slite.cluster.host import requirements
+from k8slite.cluster.layout import Layout, find
+from k8slite.cluster.spec import ClusterSpec
+from k8slite.lab.base.user_code import first_error
+from k8slite.lab.experiments.capacity import why_alone
+from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, Experiment, plan
+from k8slite.lab.experiments.progress import say, warn
+from k8slite.lab.journal.secrets.hiding import Passwords
+from k8slite.lab.tools.suites.preflight.findings import Findings
+from k8slite.lab.tools.suites.preflight.sources import Source, split_names
+from k8slite.lab.tools.suites.shared.contract import Needs
+from k8slite.lab.tools.suites.shared.deployment import Deployment, this_machine
+from k8slite.lab.tools.suites.shared.flags import SuiteFlags
+from k8slite.lab.tools.suites.shared.images import SharedImages, open_shared_images
+from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
+from k8slite.lab.tools.suites.shared.waiting import Waiter
+from k8slite.lab.workloads import NotReady
+from k8slite.lab.world import World, WorldError
+from k8slite.lab.worlds.processes import clusters
+from k8slite.lab.worlds.processes.tracking import cleaning_up
+from k8slite.lab.worlds.processes.world import open_process_world
+
+T = TypeVar("T")
+
+
+@attrs.define(slots=False)
+class SuiteClusters:
+    """The user's cluster, or the temporary clusters of one command."""
+
+    flags: SuiteFlags
+    needs: Needs
+    passwords: Passwords
+    warnings: list[str] = attrs.Factory(list)
+    """What turned out to be doubtful about the setup after its manifests were checked."""
+
+    @cached_property
+    def deployment(self) -> Deployment | None:
+        """Read and check the manifests, unless the cluster is the user's. Raises Obstructed."""
+        flags = self.flags
+        if flags.name:
+            return None
+        names = split_names(flags.files)
+        sources = [Source(name, flags.namespace, flags.is_recursive).read() for name in names]
+        self.passwords.learn([m.written for source in sources for m in source.manifests])
+        size = flags.cluster.get("nodes", 2), flags.cluster.get("zones", 1)
+        hardware = this_machine(*size, may_grow=flags.may_add_nodes)
+        needs = self.needs
+        return Deployment(
+            sources, flags.commands, needs.services, hardware, flags.setup_timeout, needs.proxy
+        )
+
+    @property
+    def findings(self) -> Findings:
+        findings = self.deployment.findings if self.deployment else Findings()
+        return attrs.evolve(findings, warnings=[*findings.warnings, *self.warnings])
+
+    @property
+    def fields(self) -> dict[str, Any]:
+        """The `cluster` of a scenario that runs the software."""
+        if self.deployment is None:
+            return {}
+        return {**self.flags.cluster, "nodes": self.deployment.nodes.settings}
+
+    def check(self) -> None:
+        """Refuse bad manifests and impossible sizes. Raises Obstructed and Invalid."""
+        scenario_of("flags", {"cluster": dict(self.flags.cluster)})
+        scenario_of("setup", {"cluster": self.fields, "load": list(self.needs.loads)})
+
+    def _plan(self, fields: Mapping[str, Any]) -> Experiment:
+        """Choose a cluster that supports the manifests and the loads. Raises Invalid."""
+        base = scenario_of("setup", {"cluster": dict(fields), "load": list(self.needs.loads)})
+        if self.deployment:
+            base = attrs.evolve(base, setup=(self.deployment.manifests,))
+        return plan(base, name=self.flags.name or None)
+
+    @cached_property
+    def _first(self) -> Experiment:
+        return self._plan(self.fields)
+
+    @property
+    def first_spec(self) -> ClusterSpec:
+        """The cluster on which the tests are planned. It has all control planes."""
+        return _spec_of(self._first)
+
+    def spec_for(self, test: SuiteTest) -> ClusterSpec:
+        """Plan a fresh cluster for one test."""
+        fields = self.fields if test.needs_ha else {**self.fields, "controlPlanes": 1}
+        return _spec_of(self._plan(fields))
+
+    @cached_property
+    def why_only_one(self) -> str:
+        """Why the tests cannot each have a fresh cluster, or ""."""
+        if self.flags.jobs and not self.flags.name:
+            return ""
+        if flag := "--setup" if self.flags.commands else self.needs.command_flag:
+            return f"{flag} commands may not be safe to run on several clusters"
+        return why_alone(self._first)
+
+    def waiter(self) -> Waiter:
+        return Waiter(self.flags.setup_timeout, self.passwords)
+
+    @contextlib.contextmanager
+    def open_images(self) -> Iterator[SharedImages | None]:
+        """Load the archives before any cluster starts, so that a bad one is refused quickly."""
+        spec = self.first_spec
+        if self.deployment is None:
+            yield None
+            return
+        if problem := requirements.why_no_start(find(spec.name), spec):
+            raise WorldError(f"cluster {spec.name!r} could not be started: {problem}")
+        with open_shared_images(uses_user_namespace=spec.user_namespace) as images:
+            for archive in self.flags.archives:
+                say(f"loading {'standard input' if archive.is_stdin else archive.path}")
+                images.load(archive)
+            for warning in images.warnings(() if self.flags.commands else self.deployment.images):
+                warn(warning)
+                self.warnings.append(warning)
+            yield images
+
+    @contextlib.contextmanager
+    def open(self, spec: ClusterSpec, images: SharedImages | None) -> Iterator[Layout]:
+        """Start a cluster, or find the user's. Afterwards, remove what the suite added."""
+        if self.flags.name:
+            layout = clusters.find_running(self.flags.name)
+            with cleaning_up(layout, say) if self.needs.command_flag else contextlib.nullcontext():
+                yield layout
+            return
+        kind = "an upstream" if spec.upstream else "a realistic"
+        say(f"starting {kind} cluster (nodes: {spec.nodes}, zones: {spec.zones})")
+        audits_pods = self.needs.audits_pods
+        with clusters.open_new_cluster(spec, False, say, audits_pods=audits_pods) as layout:
+            if images:
+                images.copy_to(layout)
+            yield layout
+
+    def deploy(self, layout: Layout, title: str) -> None:
+        """Run the setup in a new cluster. Raises NotReady, Obstructed and Invalid."""
+        self.passwords.learn(dict(os.environ))  # commands inherit it, and may print it
+        if self.deployment is None:
+            return
+        if layout.read()[0].runtime == "process":
+            say(f"note: {PLAIN_PROCESSES}; see `k8slite doctor`")
+        say(f"deploying {title}")
+        try:
+            in_world(
+                layout, partial(self.deployment.deploy, self.passwords, self.needs.awaits_pods)
+            )
+        except NotReady as error:
+            raise NotReady(f"the setup failed: {error}") from None
+
+
+def _spec_of(experiment: Experiment) -> ClusterSpec:
+    assert experiment.spec is not None, "suites are never simulated"
+    return experiment.spec
+
+
+def in_world(layout: Layout, work: Callable[[World], Awaitable[T]]) -> T:
+    with open_process_world(layout) as world:
+        try:
+            return trio.run(work, world)
+        except BaseExceptionGroup as group:
+            raise first_error(group) from None

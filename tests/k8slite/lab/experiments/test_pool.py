@@ -1,0 +1,195 @@
+"""The pool's order, limits, events and cleanup, with real workers but without clusters."""
+
+import multiprocessing
+import os
+import signal
+import subprocess
+import sys
+import time
+from contextlib import closing
+
+import pytest
+
+from k8slite.grammar.fields import Invalid
+from k8slite.lab.experiments import capacity
+from k8slite.lab.experiments.capacity import Admission
+from k8slite.lab.experiments.events import ClusterUp, Printed, Warned, emit
+from k8slite.lab.experiments.pool import Pool, WorkerFailed
+from k8slite.lab.experiments.progress import say, warn
+from k8slite.lab.experiments.simulating import in_parallel
+from k8slite.lab.journal.verdict import Result, overall
+from k8slite.lab.tools.explorer.campaign import default_jobs
+from k8slite.lab.worlds.processes.series import Series
+from tests.waiting import eventually
+
+FORK = multiprocessing.get_context("fork")
+
+
+def test_results_come_in_order_from_other_processes(monkeypatch):
+    monkeypatch.setattr(capacity, "cores", lambda: 3)
+
+    def work(number):
+        time.sleep(0.05 if number == 0 else 0)
+        return number, os.getpid()
+
+    numbers, pids = zip(*in_parallel(work, range(5)), strict=True)
+    assert numbers == (0, 1, 2, 3, 4)
+    assert len({*pids, os.getpid()}) == 6
+
+
+def test_closing_ends_the_workers(monkeypatch):
+    monkeypatch.setattr(capacity, "cores", lambda: 2)
+    of_other_tests = set(multiprocessing.active_children())
+    with closing(in_parallel(time.sleep, [0, 600])) as results:
+        next(results)
+        workers = set(multiprocessing.active_children()) - of_other_tests
+    assert -signal.SIGKILL in [worker.exitcode for worker in workers]
+    assert not any(worker.is_alive() for worker in workers)
+
+
+def refuse(_):
+    raise Invalid("no", "spec", 1)
+
+
+@pytest.mark.parametrize(
+    ("work", "error", "words"),
+    [
+        (lambda _: os.kill(os.getpid(), signal.SIGKILL), WorkerFailed, "code -9"),
+        (lambda _: 1 / 0, WorkerFailed, "ZeroDivisionError"),
+        (refuse, Invalid, r"spec\[1\]: no"),
+    ],
+)
+def test_a_worker_that_fails_is_reported(work, error, words):
+    with pytest.raises(error, match=words):
+        list(in_parallel(work, [0]))
+
+
+def test_a_simulation_that_ends_first_waits_for_the_earlier_ones():
+    later_pid = FORK.Value("i", 0)
+
+    def work(number):
+        if number:
+            later_pid.value = os.getpid()
+        else:
+            eventually(lambda: later_pid.value and not is_running(later_pid.value))
+        return number
+
+    assert list(in_parallel(work, [0, 1], jobs=2)) == [0, 1]
+
+
+def is_running(pid):
+    try:
+        with open(f"/proc/{pid}/stat") as file:
+            return file.read().rpartition(")")[2].split()[0] != "Z"
+    except OSError:
+        return False
+
+
+def test_a_warning_is_told_from_a_line_that_only_looks_like_one():
+    def perform(job, series):
+        say("warning: a pod printed this")
+        warn("odd")
+
+    events = []
+    with Pool(perform, on_event=lambda job, event: events.append(event)) as pool:
+        list(pool.run(["a"], Admission(1)))
+    assert events == [Printed("warning: a pod printed this"), Warned("odd")]
+
+
+def test_a_cluster_starts_only_when_the_one_before_it_is_up(monkeypatch):
+    monkeypatch.setattr(capacity, "usable_cpus", lambda: 2)
+    together = FORK.Barrier(3)
+    log = []
+
+    def perform(job, series):
+        emit(ClusterUp())
+        together.wait(120)
+
+    def jobs():
+        for job in "abc":
+            log.append(f"start {job}")
+            yield job
+
+    with Pool(perform, on_event=lambda job, event: log.append(f"up {job}")) as pool:
+        assert [result for _, result in pool.run(jobs(), Admission(3))] == [None] * 3
+    assert log == ["start a", "up a", "start b", "up b", "start c", "up c"]
+
+
+@pytest.mark.parametrize(("open_series", "workers"), [(Series, 1), (None, 3)])
+def test_only_a_worker_with_a_series_gets_further_jobs(open_series, workers):
+    with Pool(lambda job, series: os.getpid(), open_series=open_series) as pool:
+        pids = {pid for _, pid in pool.run("abc", Admission(1))}
+    assert len(pids - {os.getpid()}) == workers
+
+
+WAITS_IN_TWO_WORKERS = """
+import os, pathlib, time
+from k8slite.lab.experiments.capacity import Admission
+from k8slite.lab.experiments.events import ClusterUp, emit
+from k8slite.lab.experiments.pool import Pool
+
+def perform(job, series):
+    try:
+        pathlib.Path(job).touch()
+        emit(ClusterUp())
+        for _ in range(6000):
+            time.sleep(0.1)
+    finally:
+        os.rename(job, f"{job}-cleaned")
+
+with Pool(perform) as pool:
+    list(pool.run("abc", Admission(2)))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.mostly_long(1)
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGKILL])
+def test_every_worker_cleans_up_however_the_command_is_ended(number, tmp_path):
+    command = [sys.executable, "-c", WAITS_IN_TWO_WORKERS]
+    former = signal.signal(signal.SIGHUP, signal.SIG_DFL)  # the tests may run under nohup
+    try:
+        process = subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.DEVNULL)
+    finally:
+        signal.signal(signal.SIGHUP, former)
+    with process:
+        try:
+            eventually(lambda: len(os.listdir(tmp_path)) == 2)
+            process.send_signal(number)
+            eventually(lambda: sorted(os.listdir(tmp_path)) == ["a-cleaned", "b-cleaned"])
+        finally:
+            process.kill()
+
+
+@pytest.mark.parametrize(("quota", "gigabytes", "jobs"), [(2, 64, (2, 6)), (64, 1, (4, 4))])
+def test_default_parallelism_respects_the_cpu_quota_and_memory(quota, gigabytes, jobs, monkeypatch):
+    monkeypatch.setattr(os, "sched_getaffinity", lambda pid: set(range(64)))
+    monkeypatch.setattr(capacity, "cpu_quota", lambda: quota)
+    monkeypatch.setattr(capacity, "available_memory", lambda: gigabytes << 30)
+    assert (capacity.cores(), default_jobs()) == jobs
+
+
+@pytest.mark.parametrize(
+    ("results", "is_interrupted", "worst", "exit_code"),
+    [
+        ("pass error fail", False, "fail", 1),
+        ("inconclusive error", False, "error", 4),
+        ("skipped pass", False, "pass", 0),
+        ("skipped", False, "inconclusive", 3),
+        ("pass", True, "pass", 130),
+    ],
+)
+def test_the_worst_result_decides_the_exit_code(results, is_interrupted, worst, exit_code):
+    found = overall(map(Result, results.split()), is_interrupted=is_interrupted)
+    assert found == (worst, exit_code)
+
+
+def test_the_released_pools_still_run_their_jobs():
+    from k8slite.lab.search.workers import Workers
+
+    from k8slite.lab.worlds.simulation import workers
+    from tests.k8slite.lab.tools.search.test_workers import one, perform
+
+    assert list(workers.in_parallel(abs, [-1, -2])) == [1, 2]
+    with closing(Workers(perform, 1, 2, width=2, narrowed=0.0)) as released:
+        assert (one(released)[0].result, released.width) == (Result.PASS, 2)
