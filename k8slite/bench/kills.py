@@ -13,7 +13,7 @@ from typing import Any
 from outcome import capture
 
 from k8slite.lab.experiments.experiment import Outcome, run_scenario
-from k8slite.lab.journal import WatchEvent
+from k8slite.lab.journal import WatchEvent, measures
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.world import WorldError
 from raftkv.bench.command import conclude, table
@@ -87,7 +87,7 @@ def _count(outcome: Outcome) -> dict[str, Any]:
         "writes": answered,
         "per_second": round(answered / (ops[-1].t - ops[0].t)),
         "errors": len(errors),
-        "lost": next(int(m.value) for m in durability.measurements if m.name == "lost"),
+        "lost": next(int(m.value) for m in durability.measurements if m.name == measures.LOST),
         "doubled": sum(count > 1 for count in applied.values()),
         "first_errors": errors[:3],
     }

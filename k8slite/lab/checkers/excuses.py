@@ -157,22 +157,19 @@ def _follows_failed_attempt(act: Act, work: Work) -> bool:
 
 def _usual_work(late: LateWork, work: Work) -> list[Act]:
     """Return the late acts that resemble the work before the fault, or another leader's work."""
-    usual = {LOGGED}
+    usual: dict[str, Act] = {}
     for act in work.acts:
         if act.t < work.calm_until or (act.pod != late.pod and work.is_by_leader(act)):
-            usual.add(act.kind)
+            usual[act.kind] = act
     # If leaders write many objects of a resource, one more name is the same work.
-    names = Counter(map(_without_name, usual))
+    names = Counter((act.verb, act.resource) for act in usual.values())
     return [
         act
         for act in late.acts
-        if act.kind in usual or names[_without_name(act.kind)] > FIXED_NAMES_MAX
+        if act.kind == LOGGED
+        or act.kind in usual
+        or names[act.verb, act.resource] > FIXED_NAMES_MAX
     ]
-
-
-def _without_name(kind: str) -> tuple[str, ...]:
-    """Return the verb and the resource of a kind of write."""
-    return tuple(kind.split()[:2])
 
 
 def _lines(late: LateWork) -> list[Act]:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
 
+from k8slite.lab.journal import measures
 from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
 from raftkv.base.page import Html, tag
@@ -64,5 +65,5 @@ def _without_totals(check: Check) -> Check:
     """Drop the totals of a passed `load` check, which include the control plane's own requests."""
     if (check.name, check.subject, check.result) != ("load", Subject.RUN, Result.PASS):
         return check
-    totals = ("requests", "acknowledged writes")
+    totals = (measures.REQUESTS, measures.ACKNOWLEDGED_WRITES)
     return evolve(check, measurements=[m for m in check.measurements if m.name not in totals])

@@ -12,7 +12,7 @@ from k8slite.lab.checkers.leader_causes import unreleased_lease, why_no_leader
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.limits.two_leaders import blind_times
 from k8slite.lab.checkers.windows import merged
-from k8slite.lab.journal import AppState, Journal
+from k8slite.lab.journal import AppState, Journal, measures
 from k8slite.lab.journal.leadership.leaders import (
     is_elected_by_lease,
     states_of,
@@ -35,6 +35,11 @@ class ApplicationLeader(Checker):
     always = True
     timed = True
 
+    @staticmethod
+    def name_for(app: str) -> str:
+        """Return the name of an application's check."""
+        return f"leader/{app}"
+
     def check(self, journal: Journal) -> Iterator[Check]:
         for app, states in states_of(journal).items():
             first = next((n for n, state in enumerate(states) if state.leaders), None)
@@ -46,7 +51,7 @@ class ApplicationLeader(Checker):
                     check = evolve(check, caveat=caveat)
                 elif check.result is Result.PASS:
                     check = evolve(check, caveat=next(_slow_handovers(journal, app), ""))
-                yield evolve(check, name=f"leader/{app}")
+                yield evolve(check, name=self.name_for(app))
 
     def _check(self, journal: Journal, states: Sequence[AppState], together: float) -> Check:
         last = states[-1]
@@ -55,8 +60,10 @@ class ApplicationLeader(Checker):
             last = next((state for state in reversed(states) if state.settled), last)
         measured = [
             Measurement("changes", len(list(successions(states)))),
-            Measurement("two at once", together, "seconds"),
-            Measurement("none", time_with(states, journal.duration, several=False), "seconds"),
+            Measurement(measures.OVERLAP, together, "seconds"),
+            Measurement(
+                measures.NO_LEADER, time_with(states, journal.duration, several=False), "seconds"
+            ),
         ]
         if is_elected_by_lease(journal, last.app):
             del measured[1]

@@ -21,7 +21,7 @@ from k8slite.lab.checkers.loads import (
     loads_named,
     op_text,
 )
-from k8slite.lab.journal import AppState, Health, Journal, LoadEnded, LoadStarted, Op
+from k8slite.lab.journal import AppState, Health, Journal, LoadEnded, LoadStarted, Op, measures
 from k8slite.lab.journal.application_records import LastError
 from k8slite.lab.journal.replies import Failure
 from k8slite.lab.journal.service_records import TRACKS_PODS, ServiceEndpoints
@@ -89,7 +89,7 @@ class Serving(Checker):
             return self.skip("the run ended before healing")
         healed = max((span.end for span in journal.faults), default=recovery - STREAK_SECONDS)
         after = [op for op in ops if op.t >= recovery] or [op for op in ops if op.t >= healed]
-        measured = [Measurement("requests", len(ops))]
+        measured = [Measurement(measures.REQUESTS, len(ops))]
         if not after:
             return self.conclude(
                 "", (), measured, "no request was due after healing; raise the rate"

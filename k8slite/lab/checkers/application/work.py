@@ -29,7 +29,7 @@ from k8slite.lab.checkers.leader_causes import (
 )
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.windows import Interval, merged
-from k8slite.lab.journal import Health, Journal
+from k8slite.lab.journal import Health, Journal, measures
 from k8slite.lab.journal.leadership.leaders import leaders_of, leases_of, node_of
 from k8slite.lab.journal.leadership.leases import Term, holds
 from k8slite.lab.journal.leadership.work import LOGGED, LateWork, Work, bursts_of, work_of
@@ -65,11 +65,16 @@ class LeaderWork(Checker):
     def sees_data(self) -> bool:
         return False
 
+    @staticmethod
+    def name_for(app: str) -> str:
+        """Return the name of an application's check."""
+        return f"work/{app}"
+
     def check(self, journal: Journal) -> Iterator[Check]:
         watched = journal.derived(work_of)
         for app in dict.fromkeys([*watched, *leases_of(journal)]):
             check = self._check(watched[app]) if app in watched else self._unseen(app)
-            yield evolve(check, name=f"work/{app}")
+            yield evolve(check, name=self.name_for(app))
 
     def _unseen(self, app: str) -> Check:
         text = ONLY_ELECTION.format(app)
@@ -121,12 +126,12 @@ def _measurements(work: Work) -> list[Measurement]:
     late_acts = sum(len(late.acts) for late in work.late_work if late.own_term or late in real)
     measured = [
         Measurement("actions", len(work.acts)),
-        Measurement("late actions", late_acts),
-        Measurement("two at once", sum(b - a for a, b in two_at_once(work)), "seconds"),
-        Measurement("late work", sum(late.seconds for late in real), "seconds"),
+        Measurement(measures.LATE_ACTIONS, late_acts),
+        Measurement(measures.OVERLAP, sum(b - a for a, b in two_at_once(work)), "seconds"),
+        Measurement(measures.LATE_WORK, sum(late.seconds for late in real), "seconds"),
     ]
     if lines := sum(act.kind == LOGGED for act in work.acts):
-        measured.append(Measurement("log lines", lines))
+        measured.append(Measurement(measures.LOG_LINES, lines))
     return measured
 
 

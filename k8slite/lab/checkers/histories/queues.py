@@ -20,7 +20,7 @@ from k8slite.lab.checkers.histories.history import (
     proof,
     shown,
 )
-from k8slite.lab.journal import Call
+from k8slite.lab.journal import Call, measures
 from k8slite.lab.journal.verdict import Cause, Check, Measurement
 
 AT_LEAST_ONCE: Final = "at-least-once"
@@ -108,10 +108,10 @@ class QueueHistory(HistoryChecker):
         culprits += [(call, "lost") for loss in certain for call in loss.missing]
         was_read = any(call.f != "enqueue" and call.outcome == "ok" for call in calls)
         measured = [
-            Measurement("acknowledged", acknowledged),
-            Measurement("lost", math.nan if losses and not lost else lost),
+            Measurement(measures.ACKNOWLEDGED, acknowledged),
+            Measurement(measures.LOST, math.nan if losses and not lost else lost),
             Measurement("invented", counts["invented"] + counts["dirty"] if was_read else math.nan),
-            Measurement("duplicated", counts["duplicated"] if was_read else math.nan),
+            Measurement(measures.DUPLICATED, counts["duplicated"] if was_read else math.nan),
         ]
         doubt, cause = (losses[0].doubt, Cause.UNREAD) if losses else ("", None)
         if not acknowledged:

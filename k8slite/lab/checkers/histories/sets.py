@@ -15,7 +15,7 @@ from k8slite.lab.checkers.histories.history import (
     proof,
     shown,
 )
-from k8slite.lab.journal import Call
+from k8slite.lab.journal import Call, measures
 from k8slite.lab.journal.verdict import Cause, Check, Measurement
 
 SURPLUS_WORDS: Final = {
@@ -134,14 +134,14 @@ class SetHistory(HistoryChecker):
         was_read = any(k.reads for k in keys.values())
         unwritten = counts["invented"] + counts["dirty"]
         measured = [
-            Measurement("acknowledged", acknowledged),
-            Measurement("lost", math.nan if unread and not lost else len(lost)),
+            Measurement(measures.ACKNOWLEDGED, acknowledged),
+            Measurement(measures.LOST, math.nan if unread and not lost else len(lost)),
             Measurement("never written", unwritten if was_read else math.nan),
         ]
         if counts["duplicated"]:
-            measured.append(Measurement("duplicated", counts["duplicated"]))
+            measured.append(Measurement(measures.DUPLICATED, counts["duplicated"]))
         if missing:
-            measured.append(Measurement("missing on a replica", len(missing)))
+            measured.append(Measurement(measures.MISSING_ON_A_REPLICA, len(missing)))
         doubt, cause = ("", None) if acknowledged else ("no add was acknowledged", Cause.UNTESTED)
         if unread:
             of_key = f" of key {unread[0]}" if unread[0] else ""

@@ -8,6 +8,7 @@ from k8slite.grammar.fields import PERCENT, option
 from k8slite.lab.checkers.limits.limit import Limit
 from k8slite.lab.checkers.loads import Scope, common_errors, op_text, too_few
 from k8slite.lab.checkers.windows import due_in, window_text
+from k8slite.lab.journal import measures
 from k8slite.lab.journal.verdict import Check, Measurement, Violation
 
 
@@ -24,7 +25,9 @@ class Errors(Limit):
         ops = due_in(scope.ops, scope.parts)
         failed = [op for op in ops if op.outcome != "ok"]
         measured = (
-            [Measurement("errors", len(failed) / len(ops), "share", self.share)] if ops else []
+            [Measurement(measures.ERRORS, len(failed) / len(ops), "share", self.share)]
+            if ops
+            else []
         )
         text = f"{len(failed):,} of {len(ops):,} requests of {scope.load} failed"
         text += window_text(self.window)

@@ -20,7 +20,7 @@ from k8slite.lab.checkers.windows import (
     window_text,
     without,
 )
-from k8slite.lab.journal import Journal
+from k8slite.lab.journal import Journal, measures
 from k8slite.lab.journal.verdict import Check, Measurement, Result
 
 
@@ -105,9 +105,9 @@ class Outage(Limit):
         gaps = scope.gaps(lambda op: op.acknowledged if writes else op.outcome == "ok")
         measured = [
             Measurement(
-                "longest gap", max((g.stop - g.start for g in gaps), default=0.0), "seconds"
+                measures.LONGEST_GAP, max((g.stop - g.start for g in gaps), default=0.0), "seconds"
             ),
-            Measurement("errors", sum(op.outcome != "ok" for op in ops) / len(ops), "share"),
+            Measurement(measures.ERRORS, sum(op.outcome != "ok" for op in ops) / len(ops), "share"),
         ]
         return self.conclude(f"an outage of {where} is expected", (), measured)
 

@@ -17,7 +17,7 @@ from k8slite.lab.checkers.windows import (
     window_text,
     without,
 )
-from k8slite.lab.journal import AppState, Journal
+from k8slite.lab.journal import AppState, Journal, measures
 from k8slite.lab.journal.leadership.leaders import (
     is_elected_by_lease,
     node_of,
@@ -74,7 +74,7 @@ class TwoLeaders(Expectation):
             found.append(
                 Violation(seen[0].start, text, details, cause=Cause.TWO_HOLDERS, diagnoses=causes)
             )
-        measured = [Measurement("two at once", total, "seconds", self.longest)]
+        measured = [Measurement(measures.OVERLAP, total, "seconds", self.longest)]
         blind = [part for a, b in blind_times(journal, states) for part in _within(a, b, parts)]
         doubt = ""
         if _length([*seen, *blind]) > self.longest:

@@ -14,7 +14,7 @@ from k8slite.lab.checkers.changes import register_loads
 from k8slite.lab.checkers.limits.limit import Limit
 from k8slite.lab.checkers.loads import HELD_BACK_REMEDY, Scope, load_subject, loads_named, succeeded
 from k8slite.lab.checkers.windows import Interval, due_in, window_text
-from k8slite.lab.journal import Journal, Op
+from k8slite.lab.journal import Journal, Op, measures
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
 
 
@@ -69,7 +69,7 @@ class WriteGap(Limit):
             doubt = f"{without}, but too few were due to show a gap; raise the rate"
         length = longest.stop - longest.start
         ended = _has_ended(writes, longest)
-        measured = [Measurement("longest gap", length, "seconds", self.longest, ended=ended)]
+        measured = [Measurement(measures.LONGEST_GAP, length, "seconds", self.longest, ended=ended)]
         claim, remark = f"writes of {where} kept succeeding", f"on the load {scope.load}"
         return evolve(self.conclude(claim, found, measured, doubt, remark), timed=is_timed)
 

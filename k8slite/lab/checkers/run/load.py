@@ -12,7 +12,7 @@ from attrs import evolve
 from k8slite.lab.checkers.changes import register_loads, spared_control_plane
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.loads import HELD_BACK_REMEDY, load_subject, succeeded
-from k8slite.lab.journal import AppState, Journal, LoadEnded, LoadStarted, Op, Unsent
+from k8slite.lab.journal import AppState, Journal, LoadEnded, LoadStarted, Op, Unsent, measures
 from k8slite.lab.journal.causes import cause_of
 from k8slite.lab.journal.fault_records import FaultArmed
 from k8slite.lab.journal.replies import Failure
@@ -41,9 +41,11 @@ class EnoughLoad(Checker):
         )
         least = BACKGROUND_WRITES_MIN if _has_tested_application(journal) else WRITES_MIN
         stalled = sum(op.failure is Failure.NOT_SENT for op in journal.of(Op))
-        measured = [Measurement("requests", len(journal.of(Op)) - stalled)]
+        measured = [Measurement(measures.REQUESTS, len(journal.of(Op)) - stalled)]
         if not is_spared:
-            measured.append(Measurement("acknowledged writes", writes, limit=least, at_least=True))
+            measured.append(
+                Measurement(measures.ACKNOWLEDGED_WRITES, writes, limit=least, at_least=True)
+            )
         if unsent := stalled + len(journal.of(Unsent)):
             measured.append(Measurement("not sent", unsent))
         doubt = next(_gaps_in_load(journal), "")

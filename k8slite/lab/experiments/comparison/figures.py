@@ -15,7 +15,7 @@ from k8slite.lab.checkers.limits.latency import Latency
 from k8slite.lab.checkers.limits.write_gap import WriteGap
 from k8slite.lab.checkers.loads import Scope, load_subject
 from k8slite.lab.checkers.windows import due_in, intervals
-from k8slite.lab.journal import Journal, LoadStarted
+from k8slite.lab.journal import Journal, LoadStarted, measures
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict, seconds
 
 __all__ = ["METRICS", "Figure", "figures_of"]
@@ -76,7 +76,7 @@ def figures_of(journal: Journal, verdict: Verdict) -> dict[Figure, float | None]
     for check in verdict.checks:
         if check.name == Writes.kind:
             found[Figure("lostWrites", "store", *cluster)] = _lost(check)
-        elif {"acknowledged", "lost"} <= {each.name for each in check.measurements}:
+        elif {measures.ACKNOWLEDGED, measures.LOST} <= {each.name for each in check.measurements}:
             found[Figure("lostWrites", check.name, check.name, check.subject)] = _lost(check)
     parts = intervals(journal, "always")
     for failover in (f for f in verdict.failovers if any(a <= f.start < b for a, b in parts)):
@@ -108,17 +108,20 @@ def _lost(check: Check) -> float | None:
 
     A count of 0 is trusted only if the check passed, since it may otherwise have missed losses.
     """
-    lost = _measured(check).get("lost")
+    lost = _measured(check).get(measures.LOST)
     return lost if lost or check.result is Result.PASS else None
 
 
 def _of_requests(scope: Scope) -> Iterator[tuple[str, float | None]]:
-    errors = _measured(Errors(share=1.0).measure(scope)).get("errors")
+    errors = _measured(Errors(share=1.0).measure(scope)).get(measures.ERRORS)
     yield "availability", None if errors is None else 1 - errors
     ops = due_in(scope.ops, scope.parts)  # clients that retry turn a short outage into latency
     prompt = sum(op.outcome == "ok" and op.end - op.t <= 1.0 for op in ops)
     yield "withinOneSecond", prompt / len(ops) if ops else None
-    yield "longestGap", _measured(WriteGap(longest=math.inf).measure(scope)).get("longest gap")
+    yield (
+        "longestGap",
+        _measured(WriteGap(longest=math.inf).measure(scope)).get(measures.LONGEST_GAP),
+    )
     latency = Latency(p50=math.inf, p99=math.inf).measure(scope)
     for name in ("p50", "p99"):
         yield name, _measured(latency).get(name) if latency.result is Result.PASS else None

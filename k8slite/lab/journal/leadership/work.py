@@ -79,6 +79,8 @@ class Act(NamedTuple):
     succeeded: bool = True
     object: str = ""
     """The resource and name of the object that it wrote, unless the name was generated."""
+    verb: str = ""
+    resource: str = ""
 
 
 class LateWork(NamedTuple):
@@ -348,7 +350,7 @@ def _act_of(write: PodWrite) -> Act:
     shape = VARYING.sub("*", name_pattern(write.pod).sub("*", name)) or "*"
     kind = f"{write.verb} {write.resource} {namespace}/{shape}".replace(" /", " ")
     written = f"{write.resource.partition('/')[0]} {write.name.removeprefix('/')}" if name else ""
-    return Act(write.t, write.pod, kind, write.succeeded, written)
+    return Act(write.t, write.pod, kind, write.succeeded, written, write.verb, write.resource)
 
 
 def _chains(acts: Sequence[Act], pause: float) -> list[list[Act]]:

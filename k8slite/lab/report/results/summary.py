@@ -8,6 +8,7 @@ from typing import Final
 
 from attrs import evolve
 
+from k8slite.lab.journal import measures
 from k8slite.lab.journal.verdict import (
     Check,
     Failover,
@@ -41,7 +42,13 @@ LINE_MAX: Final = 200
 NAME_MAX: Final = 28
 """The longest name in the failover table. The report and the JSON have the full names."""
 PHASES: Final = ("DETECTION", "ELECTION", "COMMIT", "CLIENTS")
-ALARMING: Final = ("errors", "duplicated", "missing on a replica", "late actions", "two at once")
+ALARMING: Final = (
+    measures.ERRORS,
+    measures.DUPLICATED,
+    measures.MISSING_ON_A_REPLICA,
+    measures.LATE_ACTIONS,
+    measures.OVERLAP,
+)
 """Measurements that look like a failure, unless the row shows their limit or says what held."""
 
 

@@ -7,11 +7,15 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.lab.checkers.application.work import ONLY_ELECTION
+from k8slite.lab.checkers.application.leader import ApplicationLeader
+from k8slite.lab.checkers.application.work import ONLY_ELECTION, LeaderWork
+from k8slite.lab.journal import measures
 from k8slite.lab.journal.verdict import Result, seconds
 from k8slite.lab.tools.suites.leader.scenarios import APP, QUESTIONS
 from k8slite.lab.tools.suites.shared.results import Row
 
+LEADER: Final = ApplicationLeader.name_for(APP)
+WORK: Final = LeaderWork.name_for(APP)
 UNSEEN: Final = ONLY_ELECTION.format(APP)
 FINDINGS: Final = {
     "crash": "a pod took over in time",
@@ -45,19 +49,19 @@ class LeaderRow(Row):
     @property
     def no_leader(self) -> float | None:
         """The longest failover, or the whole time without a leader if nobody leads at the end."""
-        vacant = self._measured("leader", "none")
+        vacant = self._measured(LEADER, measures.NO_LEADER)
         if vacant is None:
             return None
         totals = [failover.total for failover in self.verdict.failovers if failover.role == APP]
-        has_leader = self.verdict.check(f"leader/{APP}").result is Result.PASS
+        has_leader = self.verdict.check(LEADER).result is Result.PASS
         return max([*totals, 0.0 if has_leader else vacant])
 
     @property
     def overlap(self) -> float | None:
-        return self._measured("work", "two at once")
+        return self._measured(WORK, measures.OVERLAP)
 
     def _measured(self, check_name: str, name: str) -> float | None:
-        checks = (check for check in self.verdict.checks if check.name == f"{check_name}/{APP}")
+        checks = (check for check in self.verdict.checks if check.name == check_name)
         return next(
             (m.value for check in checks for m in check.measurements if m.name == name), None
         )
@@ -75,9 +79,9 @@ class LeaderRow(Row):
         kind = self.test.kind
         if _saw_no_work(self):
             return "only the election was checked"
-        if kind == "partition" and not self._measured("work", "log lines"):
+        if kind == "partition" and not self._measured(WORK, measures.LOG_LINES):
             return BLIND_PARTITION
-        if kind in ("partition", "renewal") and self._measured("work", "late actions"):
+        if kind in ("partition", "renewal") and self._measured(WORK, measures.LATE_ACTIONS):
             return "all late work had an excuse"
         return FINDINGS[kind]
 
@@ -90,9 +94,9 @@ class LeaderRow(Row):
             **super().to_json(),
             "noLeader": self.no_leader,
             "overlap": self.overlap,
-            "lateWork": self._measured("work", "late work"),
+            "lateWork": self._measured(WORK, measures.LATE_WORK),
         }
 
 
 def _saw_no_work(row: Row) -> bool:
-    return row.verdict.check(f"work/{APP}").result is Result.SKIPPED
+    return row.verdict.check(WORK).result is Result.SKIPPED

@@ -1,0 +1,21 @@
+"""The names of the measurements that code looks up in a check. Pure.
+
+They are part of the JSON output, so they never change. To show another label, add it to `LABELS`
+in `verdict.py`.
+"""
+
+from typing import Final
+
+ACKNOWLEDGED: Final = "acknowledged"
+ACKNOWLEDGED_WRITES: Final = "acknowledged writes"
+DUPLICATED: Final = "duplicated"
+ERRORS: Final = "errors"
+LATE_ACTIONS: Final = "late actions"
+LATE_WORK: Final = "late work"
+LOG_LINES: Final = "log lines"
+LONGEST_GAP: Final = "longest gap"
+LOST: Final = "lost"
+MISSING_ON_A_REPLICA: Final = "missing on a replica"
+NO_LEADER: Final = "none"
+OVERLAP: Final = "two at once"
+REQUESTS: Final = "requests"
