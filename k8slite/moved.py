@@ -464,11 +464,12 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "k8slite.lab.faults.effects": {
         "clock_offset": "k8slite.lab.faults.states:clock_offset",
         "disk_state": "k8slite.lab.faults.states:disk_state",
-        "duration_of": "k8slite.lab.faults.values:duration_of",
+        "duration_of": "k8slite.lab.former.functions:duration_of",
         "link_state": "k8slite.lab.faults.states:link_state",
     },
     "k8slite.lab.faults.options": {"PERCENTAGE": "k8slite.lab.targets.pods:PERCENTAGE"},
     "k8slite.lab.faults.values": {
+        "duration_of": "k8slite.lab.former.functions:duration_of",
         "ALL": "k8slite.lab.faults.vocabulary:TARGETED",
         "Bandwidth": "k8slite.lab.faults.kinds.network:Bandwidth",
         "Delay": "k8slite.lab.faults.kinds.network:Delay",
@@ -594,6 +595,19 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "k8slite.scheduler.framework": {"Only": "PreFilterResult"},
     "k8slite.scheduler.plugins.node_affinity": {"is_choosy": "has_node_constraints"},
     "k8slite.scheduler.hints": {"Wakes": "QueueingHint"},
+    "k8slite.api.cel.rules": {"with_optional_old": "k8slite.former:with_optional_old"},
+    "k8slite.apiserver.auth.jose": {"read_keys": "k8slite.former:read_keys"},
+    "k8slite.cluster.nodes.settings": {"use_mirrors": "k8slite.former:use_mirrors"},
+    "k8slite.kubelet.eviction.ranking": {"over_limits": "k8slite.former:over_limits"},
+    "k8slite.kubelet.images.helpers": {"ask_helper": "k8slite.former:ask_helper"},
+    "k8slite.network.firewall": {"why_no_loopback": "k8slite.former:why_no_loopback"},
+    "k8slite.lab.faults.vocabulary": {"schema_of": "k8slite.lab.former.functions:schema_of"},
+    "k8slite.lab.tools.explorer.plan_files": {
+        "write_plan": "k8slite.lab.former.functions:write_plan"
+    },
+    "k8slite.lab.worlds.processes.inspecting": {
+        "ProcessInspector.new_writes": "k8slite.lab.former.functions:new_writes"
+    },
 }
 """By present module, the present name for each former one."""
 

@@ -37,7 +37,10 @@ def test_a_former_name_is_the_present_one():
         for former, present in names.items():
             owner, _, member = former.rpartition(".")
             home, _, found = present.rpartition(":")
-            if owner:
+            if owner and home:
+                method = getattr(getattr(module, owner), member).fget(7)
+                assert (method.func, method.args) == (getattr(import_module(home), found), (7,))
+            elif owner:
                 owner = getattr(module, owner)
                 ours = (c for c in owner.__mro__ if c.__module__.startswith(("k8slite", "raftkv")))
                 assert re.search(rf"\b{present}\b", "".join(map(getsource, ours)))

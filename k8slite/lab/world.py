@@ -18,7 +18,7 @@ from k8slite.client.client import Client
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import CommandResult
 from k8slite.lab.base.sighting import Sighting
-from k8slite.lab.journal.work_records import Audited, PodWrite
+from k8slite.lab.journal.work_records import Audited
 from k8slite.lab.targets.apps import LeaderRule
 from k8slite.lab.targets.pods import PodInfo
 from raftkv.base.host import Host
@@ -156,10 +156,6 @@ class PodInspector(Protocol):
 
     async def inspect(self, pod: PodInfo, rule: LeaderRule) -> Sighting:
         """Read a pod's state, and run an `http` or `exec` rule. The caller limits the time."""
-        ...
-
-    def new_writes(self) -> list[PodWrite]:
-        """Return only the pods' writes among `new_records`. Kept for compatibility."""
         ...
 
     def new_records(self) -> list[Audited]:

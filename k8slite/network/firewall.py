@@ -18,7 +18,11 @@ from k8slite.network import namespaces
 if TYPE_CHECKING:
     from k8slite.network.topology import Switch
 
-__all__ = ["check_host_is_reached", "command_to_admit", "probe_firewall", "why_no_loopback"]
+__all__ = [
+    "check_host_is_reached",
+    "command_to_admit",
+    "probe_firewall",
+]
 
 PROBE_SECONDS: Final = 3.5
 """Enough for two retransmissions. The kernel answers by itself, so load does not matter."""
@@ -28,12 +32,6 @@ PROBE_SUBNET: Final = "198.51.100.0/24"
 ALL_CLUSTERS: Final = "k8s-+"
 """The interfaces of all clusters on the host, in the syntax of iptables, ufw and firewalld."""
 BLOCKED: Final = "this machine's firewall blocks incoming packets from nodes"
-
-
-def why_no_loopback() -> str:
-    """Return `loopback_error` as a message, or "" if there is none."""
-    error = loopback_error()
-    return (error.strerror or str(error)) if error else ""
 
 
 def loopback_error() -> OSError | None:

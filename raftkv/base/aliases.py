@@ -30,7 +30,8 @@ def install(
     is listed under that package's present name, where `from package import module` looks for it.
     `names` maps a present module to its former names, and each of those to the present
     name: `name`, or `module:name` if it has moved away.
-    A former method or attribute is written `Class.name`.
+    A former method or attribute is written `Class.name`. It maps to another attribute, or to a
+    `module:function` that takes the instance as its first argument.
     `gone` says what replaces a former `module` or `module:name`, for the error of its import.
     """
     sys.meta_path.insert(0, _Finder(modules, names, gone or {}))
@@ -53,6 +54,13 @@ def present_name(modules: Mapping[str, str], name: str) -> str:
     package, _, last = name.rpartition(".")
     present = package and present_name(modules, package)
     return name if present == package else present_name(modules, f"{present}.{last}")
+
+
+def _former_member(present: str) -> property:
+    home, _, name = present.rpartition(":")
+    if not home:
+        return property(attrgetter(name))
+    return property(lambda owner: partial(getattr(importlib.import_module(home), name), owner))
 
 
 class _Finder:
@@ -120,7 +128,7 @@ class _Renamed(SourceFileLoader):
         for former, present in self._names.items():
             owner, _, member = former.rpartition(".")
             if owner:
-                setattr(getattr(module, owner), member, property(attrgetter(present)))
+                setattr(getattr(module, owner), member, _former_member(present))
         vars(module)["__getattr__"] = partial(self._resolve, module)
 
     def _resolve(self, module: ModuleType, former: str) -> object:

@@ -45,7 +45,6 @@ __all__ = [
     "is_same",
     "counterparts",
     "names_old",
-    "with_optional_old",
 ]
 
 OBJECT_COST_MAX = 10_000_000
@@ -84,11 +83,6 @@ def has_rules(schema: Any) -> bool:
     inner = [*(schema.get("properties") or {}).values()]
     inner += [schema.get("items"), schema.get("additionalProperties")]
     return any(has_rules(each) for each in inner)
-
-
-def with_optional_old(rule: Obj, source: str) -> str:
-    """Return the source unchanged. The type checker needs no rewrite for an optional `oldSelf`."""
-    return source
 
 
 def check_rules(

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from raftkv.base import base64url
 
-__all__ = ["InvalidToken", "Token", "read_key_set", "read_keys", "read_token", "verifies"]
+__all__ = ["InvalidToken", "Token", "read_key_set", "read_token", "verifies"]
 
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey
 _RSA = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
@@ -51,11 +51,6 @@ def read_token(text: str) -> Token:
     algorithm = str(header.get("alg", ""))
     key_id = str(header.get("kid", ""))
     return Token(algorithm, key_id, claims, f"{parts[0]}.{parts[1]}".encode(), signature)
-
-
-def read_keys(document: Any) -> dict[str, PublicKey]:
-    """Return the last key of each id in a JSON Web Key Set. Raises ValueError."""
-    return dict(read_key_set(document))
 
 
 def read_key_set(document: Any) -> list[tuple[str, PublicKey]]:

@@ -14,7 +14,10 @@ from k8slite.cluster.spec import ClusterSpec
 if TYPE_CHECKING:
     from k8slite.kubelet.config import KubeletConfig
 
-__all__ = ["configured", "prepare_files", "use_mirrors"]
+__all__ = [
+    "configured",
+    "prepare_files",
+]
 
 CREDENTIALS: Final = "/var/lib/kubelet/config.json"
 
@@ -69,8 +72,3 @@ def use_cluster_mirrors(spec: ClusterSpec) -> None:
     from k8slite.kubelet.images.mirrors import set_cluster_mirrors
 
     set_cluster_mirrors(mirrors_of(spec))
-
-
-def use_mirrors(spec: ClusterSpec, directory: Path) -> None:
-    """Call `use_cluster_mirrors`. This is its released form, and `directory` is not used."""
-    use_cluster_mirrors(spec)

@@ -17,7 +17,7 @@ from k8slite.api.values.quantity import canonical, value
 from k8slite.kubelet.eviction_thresholds import RESOURCE_OF, Observation, Threshold
 from k8slite.kubelet.pods import all_containers, containers, is_mirror, is_static
 
-__all__ = ["Using", "Verdict", "is_critical", "over_limits", "rank", "verdict"]
+__all__ = ["Using", "Verdict", "is_critical", "rank", "verdict"]
 
 CRITICAL_PRIORITY: Final = 2_000_000_000
 
@@ -101,14 +101,6 @@ def _text(resource: str, amount: int) -> str:
     if resource in ("memory", "ephemeral-storage"):
         return canonical(f"{max(0, amount) // 1024}Ki")
     return str(max(0, amount))
-
-
-def over_limits(pod: Obj, used: Using) -> Verdict | None:
-    """Return the verdict if the pod exceeds its own local storage limits, regardless of the node's
-    free space.
-    """
-    found = exceeded_limit(pod, used)
-    return None if found is None else Verdict("Evicted", found[1])
 
 
 def exceeded_limit(pod: Obj, used: Using) -> tuple[str, str] | None:

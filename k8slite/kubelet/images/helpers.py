@@ -8,13 +8,11 @@ https://github.com/docker/docker-credential-helpers
 
 from __future__ import annotations
 
-import logging
 import subprocess
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
 from k8slite.kubelet.images.credentials import (
-    BadCredentials,
     Credential,
     field_of,
     normal_key,
@@ -22,10 +20,6 @@ from k8slite.kubelet.images.credentials import (
     parse_config,
 )
 from raftkv.base.programs import why_not_started
-
-__all__ = ["ask_helper"]
-
-log = logging.getLogger(__name__)
 
 ANSWER_SECONDS: Final = 10.0
 HUB: Final = "https://index.docker.io/v1/"
@@ -84,14 +78,3 @@ def helper_for(config: Mapping[str, Any], domain: str) -> Helper | None:
     if not isinstance(name, str) or not name or "/" in name:
         return None
     return Helper(name, keys[0] if keys else server, is_exclusive=bool(keys))
-
-
-def ask_helper(config: bytes, repository: str) -> list[Credential]:
-    """Return the helper's credentials for an image's `DOMAIN/PATH`; empty if there is no helper or
-    it fails.
-    """
-    try:
-        helper = helper_for(parse_config(config), repository.partition("/")[0])
-    except BadCredentials:
-        return []
-    return helper.ask(log.warning) if helper else []

@@ -39,7 +39,6 @@ __all__ = [
     "Platform",
     "Resolved",
     "TargetedFault",
-    "duration_of",
     "resolve",
 ]
 
@@ -231,11 +230,6 @@ class Resolved:
     def carries(self, source: str, destination: str) -> bool:
         """Whether it affects the packets from one host to another."""
         return any(flow.carries(source, destination) for flow in self.flows)
-
-
-def duration_of(fault: Fault, takeover_seconds: float) -> float:
-    """Return `fault.duration(takeover_seconds)`. Kept for compatibility."""
-    return fault.duration(takeover_seconds)
 
 
 def resolve(fault: Fault, snapshot: Snapshot, rng: random.Random) -> Resolved:

@@ -35,7 +35,7 @@ from k8slite.lab.targets.notation import TARGET, Pods, Target
 
 __all__ = [
     "FAULTS", "command_of", "describe", "fault_class", "help_of", "make_fault", "parse_fault",
-    "parse_step", "schema_of", "spellings_of", "targets_of", "type_of", "write_step",
+    "parse_step", "spellings_of", "targets_of", "type_of", "write_step",
 ]  # fmt: skip
 
 TARGETED: Final[tuple[type[Fault], ...]] = (
@@ -139,11 +139,6 @@ def _write(fault: Fault) -> dict[str, Any]:
 def write_step(fault: Fault) -> dict[str, Any]:
     """Serialize a fault as a JSON-compatible step. This is the inverse of `parse_step`."""
     return {fault.kind: _write(fault)}
-
-
-def schema_of(cls: type[Fault]) -> Mapping[str, Any]:
-    """The JSON Schema of the value of a step with this fault."""
-    return type_of(cls).schema
 
 
 # --- command lines -------------------------------------------------------------------------------

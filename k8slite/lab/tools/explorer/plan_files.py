@@ -13,7 +13,10 @@ from k8slite.grammar.documents import BadFile, read_documents
 from k8slite.grammar.fields import TEXT, Invalid, choice, option, record
 from k8slite.lab.tools.explorer.subject import OperatorPlan, OperatorSpec
 
-__all__ = ["plan_text", "read_plan", "write_plan"]
+__all__ = [
+    "plan_text",
+    "read_plan",
+]
 
 KIND: Final = "OperatorPlan"
 API_VERSION: Final = "k8slite.io/v1"
@@ -47,11 +50,6 @@ class _File:
 
 
 _WITHOUT_FAULTS: Final = ("restart", "absence", "time-travel", "zombie-leader")
-
-
-def write_plan(path: Path, operator: OperatorSpec, plan: OperatorPlan, comment: str) -> None:
-    """Write the file that repeats a plan. Raises OSError."""
-    path.write_text(plan_text(path.stem, operator, plan, comment), encoding="utf-8")
 
 
 def plan_text(name: str, operator: OperatorSpec, plan: OperatorPlan, comment: str) -> str:

@@ -24,7 +24,7 @@ from k8slite.lab.injection.processes.inspection.requests import (
     inspector_socket,
 )
 from k8slite.lab.injection.processes.remote import ASK_SECONDS
-from k8slite.lab.journal.work_records import Audited, PodWrite
+from k8slite.lab.journal.work_records import Audited
 from k8slite.lab.runner.observers.pods import containers_of
 from k8slite.lab.runner.observers.sources import Tails
 from k8slite.lab.targets.apps import LeaderRule
@@ -66,9 +66,6 @@ class ProcessInspector:
     def close(self) -> None:
         self._audit.close()
         self._line.close()
-
-    def new_writes(self) -> list[PodWrite]:
-        return [record for record in self.new_records() if isinstance(record, PodWrite)]
 
     def new_records(self) -> list[Audited]:
         earliest = self._read_at - LOGGING_SECONDS
