@@ -2,6 +2,15 @@
 
 It is the only thing between running and judging. Loads and observers write it; checkers and views
 read nothing else, so a run can be judged again.
+
+Components report events such as elections as structured records (`raftkv/base/reports.py`). The
+runner copies faults from the injector's list, which includes faults that were injected from outside
+the scenario.
+
+The journal is designed to keep its readers simple. A fault at a crash point is recorded when it
+triggers, and a maintenance task is recorded like a fault, so checkers need no special case for
+either. Passwords are redacted as each record is written (`secrets/hiding.py`). Only free text is
+redacted, so this cannot change a verdict.
 """
 
 from k8slite.lab.journal.application_records import AppState, ClientStarted, HistoryDoubted

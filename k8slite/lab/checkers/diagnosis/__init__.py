@@ -13,4 +13,7 @@ The cause of a failed request is what was happening to the pod that got it.
     episodes.py    looks up the state of a Service or pod at a time
 
 A wrong cause is worse than none. The manifest never makes a cause; it only chooses the fix.
+
+The rules rest on two observations: the `http` load learns each request's pod from conntrack events
+(`lab/worlds/processes/destinations.py`), and kubelets report each stage of a shutdown.
 """

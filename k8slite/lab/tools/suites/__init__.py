@@ -4,4 +4,10 @@ preflight/  decides, without a cluster, what the manifests lack and what to supp
 shared/     deploys the manifests, runs a suite's tests and reports their results
 service/    `chaos service`: its discovery, tests and causes
 leader/     `chaos leader`: its discovery, tests and causes
+
+The additions of `preflight` are ordinary manifests and node settings, so the runner stays strict. A
+command deploys and plans on a first cluster, so that a mistake is reported once. The first test
+inherits that cluster, and the others start their own, with hard links to its images. Most tests put
+no load on the API: watch events prove that it accepts writes, and the runner probes it only when
+they stop.
 """

@@ -6,4 +6,7 @@ program.py      the running program of one client
 protocol.py     the lines that it reads and writes
 settling.py     the wait for writes that are missing in the end
 convergence.py  whether they are late or lost
+
+Each client program runs in the network namespace of one pod, which puts it on that pod's side of
+any partition.
 """

@@ -3,4 +3,8 @@
     test --> cluster.py --> template.py (warm, one per test process) --fork--> process.py
 
 They start in a fraction of a second, and a test can move their time.
+
+The template's store is already initialized, so a cluster never needs to be reset. Because the
+components communicate in memory, the cluster's clock can tell when they are all idle, and skip
+ahead to the next timer (`clock.py`).
 """
