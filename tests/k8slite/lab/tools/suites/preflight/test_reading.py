@@ -36,7 +36,7 @@ TEXTS = {
     "merge key": MAP + "data: {<<: {a: p, b: q}, b: r}\n",
     "repeated key": MAP + "data: {a: p, a: q}\n",
     "whole float": MAP.replace("name: m", "name: m, generation: 2.0"),
-    "numbers and booleans": MAP + "data: {1e+06: a, 0o644: b, 08: c, y: d, e: !!binary aGk=}\n",
+    "numbers and booleans": MAP + "data: {1e+02: a, 0o644: b, 08: c, y: d, e: !!binary aGk=}\n",
     "late merge key": MAP + "data: {a: p, <<: {a: q}}\n",
     "dates": MAP + "data: {a: 2024-01-01, b: 1:30, 80: http}\n",
     "empty documents": f"---\n# nothing\n--- # comment\n{MAP}...\n---\n",
