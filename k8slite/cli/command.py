@@ -27,9 +27,11 @@ from k8slite.cli import (
     images,
     kind_launcher,
     logs,
+    node,
     operate,
     proxy,
     status,
+    store,
     up,
     version,
 )
@@ -44,7 +46,7 @@ __all__ = ["main"]
 
 GROUPS: Final = {
     "get started": "demo doctor up status down",
-    "test and observe": "chaos dashboard logs bench",
+    "test and observe": "chaos dashboard logs node store bench",
     "manage clusters": "list start stop restart scale wait describe kubeconfig image",
     "back up and repair": "backup restore repair remove replace",
     "use with other tools": "kind envtest completion",
@@ -88,7 +90,7 @@ def parser(called: str = "bench") -> argparse.ArgumentParser:
     )
     made.add_argument("--version", action=_Version, nargs=0, help="show the version and exit")
     commands = made.add_subparsers(title="commands", metavar="COMMAND")
-    for group in (up, end, operate, status, describe, logs, backup):
+    for group in (up, end, operate, status, describe, logs, node, store, backup):
         group.add_commands(commands)
     chaos.add_commands(commands, called=called in ("bench", "chaos"))
     for group in (dashboard, cloud, images, proxy, kind_launcher, envtest, doctor, demo, version):

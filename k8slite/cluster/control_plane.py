@@ -42,6 +42,7 @@ METRICS: Final = Address("127.0.0.1", 0)
 
 @asynccontextmanager
 async def open_raftkv(context: Context) -> AsyncIterator[Running]:
+    from k8slite.cluster.store.etcd_port import etcd_address, serve_etcd
     from k8slite.cluster.store.joining import join
     from k8slite.cluster.store.relay import open_relay
     from raftkv.base.linux.timeslice import set_low_priority
@@ -58,6 +59,7 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
         name=context.component.name,
         data_dir=str(context.layout.data(context.component.name)),
         client_address=place.raft_client(number),
+        etcd_address=etcd_address(place.raft_client(number)),
         peer_address=place.raft_peer(number),
         peers={record.id_of(n): place.raft_peer(n) for n in spec.member_numbers},
         initial_voters=record.founders,
@@ -78,6 +80,7 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
         monitoring.open_store_port(context, server),
         open_background() as nursery,
     ):
+        nursery.start_soon(serve_etcd, server, context.host)
         if config.join:
             others = [each for each in place.raft_clients() if each != server.client_address]
             nursery.start_soon(join, server, others, context.host, tls)

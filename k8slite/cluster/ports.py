@@ -25,6 +25,8 @@ __all__ = [
 ]
 
 LOOPBACK: Final = "127.0.0.1"
+ETCD_HOST: Final = "127.0.0.2"
+"""Where store members serve etcd's API, at their client ports: a block has no spare ports."""
 APISERVER: Final = "apiserver"
 PORT_MAX: Final = 65535
 _NUMBERS: Final = r"[0-9]{1,5}(?:-[0-9]{1,5})?"

@@ -28,6 +28,7 @@ __all__ = ["Command", "add_range", "add_request", "lease_id", "prefix_range", "r
 
 Command = Callable[[KvClient, argparse.Namespace], Awaitable[int]]
 ENDPOINTS = "RAFTKV_ENDPOINTS"
+TLS_FILES = ("RAFTKV_TLS_CA", "RAFTKV_TLS_CERT", "RAFTKV_TLS_KEY")
 DEFAULT_ENDPOINT = "127.0.0.1:2379"
 
 
@@ -55,7 +56,9 @@ def add_request(
         default="table",
         help="output format (default: table)",
     )
-    connection = parser.add_argument_group("connection")
+    connection = parser.add_argument_group(
+        "connection", f"Without --tls flags, the files come from ${', $'.join(TLS_FILES)}."
+    )
     connection.add_argument(
         "--endpoints",
         metavar="HOST:PORT,...",
@@ -116,6 +119,8 @@ async def _run(function: Command, arguments: argparse.Namespace) -> int:
     if not endpoints:
         raise UsageError("--endpoints names no member")
     host = OsHost()
+    if not (arguments.tls_ca or arguments.tls_cert or arguments.tls_key):
+        arguments.tls_ca, arguments.tls_cert, arguments.tls_key = map(os.environ.get, TLS_FILES)
     tls = tls_of(arguments, "tls", optional="certificate")
     user, password = credentials_of(arguments)
     if arguments.prepare:

@@ -63,12 +63,13 @@ async def open_front(
     further_addresses: Sequence[Address] = (),
     metrics_addresses: Sequence[tuple[Address, bool]] = (),
     gateway: bool = True,
+    listener: Listener | None = None,
 ) -> AsyncIterator[Address]:
     """Serve etcd's v3 API for a running member during the block. Yields the actual address.
 
     `tls`: as for the member's own clients. `peers_secure`: whether members use TLS among
     themselves. `metrics_addresses`: where only health and metrics are served, each with whether
-    it has TLS.
+    it has TLS. `listener`: one that already listens at `address`; it is closed with the others.
     Raises OSError if the address is in use or not available.
     """
     if tls is not None:
@@ -77,9 +78,9 @@ async def open_front(
     if metrics_addresses:
         local.metrics.measure_requests()
     net = MemberNet(local, host.net, tls)
-    listeners: list[Listener] = []
+    listeners = [listener or await host.net.listen(address)]
     try:
-        for each in (address, *further_addresses, *(each for each, _ in metrics_addresses)):
+        for each in (*further_addresses, *(each for each, _ in metrics_addresses)):
             listeners.append(await host.net.listen(each))
         async with (
             _open_shared(local.flusher) as shared,

@@ -31,6 +31,7 @@ EXPECTED: Final = (KvError, OSError, ssl.SSLError, ValueError)
 MODULES: Final[Mapping[str, tuple[str, ...]]] = {
     "raftkv": (
         "raftkv.server",
+        "k8slite.cluster.store.etcd_port",
         "k8slite.cluster.store.joining",
         "k8slite.cluster.store.relay",
         "raftkv.base.linux.timeslice",

@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from k8slite.cluster.layout import write_file
+from k8slite.cluster.ports import ETCD_HOST
 from k8slite.cluster.spec import ClusterSpec
 
 __all__ = [
@@ -102,7 +103,7 @@ def identities(
     ]
     for number in spec.member_numbers:
         name = f"raftkv-{number}"
-        found.append(Identity(STORE_CA, name, name, (), ("localhost", "127.0.0.1")))
+        found.append(Identity(STORE_CA, name, name, (), ("localhost", "127.0.0.1", ETCD_HOST)))
     for number, address in enumerate(nodes, 1):
         file = f"node-{number}"
         node = spec.node_name(number)

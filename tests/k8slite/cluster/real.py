@@ -68,16 +68,10 @@ class Cluster:
         if arguments[0] == "up" and "--port" not in arguments and not self.layout.exists():
             # A port that nobody else on the machine takes while this cluster is stopped.
             arguments = (*arguments, "--port", str(free_port()))
+        end = arguments.index("--") if "--" in arguments else len(arguments)
+        named = (*arguments[:end], "--name", self.name, *arguments[end:])
         return subprocess.Popen(
-            [
-                *self.prefix,
-                sys.executable,
-                "-m",
-                "k8slite.cli.main",
-                *arguments,
-                "--name",
-                self.name,
-            ],
+            [*self.prefix, sys.executable, "-m", "k8slite.cli.main", *named],
             env=self.environment,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

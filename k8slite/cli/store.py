@@ -1,0 +1,141 @@
+"""`k8slite store`: connect `raftkv` and `etcdctl` to a cluster's store."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shlex
+from collections.abc import Mapping
+from typing import Any, Final
+
+from k8slite.cli.common import add_command, add_name, ask, running
+from k8slite.cli.executing import add_program, enter_network, execute
+from k8slite.cli.output import CommandFailed, print_json
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.spec import ClusterSpec, Component, Place, components
+
+ENV: Final = """\
+Print the store's endpoints and client certificate, as the environment variables that raftkv and
+etcdctl read. The certificate gives full access to all objects, including Secrets. Run the command
+again after the members have changed.
+
+examples:
+  eval "$(k8slite store env)"
+  raftkv status
+  etcdctl endpoint status -w table
+"""
+EXEC: Final = """\
+Run a command with the variables of `k8slite store env`. With `up --upstream`, the command runs in
+an etcd member's network namespace, since etcd cannot be reached from outside. The exit code is the
+command's.
+
+examples:
+  k8slite store exec -- raftkv status
+  k8slite store exec -- etcdctl get /registry/ --prefix --keys-only
+  k8slite store exec --member raftkv-2 -- etcdctl endpoint health
+"""
+ETCDCTL_FILES: Final = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
+RAFTKV_FILES: Final = ("RAFTKV_TLS_CA", "RAFTKV_TLS_CERT", "RAFTKV_TLS_KEY")
+CLIENT_FILES: Final = ("store-ca.crt", "store-client.crt", "store-client.key")
+
+
+def add_commands(commands: Any) -> None:
+    parser = commands.add_parser(
+        "store",
+        help="connect raftkv or etcdctl to the cluster's store",
+        description="Look inside the store of a cluster's objects, with raftkv or etcdctl.",
+    )
+    actions = parser.add_subparsers(metavar="ACTION", required=True)
+    env = add_command(actions, "env", "print the endpoints and certificates", _env, ENV)
+    run = add_command(actions, "exec", "run raftkv or etcdctl against the store", _exec, EXEC)
+    for action in (env, run):
+        add_name(action).add_argument(
+            "--member", help="connect only to this member, such as raftkv-2 (default: all members)"
+        )
+    env.add_argument(
+        "-o",
+        "--output",
+        choices=("shell", "json"),
+        default="shell",
+        help="output format (default: shell)",
+    )
+    add_program(run)
+
+
+def _env(arguments: argparse.Namespace) -> int:
+    layout = running(arguments.name, any_version=True)
+    spec, place = layout.read()
+    if spec.upstream:
+        raise CommandFailed(
+            "with --upstream, etcd can be reached only from its own network: use "
+            f"`k8slite store exec --name {spec.name} -- etcdctl ...`"
+        )
+    variables = _variables(layout, spec, place, _members(spec, arguments.member))
+    if arguments.output == "json":
+        print_json(variables)
+    else:
+        for name, value in variables.items():
+            print(f"export {name}={shlex.quote(value)}")
+    return 0
+
+
+def _exec(arguments: argparse.Namespace) -> int:
+    layout = running(arguments.name, any_version=True)
+    spec, place = layout.read()
+    members = _members(spec, arguments.member)
+    os.environ.update(_variables(layout, spec, place, members))
+    if spec.upstream:
+        _enter_etcd_network(layout, spec, members)
+    execute(arguments.program)
+
+
+def _members(spec: ClusterSpec, chosen: str | None) -> list[Component]:
+    """Return the chosen member, or all members. Raises CommandFailed."""
+    if spec.store == "memory":
+        raise CommandFailed(
+            f"cluster {spec.name!r} keeps its objects in the API server's memory: "
+            "create one with --store raftkv"
+        )
+    members = {member.name: member for member in components(spec) if member.role == "raftkv"}
+    if chosen is None:
+        return list(members.values())
+    if chosen not in members:
+        known = f"there are {', '.join(members)}" if members else "the store is an external etcd"
+        raise CommandFailed(f"there is no member {chosen!r}; {known}")
+    return [members[chosen]]
+
+
+def _variables(
+    layout: Layout, spec: ClusterSpec, place: Place, members: list[Component]
+) -> dict[str, str]:
+    from k8slite.cluster.store.etcd_port import etcd_address
+    from k8slite.cluster.upstream.addresses import ETCD_CLIENT_PORT, private_address
+
+    if spec.store == "etcd":
+        own = spec.etcd_cafile, spec.etcd_certfile, spec.etcd_keyfile
+        given = {name: file for name, file in zip(ETCDCTL_FILES, own, strict=True) if file}
+        return {"ETCDCTL_ENDPOINTS": spec.etcd_servers, **given}
+    files = [str(layout.pki / name) for name in CLIENT_FILES]
+    etcdctl = dict(zip(ETCDCTL_FILES, files, strict=True))
+    if spec.upstream:
+        hosts = (private_address(member.role, member.number) for member in members)
+        urls = (f"https://{host}:{ETCD_CLIENT_PORT}" for host in hosts)
+        return {"ETCDCTL_ENDPOINTS": ",".join(urls), **etcdctl}
+    addresses = [place.raft_client(member.number) for member in members]
+    return {
+        "RAFTKV_ENDPOINTS": ",".join(map(str, addresses)),
+        **dict(zip(RAFTKV_FILES, files, strict=True)),
+        "ETCDCTL_ENDPOINTS": ",".join(f"https://{etcd_address(address)}" for address in addresses),
+        **etcdctl,
+    }
+
+
+def _enter_etcd_network(layout: Layout, spec: ClusterSpec, members: list[Component]) -> None:
+    """Move this process beside a member, preferring one that runs. Raises CommandFailed."""
+    from k8slite.network.control_planes import component_namespace
+
+    status = ask(spec.name, {"op": "status"})
+    rows: Mapping[str, Any] = status["components"]
+    name = min((member.name for member in members), key=lambda n: rows[n]["state"] != "running")
+    namespace = component_namespace(layout.network(spec.name), name)
+    enter_network(status["own"]["zygote"]["pid"], namespace, name)
