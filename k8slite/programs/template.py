@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 from typing import Final
 
+from k8slite.api import schema
 from k8slite.cluster.forked.components import MODULES
 from k8slite.cluster.processes import template
 from k8slite.cluster.processes.zygote import prepare_sharing
@@ -12,7 +13,24 @@ from k8slite.programs import supervisor, zygote
 
 RARE_ROLES: Final = ("etcd", "fleet")
 """The roles that a zygote imports itself, if its cluster has them."""
-OF_SUPERVISOR: Final = (
+OTHER_MODULES: Final = (
+    "cryptography.hazmat.backends.openssl",
+    "k8slite.api.encoding.yaml_dialect",
+    "k8slite.apiserver.audit.files",
+    "k8slite.apiserver.audit.log",
+    "k8slite.apiserver.http.http2_connection",
+    "k8slite.cluster.creation_log",
+    "k8slite.cluster.host.requirements",
+    "k8slite.cluster.nodes.host_access",
+    "k8slite.cluster.relaying",
+    "k8slite.cluster.supervision.load_balancer",
+    "k8slite.lab.injection.processes.injector",
+    "k8slite.lab.injection.processes.inspection.inspector",
+    "k8slite.lab.injection.processes.pods.injector",
+    "k8slite.lab.injection.processes.pods.kubelet_requests",
+    "k8slite.lab.injection.processes.requests",
+    "k8slite.network.control_planes",
+    "k8slite.network.firewall",
     "k8slite.cluster.supervision.daemon",
     "k8slite.cluster.supervision.lifecycle",
     "k8slite.cluster.identity.kubeconfig",
@@ -24,8 +42,9 @@ def _load() -> None:
     for role in MODULES:
         if role not in RARE_ROLES:
             zygote._load(role)
-    for module in OF_SUPERVISOR:
+    for module in OTHER_MODULES:
         importlib.import_module(module)
+    schema.type_of_gvk("", "v1", "Pod")  # reads the schema of all kinds
     prepare_sharing()
 
 
