@@ -8,6 +8,7 @@ Besides the variables in docs/testing.md, these choose seeds:
     BULK_SEEDS       0:200  bulk operations with tiny size thresholds
     AGING_SEEDS      0:200  leases with tiny time thresholds, and watches that resume as etcd's do
     USERS_SEEDS      0:2    random user and role requests, compared with etcd
+    LEAK_SEEDS       0:1    the Secrets that chaos commands must not show
 """
 
 import os

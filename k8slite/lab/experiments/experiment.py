@@ -116,6 +116,8 @@ class Experiment:
     keep: bool
     announces_runtime: bool = True
     """False if the caller has already told the user why pods are plain processes."""
+    passwords: Passwords = attrs.field(factory=Passwords, eq=False, repr=False)
+    """What its runs hide. Copies share it, so each run knows the Secrets of the earlier ones."""
 
     def with_seed(self, seed: int) -> Experiment:
         """Return a copy with another seed, and a new cluster name if it creates a cluster."""
@@ -141,13 +143,12 @@ class Experiment:
             with Series(is_single=True) as single:
                 return self.run(report, listeners, single)
         with _open_journal(report, self.scenario) as file, extended(self.scenario.extensions):
-            passwords = Passwords()
             if self.spec is None:
                 from k8slite.lab.worlds.simulation.world import simulate
 
                 simulate(self.scenario, self.seed, file, self.command, listeners)
             else:
-                self._run_on_processes(self.spec, series, file, listeners, passwords)
+                self._run_on_processes(self.spec, series, file, listeners)
             file.seek(0)
             journal = read_journal(file)
             verdict = judge(journal)
@@ -155,7 +156,7 @@ class Experiment:
             write_results(journal, verdict, report)
         running = self.spec.name if self.spec and (self.keep or not self.is_new) else ""
         page = report and report / RESULTS[0]
-        return Outcome(verdict, journal, page, running, passwords=passwords)
+        return Outcome(verdict, journal, page, running, passwords=self.passwords)
 
     def _run_on_processes(
         self,
@@ -163,7 +164,6 @@ class Experiment:
         series: Series,
         file: IO[bytes],
         listeners: Sequence[Listener],
-        passwords: Passwords,
     ) -> None:
         def tell(text: str) -> None:
             for listener in listeners:
@@ -171,7 +171,7 @@ class Experiment:
 
         async def main(world: ProcessWorld) -> None:
             journal = JournalWriter(file, trio.current_time)
-            journal.passwords = passwords
+            journal.passwords = self.passwords
             journal.listeners += listeners
             async with open_background() as nursery:
                 if ending_signals():

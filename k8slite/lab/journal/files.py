@@ -6,7 +6,7 @@ import codecs
 import gzip
 import io
 import zlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from pathlib import Path
 from typing import IO, Final
 
@@ -43,6 +43,12 @@ class JournalWriter:
         """Called with each record, for the progress on a terminal or a live page."""
         self.passwords = Passwords()
         """They are hidden from the file and from the listeners."""
+        self.update_passwords: Callable[[], Awaitable[None]] = _do_nothing
+        """Learns the newest Secrets of the cluster, once `reading_secrets` has set it."""
+        self._password_count = 0
+        self._written_bytes = 0
+        self._stale_bytes = 0
+        """How much of the file was written before the newest password was known."""
 
     def now(self) -> float:
         """The `t` of a record about this moment."""
@@ -55,11 +61,56 @@ class JournalWriter:
         """
         record = self.passwords.hide_record(record)
         if self._file is not None:
-            self._file.write(encode(record))
+            if self.passwords.count != self._password_count:
+                self._password_count = self.passwords.count
+                self._stale_bytes = self._written_bytes
+            line = encode(record)
+            self._file.write(line)
+            self._written_bytes += len(line)
             if type(record) not in (Op, Call, WatchEvent):
                 self._file.flush()
         for listener in self.listeners:
             listener(record)
+
+    def hide_again(self) -> None:
+        """Hide the passwords that became known only after their records. Raises OSError.
+
+        A program may print a password before it stores it in a Secret. Call this after the `End`.
+        """
+        file = self._file
+        if file is None or not (self._stale_bytes and file.readable() and file.seekable()):
+            return
+        start = file.seek(-self._written_bytes, io.SEEK_END)
+        stale = file.read(self._stale_bytes)
+        hidden = changed_lines(stale, self.passwords.hide_stored)
+        if hidden != stale:
+            content = hidden + file.read()
+            file.seek(start)
+            self._written_bytes = file.write(content)
+            file.truncate()
+            file.flush()
+        file.seek(0, io.SEEK_END)
+        self._stale_bytes = 0
+
+
+async def _do_nothing() -> None:
+    return
+
+
+def changed_lines(content: bytes, change: Callable[[Record], Record]) -> bytes:
+    """Apply `change` to each record in the lines of a journal."""
+
+    def changed(line: bytes) -> bytes:
+        try:
+            record = decode(line)
+        except ValueError:  # readers report it as damage
+            return line
+        if record is None:
+            return line
+        new = change(record)
+        return line if new == record else encode(new)
+
+    return b"".join(map(changed, io.BytesIO(content)))
 
 
 def read_records(lines: Iterable[bytes]) -> Iterator[Record | Damage]:

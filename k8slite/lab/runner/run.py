@@ -28,6 +28,7 @@ from k8slite.lab.runner.first_start import open_first_start
 from k8slite.lab.runner.nemesis import open_nemesis
 from k8slite.lab.runner.observers import Observers, open_observers
 from k8slite.lab.runner.observers.realism import record_settings
+from k8slite.lab.runner.secrets import reading_secrets
 from k8slite.lab.runner.setup import Setup, set_up
 from k8slite.lab.runner.steps import run_steps
 from k8slite.lab.scenario.format import mapping_of
@@ -74,7 +75,8 @@ async def run(
     try:
         phases = _experiment if scenario.checks_cluster else _steps_only
         try:
-            await phases(scenario, world, journal, seed, keep)
+            async with reading_secrets(world, journal):
+                await phases(scenario, world, journal, seed, keep)
         finally:
             # After an upgrade nodes may refuse to start pods, which is not the application's fault.
             if world.kind != "simulation":
@@ -94,6 +96,8 @@ async def run(
             raise
     else:
         journal.write(End(journal.now()))
+    finally:
+        journal.hide_again()
 
 
 def _header(scenario: Scenario, world: FaultWorld, passwords: Passwords) -> Run:

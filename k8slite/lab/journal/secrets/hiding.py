@@ -1,6 +1,6 @@
 """Redacts known password values from records and other text (pure).
 
-All that a run shows is made from its journal, so this happens once, when a record is written. Only
+All that a run shows is made from its journal, so this happens when a record is written. Only
 prose and copies of the scenario are changed, never the names and numbers that checkers compare.
 
 A password such as `1` or `db`, or one that is also a name in the scenario, would match all over.
@@ -10,6 +10,7 @@ So it is hidden only where the text around it shows it to be a password.
 from __future__ import annotations
 
 import base64
+import hashlib
 import json
 import re
 from bisect import bisect_left, insort
@@ -26,6 +27,7 @@ from k8slite.lab.journal.secrets.literals import Reading, reading_of
 from k8slite.lab.journal.secrets.passwords import (
     HIDDEN,
     Place,
+    Replace,
     Spares,
     names_in,
     replace_in_data,
@@ -46,7 +48,6 @@ FEW: Final = 100
 PEM_LINE: Final = re.compile(r"(?m)^[A-Za-z0-9+/]{64,76}$")
 """Keys consist of such lines, which need no escaping and contain no further password."""
 QUANTITY: Final = re.compile(r"\d{1,3}|[\d.]+(?:[mu]?s|[mhd%])")
-SWITCHES: Final = frozenset(("true", "false", "True", "False", "yes", "off", "none", "None"))
 PROSE: Final = frozenset(
     ("text", "error", "detail", "details", "seen", "problem", "problems", "command", "repeat")
 )
@@ -83,9 +84,17 @@ class _Index:
         width, heads = self._width, self._lengths
         return [at for at in range(len(text) if heads else 0) if text[at : at + width] in heads]
 
-    def hide(self, text: str, names: Container[str], *, only_words: bool = False) -> str:
+    def hide(
+        self,
+        text: str,
+        names: Container[str],
+        *,
+        only_words: bool = False,
+        mark: Replace = lambda _: HIDDEN,
+    ) -> str:
         """Hide the longest spelling at each position, unless its password is part of `names`."""
-        kept, done = [], 0
+        kept: list[str] = []
+        done = 0
         for start in self.starts(text):
             if start < done or (only_words and text[start - 1 : start].isalnum()):
                 continue
@@ -93,10 +102,10 @@ class _Index:
                 if only_words and text[end : end + 1].isalnum():
                     continue
                 if any(each not in names for each in self._passwords.get(text[start:end], ())):
-                    kept.append(text[done:start])
+                    kept += text[done:start], mark(text[start:end])
                     done = end
                     break
-        return HIDDEN.join([*kept, text[done:]])
+        return "".join([*kept, text[done:]])
 
 
 class Passwords:
@@ -111,7 +120,7 @@ class Passwords:
         self._words = _Index(WORD_LENGTH_MIN)
         self._secret_names: set[str] = set()
         self._settings: set[str] = set()
-        """The values of Secrets that are no credentials, such as host names."""
+        """The values of Secrets that are no credentials, such as host names. They stay readable."""
         self._credentials: set[str] = set()
         """The other values of Secrets."""
         self._doubtful: set[str] = set()
@@ -127,10 +136,19 @@ class Passwords:
             self._doubtful.add(place.value)
         return reading in (Reading.CODE, Reading.REFERENCE)
 
-    def _learn_secrets(self, documents: Any) -> None:
+    @property
+    def count(self) -> int:
+        """How many passwords are known. It never decreases."""
+        return len(self._known)
+
+    def _learn_secrets(self, documents: Any) -> Any:
+        """Learn the values of the Secrets in these documents, and return what is left to search."""
         self._secret_names.update(redaction.secret_names_in(documents))
         for key, value in redaction.secret_entries_in(documents):
-            (self._settings if redaction.is_setting(key, value) else self._credentials).add(value)
+            if redaction.is_setting(key, value):
+                self._settings.add(value)
+                continue
+            self._credentials.add(value)
             self._note(value)
             if (
                 len(value) <= LENGTH_MAX
@@ -139,11 +157,11 @@ class Passwords:
             ):
                 for word in redaction.keys_within(value):
                     self._add(word)
+        return redaction.without_secret_entries(documents)
 
     def learn(self, *documents: Any) -> None:
         """Collect more passwords to hide from these scenarios, objects, variables or strings."""
-        self._learn_secrets(documents)
-        for document in documents:
+        for document in self._learn_secrets(documents):
             replace_in_data(document, self._note, spares=self._spares)
             for name in names_in(document):
                 if name not in self._names:
@@ -187,7 +205,11 @@ class Passwords:
         if not self._parts.starts(text):
             return text
         text = self._parts.hide(text, self._names)
-        for start in self._parts.starts(text):  # long lines of logs and errors are cut off
+        return "".join(map(self._hide_cut_off, re.split(r"(?<=\.\.\.)", text)))
+
+    def _hide_cut_off(self, text: str) -> str:
+        """Hide the start of a password at the end of a text, as long lines are cut off."""
+        for start in self._parts.starts(text):
             rest = text[start : start + 2 * LENGTH_MAX].rstrip(".'\"")
             at = bisect_left(self._long, rest)
             while at < len(self._long) and self._long[at].startswith(rest):
@@ -213,7 +235,7 @@ class Passwords:
         values = {value.strip() for value in self._settings | self._credentials}
         matches = (
             re.search(rf"(?<![\w-]){re.escape(value)}(?![\w-]|:\s)", text)
-            for value in values - SWITCHES
+            for value in values - redaction.SWITCHES
             if value in text and _is_searchable(value)
         )
         return sorted(match.start() for match in matches if match)
@@ -221,7 +243,7 @@ class Passwords:
     def _ambiguous(self) -> set[str]:
         """Return the passwords that are also names or switches, which objects need to work."""
         names = {word for word in self._known if word.strip() in self._names}
-        return {name for name in names if not redaction.looks_random(name)} | SWITCHES
+        return {name for name in names if not redaction.looks_random(name)} | redaction.SWITCHES
 
     def _redact(self, document: Any, spared: set[str], doubtful: Container[str]) -> Any:
         ordinary = set(filter(redaction.is_ordinary, self._known))
@@ -265,6 +287,16 @@ class Passwords:
             changed["seen"] = error_text(changed["seen"], record.seen.reply)
         return record._replace(**changed)
 
+    def hide_stored(self, record: r.Record) -> r.Record:
+        """Like `hide_record`, for a record that was written before some passwords were known."""
+        if type(record) is r.Run:
+            record = record._replace(scenario=self.hide_data(record.scenario))
+        return self.hide_record(record)
+
+    def digest_data(self, value: Any) -> Any:
+        """Like `hide_data`, but different passwords stay different, as digests."""
+        return _map_texts(value, lambda text: self._parts.hide(text, self._names, mark=digest_of))
+
 
 class HashedPasswords(Passwords):
     """Hides passwords for the hash that identifies a saved search, which must never change.
@@ -276,14 +308,19 @@ class HashedPasswords(Passwords):
     def _spares(self) -> None:
         return None
 
-    def _learn_secrets(self, documents: Any) -> None:
-        return
+    def _learn_secrets(self, documents: Any) -> Any:
+        return documents
 
     def _long_spellings(self, password: str) -> Iterable[str]:
         return (*_spellings(password), *_within_base64(password))
 
     def hide_document(self, document: Any) -> Any:
         return _map_texts(replace_in_data(document, lambda _: HIDDEN), self.hide)
+
+
+def digest_of(value: str) -> str:
+    """Return what stands for a value of a Secret where runs are compared."""
+    return f"sha256:{hashlib.sha256(value.encode(errors='replace')).hexdigest()[:12]}"
 
 
 def _is_searchable(password: str) -> bool:

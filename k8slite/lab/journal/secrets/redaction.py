@@ -27,8 +27,14 @@ STRUCTURAL_KEY: Final = re.compile(
 FREE_KEYS: Final = ("data", "binaryData", "annotations", "env", "headers", "parameters")
 """The mappings whose keys the user chooses, so that they say nothing about the values."""
 SETTING_KEY: Final = re.compile(
-    r"(?i)(?:host|port|user|name|namespace|database|db|env|environment|level|mode|region|type)$"
+    r"(?i)(?:port|name|database|db|env|environment|level|mode|region|type|provider|driver|scheme"
+    r"|protocol|(?<![a-z])(?:pg|db)?user|(?-i:User))$"
 )
+"""Leaves out keys such as `superuser`, which may name the account whose password they hold."""
+ADDRESS_KEY: Final = re.compile(r"(?i)(?:host|hostname|addr|address|namespace)$")
+ADDRESS: Final = re.compile(r"[a-z0-9.-]+(?::\d{1,5})?")
+CREDENTIAL_KEY: Final = re.compile(r"(?i)pass|pwd|secret|token|(?:pin|pw|key|code|otp)$")
+SWITCHES: Final = frozenset(("true", "false", "True", "False", "yes", "off", "none", "None"))
 SETTING: Final = re.compile(r"(?:[A-Za-z][a-z]*\d?|[A-Z]+|\d{1,5})(?:[._:-](?:[a-z]+\d?|\d{1,5}))*")
 SECRET_COPY: Final = re.compile(r"""\b(?:data|stringData)\\*["']?:""")
 
@@ -85,7 +91,29 @@ def keys_within(value: str) -> Iterator[str]:
 
 def is_setting(key: str, value: str) -> bool:
     """Whether an entry of a Secret is no credential, such as a host name or a port."""
-    return bool(SETTING_KEY.search(key) and SETTING.fullmatch(value))
+    value = value.strip()
+    if CREDENTIAL_KEY.search(key):
+        return value in SWITCHES
+    return bool(
+        value in SWITCHES
+        or re.fullmatch(r"\d{1,5}", value)
+        or (ADDRESS_KEY.search(key) and ADDRESS.fullmatch(value))
+        or (SETTING_KEY.search(key) and SETTING.fullmatch(value))
+    )
+
+
+def without_secret_entries(value: Any) -> Any:
+    """Copy a document without the values that `secret_entries_in` yields."""
+    if isinstance(value, list | tuple):
+        return [without_secret_entries(item) for item in value]
+    if not isinstance(value, Mapping):
+        return value
+    fields = ("data", "stringData") if value.get("kind") == "Secret" else ()
+    return {
+        key: without_secret_entries(item)
+        for key, item in value.items()
+        if not (key in fields and isinstance(item, Mapping))
+    }
 
 
 @attrs.frozen

@@ -21,6 +21,8 @@ from k8slite.lab.journal.work_records import LeaseUpdated
 from k8slite.lab.runner.observers.api_outages import ApiObserver
 from k8slite.lab.runner.observers.availability import SLICES, ZONE, AvailabilityObserver
 from k8slite.lab.runner.observers.pods import PodObserver
+from k8slite.lab.runner.secrets import SecretReader
+from raftkv.base.linux.host import OsHost
 
 __all__ = ["ObjectObserver"]
 
@@ -31,8 +33,6 @@ WATCH_SECONDS: Final = 10
 LIST_SECONDS: Final = 30.0
 EPOCH: Final = "1970-01-01T00:00:00Z"
 GONE: Final = 410
-ACCOUNT_TOKEN: Final = "kubernetes.io/service-account-token"
-"""The type of the Secrets that are not hidden, as they also hold their namespace's name."""
 BUDGETS: Final = KIND["poddisruptionbudgets.policy"]
 CLAIMS: Final = KIND["persistentvolumeclaims"]
 ELECTIONS: Final = {
@@ -89,13 +89,8 @@ class ObjectObserver:
         await self._follow(ENDPOINT_SLICES, self.availability.saw_slice, SLICES)
 
     async def learn_secrets(self) -> None:
-        """Watch all Secrets, including any that commands create, so the journal redacts them."""
-
-        def learn(old: Obj | None, secret: Obj, deleted: bool) -> None:
-            self._journal.passwords.learn({"kind": "Secret", "data": secret.get("data")})
-
-        self.synced[KIND["secrets"]] = trio.Event()
-        await self._follow(KIND["secrets"], learn, {"fields": f"type!={ACCOUNT_TOKEN}"})
+        """Watch all Secrets, so the journal redacts them. Kept for compatibility."""
+        await SecretReader(self._client, OsHost("observer"), self._journal.passwords).run()
 
     async def _follow(self, kind: Kind, handle: Handler, select: dict[str, str]) -> None:
         known: dict[str, Obj] = {}
@@ -109,10 +104,6 @@ class ObjectObserver:
                 known[meta.key(obj)] = obj
             handle(old, obj, deleted)
 
-        async def pause() -> None:
-            if kind is KIND["secrets"]:  # a thousand in a row would stall the loads
-                await trio.lowlevel.checkpoint()
-
         while True:
             try:
                 if not version:
@@ -123,7 +114,6 @@ class ObjectObserver:
                         changed(known[key], deleted=True)
                     for obj in page.items:
                         changed(obj, deleted=False)
-                        await pause()
                     self._skipping[kind] = False
                     self.synced[kind].set()
                 with trio.move_on_after(self.watch_seconds):
@@ -135,7 +125,6 @@ class ObjectObserver:
                             if event != "BOOKMARK":
                                 self.api.saw_write()
                                 changed(obj, deleted=event == "DELETED")
-                                await pause()
                     await trio.sleep(RETRY_SECONDS)
             except (*REQUEST_ERRORS, trio.TooSlowError) as error:
                 if isinstance(error, ApiError) and error.code == GONE:

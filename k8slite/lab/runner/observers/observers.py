@@ -362,8 +362,6 @@ class Observers:
         try:
             await self._sample()
             self._objects.start(self._nursery)
-            if self._world.kind == "processes":  # only real programs can print a Secret
-                self._nursery.start_soon(self._objects.learn_secrets)
             self._nursery.start_soon(self._keep_sampling)
             self._nursery.start_soon(self._keep_hearing, collect)
             yield

@@ -17,6 +17,7 @@ from k8slite.lab.journal import JournalWriter
 from k8slite.lab.objects.client import ObjectClient
 from k8slite.lab.runner.nemesis import Nemesis, open_nemesis
 from k8slite.lab.runner.observers import open_observers
+from k8slite.lab.runner.secrets import reading_secrets
 from k8slite.lab.runner.setup import set_up
 from k8slite.lab.scenario.passwords import passwords_of
 from k8slite.lab.scenario.values import Scenario, WantedCluster
@@ -62,12 +63,14 @@ async def open_dashboard(
     applications and loads are added; its steps are left to the user. Raises OSError if the port is
     taken, and WorldError if a Service of `loads` is missing or the cluster stops.
     """
-    with open_process_world(layout) as world:
+    async with contextlib.AsyncExitStack() as stack:
+        world = stack.enter_context(open_process_world(layout))
         journal = JournalWriter(None, trio.current_time)
         feed = Feed()
         journal.listeners.append(feed.add)
         template = _template(world.spec, loads, scenario)
         journal.passwords = passwords_of(template)
+        await stack.enter_async_context(reading_secrets(world, journal))
         loads = template.load or ()
         try:  # so that a wrong name of a Service is refused before the start
             async with world.open_api() as client:

@@ -15,10 +15,12 @@ from k8slite.api.status import ApiError
 from k8slite.cluster.launcher.start import CannotStart
 from k8slite.lab.checkers.operators.differences import EFFECTS
 from k8slite.lab.experiments.capacity import LIGHT_CLUSTER_BYTES, jobs_max
+from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.scenario.steps import Action, Step, StopSteps
 from k8slite.lab.tools.explorer.comparing import Comparer
 from k8slite.lab.tools.explorer.findings import PlanResult, result_of
 from k8slite.lab.tools.explorer.learning import FailsWithoutFault, NoBaseline, learn
+from k8slite.lab.tools.explorer.redaction import redacted_result
 from k8slite.lab.tools.explorer.reference import Reference, Trace
 from k8slite.lab.tools.explorer.scenarios import PlanSteps
 from k8slite.lab.tools.explorer.subject import OperatorPlan, OperatorSpec
@@ -80,6 +82,8 @@ class Campaign:
     """Whether two processes of the operator must not run side by side."""
     isolated: bool = False
     """Whether each process of the operator has namespaces of its own."""
+    passwords: Passwords = attrs.Factory(Passwords)
+    """The Secrets of all runs, since each run is compared with the objects of others."""
 
     async def learn(self) -> Reference:
         """Learn from undisturbed runs. Raises NoBaseline, FailsWithoutFault, ValueError."""
@@ -138,7 +142,7 @@ class Campaign:
         traces: dict[int, Trace] = {}
 
         async def run(number: int) -> None:
-            async with open_trial(self.spec, self.files, self.isolated) as trial:
+            async with open_trial(self.spec, self.files, self.isolated, self.passwords) as trial:
                 traces[number] = await learn(trial, number, quiet)
 
         await _for_each(LEARNING_RUNS, 1 if self.exclusive else self.jobs, run)
@@ -174,12 +178,12 @@ class Campaign:
     ) -> PlanResult:
         if self.exclusive and not self.isolated and plan.perturbation == "zombie-leader":
             return PlanResult(plan, "skipped", 0.0, "two replicas cannot run at a time")
-        async with open_trial(self.spec, self.files, self.isolated) as trial:
+        async with open_trial(self.spec, self.files, self.isolated, self.passwords) as trial:
             comparer = Comparer(trial, controls.reference)
             if not self.exclusive:
                 comparer.has_control_waited, comparer.on_idle = controls.has_waited, free_job
             await trial.run(plan.text, PlanSteps(comparer, plan))
-        return result_of(plan, trial.content.getvalue())
+        return redacted_result(result_of(plan, trial.content.getvalue()), self.passwords)
 
 
 @attrs.define
@@ -204,7 +208,9 @@ class _Controls:
 
     async def _run_until(self, last: int) -> None:
         campaign = self.campaign
-        async with open_trial(campaign.spec, campaign.files, campaign.isolated) as trial:
+        async with open_trial(
+            campaign.spec, campaign.files, campaign.isolated, campaign.passwords
+        ) as trial:
             comparer = Comparer(trial, self.reference)
             steps: list[Step] = []
             for step in range(last + 1):

@@ -30,6 +30,7 @@ from k8slite.lab.tools.explorer.findings import Bug, Exploration, PlanResult, bu
 from k8slite.lab.tools.explorer.learning import FailsWithoutFault, NoBaseline
 from k8slite.lab.tools.explorer.plan_files import plan_text
 from k8slite.lab.tools.explorer.plans import select_plans
+from k8slite.lab.tools.explorer.redaction import redacted_bug
 from k8slite.lab.tools.explorer.subject import ACCOUNT, KINDS_OF_PLANS, OperatorPlan, OperatorSpec
 from k8slite.lab.tools.explorer.trial import Manifests
 from raftkv.base.duration import Duration, seconds_of
@@ -133,6 +134,7 @@ def explore(subject: OperatorSpec, options: Options) -> Exploration:
     if folder is not None:
         _clear(folder, options.file)
     journal = j.JournalWriter(content, time.monotonic)
+    journal.passwords = campaign.passwords
     started = datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds")
     command = _command(spec, options)
     run = j.Run(name="operator", command=command, started=started, always=False)
@@ -219,7 +221,7 @@ async def _find_bugs(
             )
         return [], []
     except FailsWithoutFault as error:
-        return [error.bug], []
+        return [redacted_bug(error.bug, campaign.passwords)], []
     journal.write(j.Step(0.0, journal.now(), "learn from undisturbed runs"))
     plans, notes = select_plans(reference, options.only or KINDS_OF_PLANS)
     if options.plans is not None:

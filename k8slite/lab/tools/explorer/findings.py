@@ -204,7 +204,7 @@ def findings_of(
     """A finding for each bug, for each oracle without one, and on how many plans took effect."""
     for bug in bugs:
         checks = Oracles().check(j.read_journal(io.BytesIO(bug.journal)))
-        timeline = next(each.violation.timeline for each in checks if each.violation)
+        timeline = next((each.violation.timeline for each in checks if each.violation), ())
         yield j.Finding(t, bug.oracle, "fail", bug.sentence, bug.evidence, bug.repeat, timeline)
     if not outcomes:
         return

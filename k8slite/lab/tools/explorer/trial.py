@@ -14,6 +14,7 @@ from k8slite.api.meta import Obj
 from k8slite.lab import journal as j
 from k8slite.lab.checkers.operators.oracles import at_any_time, at_checkpoint
 from k8slite.lab.faults.api_faults import FOREIGN
+from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.runner.run import run
 from k8slite.lab.scenario import steps as s
 from k8slite.lab.scenario.values import Scenario
@@ -60,11 +61,12 @@ def setup_of(spec: OperatorSpec, files: Manifests) -> list[Obj]:
 
 @contextlib.asynccontextmanager
 async def open_trial(
-    spec: OperatorSpec, files: Manifests, isolated: bool = False
+    spec: OperatorSpec, files: Manifests, isolated: bool = False, passwords: Passwords | None = None
 ) -> AsyncIterator[Trial]:
     """Start a cluster for one run; `isolated` is as for `run_operator`. Raises CannotStart."""
     content = io.BytesIO()
     journal = j.JournalWriter(content, trio.current_time)
+    journal.passwords = passwords or journal.passwords
     workload = [obj for file in spec.workload for obj in files[file]]
     async with open_light_world(journal, spec.service_account, workload) as world:
         world.may_exit, world.isolated = spec.may_exit, isolated
@@ -186,7 +188,8 @@ class Trial:
         raise s.StopSteps
 
     def output(self) -> list[str]:
-        return self.world.replicas[-1].output().splitlines()[-OUTPUT_LINES:]
+        lines = self.world.replicas[-1].output().splitlines()[-OUTPUT_LINES:]
+        return list(map(self.journal.passwords.hide, lines))
 
     async def remove_foreign_finalizers(self, *, only_deleted: bool) -> None:
         """Remove the finalizer that a conflict has added, as its owner would."""

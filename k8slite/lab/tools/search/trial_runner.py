@@ -14,6 +14,7 @@ from k8slite.lab.experiments.experiment import Experiment
 from k8slite.lab.journal import FaultStarted, LoadEnded, Note, Phase, Record, Run
 from k8slite.lab.journal.codec import encode
 from k8slite.lab.journal.fault_records import FaultArmed
+from k8slite.lab.journal.files import changed_lines
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.tools.search.private_files import Collector, directory_of
 from k8slite.lab.tools.search.trials import Trial, trial_of
@@ -59,13 +60,16 @@ def run_trial(
         trial = trial_of(planned, outcome.journal, outcome.verdict, known)
         if is_short and any(kind.is_about_recovery for kind in trial.kinds):
             trial = attrs.evolve(trial, result=Result.INCONCLUSIVE)
+        content = b""
+        if trial.result is not Result.PASS:
+            content = changed_lines(journal.getvalue(), outcome.passwords.hide_stored)
         if collector and trial.result is Result.FAIL:
-            place = directory_of(journal.getvalue(), scratch)
+            place = directory_of(content, scratch)
             collector.move_to(place, outcome.journal, outcome.passwords)
     finally:
         if collector:
             collector.discard()
-    return trial, b"" if trial.result is Result.PASS else journal.getvalue()
+    return trial, content
 
 
 def _activity_of(record: Record) -> str:

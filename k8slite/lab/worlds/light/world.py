@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import hashlib
 import json
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Any, Final, TypeVar
@@ -19,7 +18,7 @@ from k8slite.lab.checkers.operators.history import History, Ref, ref_of
 from k8slite.lab.faults.api_faults import ApiFault, user_name
 from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.faults.values import Fault
-from k8slite.lab.journal.secrets.hiding import Passwords
+from k8slite.lab.journal.secrets.hiding import Passwords, digest_of
 from k8slite.lab.journal.secrets.redaction import is_secret_copy
 from k8slite.lab.worlds.fixtures.api_faults import OF_PROCESSES
 from k8slite.lab.worlds.fixtures.credentials import certificate_of, write_kubeconfig
@@ -236,7 +235,7 @@ def _hide_values(secret: Obj) -> None:
     ]
     for values, keys in ((data, data), (notes, copies)):
         for key in keys:
-            values[key] = f"sha256:{hashlib.sha256(values[key].encode()).hexdigest()[:12]}"
+            values[key] = digest_of(values[key])
 
 
 @contextlib.asynccontextmanager

@@ -15,7 +15,6 @@ from k8slite.lab.tools.suites.leader.results import LeaderRow
 from k8slite.lab.tools.suites.leader.scenarios import Options, plan_tests
 from k8slite.lab.tools.suites.leader.survey import SUBJECT, Survey, try_work
 from k8slite.lab.tools.suites.shared.base import BaseSuite
-from k8slite.lab.tools.suites.shared.clusters import in_world
 from k8slite.lab.tools.suites.shared.contract import Discovery, Needs
 from k8slite.lab.tools.suites.shared.deployment import from_directory
 
@@ -57,7 +56,7 @@ class LeaderSuite(BaseSuite):
         waiter = self.clusters.waiter()
         survey = Survey(self.lease, layout.read()[0], waiter, deployed, self.namespace)
         say(f"waiting until a pod holds {self.lease or 'a Lease'}")
-        controller = in_world(layout, survey.find)
+        controller = self.clusters.in_world(layout, survey.find)
         self._discovered.append(controller.lease)
         if controller.other_leases or not self.lease:
             held = ", ".join([controller.lease, *controller.other_leases])
@@ -67,5 +66,5 @@ class LeaderSuite(BaseSuite):
         if self.save and options.work:
             options = attrs.evolve(options, work=from_directory(self.save, options.work))
         elif options.work:
-            in_world(layout, partial(try_work, options.work))
+            self.clusters.in_world(layout, partial(try_work, options.work))
         return Discovery(survey, list(plan_tests(controller, options, self.kinds)))

@@ -17,7 +17,6 @@ from k8slite.lab.tools.suites.service.scenarios import Demands, plan_tests
 from k8slite.lab.tools.suites.service.surroundings import with_surroundings
 from k8slite.lab.tools.suites.service.survey import Survey
 from k8slite.lab.tools.suites.shared.base import BaseSuite
-from k8slite.lab.tools.suites.shared.clusters import in_world
 from k8slite.lab.tools.suites.shared.contract import Discovery, Needs
 
 
@@ -58,14 +57,14 @@ class Suite(BaseSuite):
         survey.awaits_services = bool(clusters.findings.expected)
         survey.keeps_data = bool(self.name)
         say(f"waiting until {self.service} serves")
-        in_world(layout, survey.wait_until_serving)
+        self.clusters.in_world(layout, survey.wait_until_serving)
         if survey.options != self.load:
             say(self.passwords.hide(f"the request is {survey.request}"))
         if survey.routes and not survey.load.via and not clusters.findings.bypasses_routes:
             clusters.warnings.append(bypass_warning(survey.routes))
-        deployed = in_world(layout, survey.read)
+        deployed = self.clusters.in_world(layout, survey.read)
         deployed = attrs.evolve(deployed, workloads=survey.rollback.workloads)
-        deployed = in_world(layout, partial(with_surroundings, deployed))
+        deployed = self.clusters.in_world(layout, partial(with_surroundings, deployed))
         shares_zone = len(set(deployed.zones.values())) < len(deployed.zones)
         # A saved scenario, or a test on its own cluster, may find the pods on other nodes.
         if self.save or (shares_zone and not clusters.why_only_one):

@@ -14,7 +14,7 @@ from k8slite.lab.experiments.progress import run_with_brief_progress, run_with_p
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.report.directory import report_files
 from k8slite.lab.tools.suites.preflight.findings import Obstructed
-from k8slite.lab.tools.suites.shared.clusters import SuiteClusters, in_world
+from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
 from k8slite.lab.tools.suites.shared.contract import Discovery, Subject
 from k8slite.lab.tools.suites.shared.images import SharedImages
 from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
@@ -44,11 +44,13 @@ class Attempts:
         flags = self.clusters.flags
         report = flags.report and flags.report / test.name
         try:
-            in_world(layout, subject.wait_until_serving)
+            self.clusters.in_world(layout, subject.wait_until_serving)
             experiment = plan(scenario_of(test.name, test.spec), name=layout.read()[0].name)
             command = flags.command([test.kind], self.clusters.passwords)
             # Deleting objects between tests would disturb the software, so the suite does it last.
             experiment = attrs.evolve(experiment, command=command, keep=True)
+            # Pods may still log the value of a Secret that was deleted before this test.
+            experiment = attrs.evolve(experiment, passwords=self.clusters.passwords)
             run = run_with_progress if flags.is_verbose else run_with_brief_progress
             outcome = run(experiment, report)
         except (NotReady, Invalid):

@@ -83,7 +83,7 @@ class BaseSuite(SuiteFlags, ABC):
                 subject, tests = self.discover(layout)
             except NotReady as error:
                 tests = [SuiteTest(kind, kind) for kind in self.kinds]
-                why = self.passwords.hide(str(error))
+                why = str(error)
                 return self._show([self.row.not_run(t, Result.INCONCLUSIVE, why) for t in tests])
             if self.save:
                 return save_tests(clusters, tests, self.save)

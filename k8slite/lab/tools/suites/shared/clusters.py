@@ -18,7 +18,9 @@ from k8slite.lab.base.user_code import first_error
 from k8slite.lab.experiments.capacity import why_alone
 from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, Experiment, plan
 from k8slite.lab.experiments.progress import say, warn
+from k8slite.lab.journal import JournalWriter
 from k8slite.lab.journal.secrets.hiding import Passwords
+from k8slite.lab.runner.secrets import reading_secrets
 from k8slite.lab.tools.suites.preflight.findings import Findings
 from k8slite.lab.tools.suites.preflight.sources import Source, split_names
 from k8slite.lab.tools.suites.shared.contract import Needs
@@ -155,21 +157,27 @@ class SuiteClusters:
             say(f"note: {PLAIN_PROCESSES}; see `k8slite doctor`")
         say(f"deploying {title}")
         try:
-            in_world(
-                layout, partial(self.deployment.deploy, self.passwords, self.needs.awaits_pods)
-            )
+            deploy = partial(self.deployment.deploy, self.passwords, self.needs.awaits_pods)
+            self.in_world(layout, deploy)
         except NotReady as error:
             raise NotReady(f"the setup failed: {error}") from None
+
+    def in_world(self, layout: Layout, work: Callable[[World], Awaitable[T]]) -> T:
+        """Do some work on a cluster. Its errors show no value of the cluster's Secrets."""
+
+        async def main(world: World) -> T:
+            journal = JournalWriter(None, trio.current_time)
+            journal.passwords = self.passwords
+            async with reading_secrets(world, journal):
+                return await work(world)
+
+        with open_process_world(layout) as world:
+            try:
+                return trio.run(main, world)
+            except BaseExceptionGroup as group:
+                raise first_error(group) from None
 
 
 def _spec_of(experiment: Experiment) -> ClusterSpec:
     assert experiment.spec is not None, "suites are never simulated"
     return experiment.spec
-
-
-def in_world(layout: Layout, work: Callable[[World], Awaitable[T]]) -> T:
-    with open_process_world(layout) as world:
-        try:
-            return trio.run(work, world)
-        except BaseExceptionGroup as group:
-            raise first_error(group) from None

@@ -161,7 +161,6 @@ class Deployment:
                     existing = await list_all(client, INVENTORY)
                 except REQUEST_ERRORS as error:
                     raise WorldError(f"the cluster cannot be read: {error}") from error
-                passwords.learn([obj for obj in existing if obj["kind"] == "Secret"])
                 self._check_again(existing)
             setup = setup_of(*self.stages)
             await setup.carry_out()

@@ -11,7 +11,6 @@ from k8slite.cluster.layout import Layout
 from k8slite.lab.experiments.events import listening
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.tools.suites.shared.attempts import Attempts
-from k8slite.lab.tools.suites.shared.clusters import in_world
 from k8slite.lab.tools.suites.shared.contract import Subject
 from k8slite.lab.tools.suites.shared.plans import ROLLOUT, SuiteTest
 from k8slite.lab.tools.suites.shared.progress import SuiteProgress
@@ -66,11 +65,11 @@ class InTurn:
 
     def _reset(self) -> None:
         if self._failed:
-            in_world(self.layout, partial(self.subject.reset, self._failed))
+            self.attempts.clusters.in_world(self.layout, partial(self.subject.reset, self._failed))
 
     def _roll_back(self, progress: SuiteProgress) -> None:
         progress.say("rolling back to the original pod template")
         try:
-            in_world(self.layout, self.subject.rollback.undo)
+            self.attempts.clusters.in_world(self.layout, self.subject.rollback.undo)
         except WorldError as error:
             progress.warn(str(error))

@@ -1,0 +1,139 @@
+"""Text that leaves `reading_secrets` has no value of any Secret, and keeps ordinary settings."""
+
+import base64
+import contextlib
+import io
+from types import SimpleNamespace
+
+import pytest
+import trio
+
+from k8slite.api.kinds import SECRETS
+from k8slite.client.errors import ClientError
+from k8slite.grammar.fields import Invalid
+from k8slite.lab import journal as j
+from k8slite.lab.journal.secrets.hiding import Passwords
+from k8slite.lab.runner.secrets import reading_secrets
+from k8slite.lab.workloads import NotReady
+from tests.k8slite.client.fake_api import FakeApi
+from tests.k8slite.client.world import MemoryHost
+
+VALUE = "Zq81mXo47PwLc3Tb"
+
+
+def secret(type_="Opaque", **values):
+    data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}
+    metadata = {"name": "s", "namespace": "n"}
+    return {"kind": "Secret", "metadata": metadata, "type": type_, "data": data}
+
+
+class SilentWatches(FakeApi):
+    """An API server whose watches lag behind for ever."""
+
+    @contextlib.asynccontextmanager
+    async def watch(self, *arguments, **options):
+        await trio.sleep_forever()
+        yield
+
+
+def reading(api, journal=None):
+    world = SimpleNamespace(kind="processes", host=MemoryHost(0))
+    world.open_api = lambda: contextlib.nullcontext(api)
+    return reading_secrets(world, journal or j.JournalWriter(None, float))
+
+
+@pytest.mark.parametrize("type_", ["Opaque", "kubernetes.io/service-account-token", "a.b/own"])
+async def test_secrets_of_every_type_are_known_before_the_block(type_, autojump_clock):
+    api, journal = FakeApi(), j.JournalWriter(None, float)
+    api.add(SECRETS, secret(type_, token=VALUE, namespace="k8s-shop"))
+    async with reading(api, journal):
+        assert journal.passwords.hide(f"{VALUE} in k8s-shop") == "[hidden] in k8s-shop"
+
+
+@pytest.mark.parametrize("error", [NotReady, Invalid, RuntimeError])
+async def test_an_error_hides_a_secret_that_the_watch_has_not_delivered(error, autojump_clock):
+    api = SilentWatches()
+
+    async def fail():
+        async with reading(api):
+            api.add(SECRETS, secret(url=f"pg://u:{VALUE}@db"))
+            raise error(f"denied: {VALUE}")
+
+    with pytest.raises(error, match=r"^denied: \[hidden\]$"):
+        await fail()
+
+
+async def test_a_deleted_secret_stays_hidden(autojump_clock):
+    api, journal = FakeApi(), j.JournalWriter(None, float)
+    async with reading(api, journal):
+        await trio.sleep(1)
+        api.add(SECRETS, secret(a=VALUE))
+        api.remove(SECRETS, "n/s")
+        await trio.sleep(1)
+    assert journal.passwords.hide(VALUE) == "[hidden]"
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+async def test_an_api_that_is_down_does_not_stop_the_block(hangs, autojump_clock):
+    class Down(FakeApi):
+        async def list(self, *arguments, **options):
+            await trio.sleep(float("inf") if hangs else 0)
+            raise ClientError("refused")
+
+    with trio.fail_after(60):
+        async with reading(Down()):
+            pass
+
+
+def test_a_journal_hides_a_value_that_was_printed_before_it_was_known():
+    journal = j.JournalWriter(file := io.BytesIO(), float)
+    journal.write(j.Run(name="a", scenario={"run": f"login {VALUE}"}))
+    journal.write(j.LogLine(1.0, "command", f"generated {VALUE}"))
+    journal.passwords.learn(secret(a=VALUE))
+    journal.write(j.Note(2.0, "stored"))
+    journal.write(j.End(3.0))
+    journal.hide_again()
+    read = j.read_journal(io.BytesIO(file.getvalue()))
+    assert VALUE.encode() not in file.getvalue()
+    assert [line.text for line in read.of(j.LogLine)] == ["generated [hidden]"]
+    assert (read.of(j.Note)[0].text, read.end.t, list(read.holes)) == ("stored", 3.0, [])
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        *[("port", "6379"), ("REDIS_PORT", "6379\n"), ("maxConnections", "1000")],
+        *[("host", "pg16-rw.shop.svc"), ("addr", "cache:6379"), ("sslmode", "disable")],
+        *[("username", "admin"), ("PGUSER", "shop"), ("usage-bootstrap-signing", "true")],
+    ],
+)
+def test_a_setting_in_a_secret_stays_readable(key, value):
+    passwords = Passwords(secret(**{key: value, "password": VALUE}))
+    assert passwords.hide(f"got {value} and {VALUE}") == f"got {value} and [hidden]"
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        *[("password", "6379"), ("pin", "4821"), ("anything", "482913"), ("anything", "hunter2")],
+        *[("superuser", "hunter2"), ("password-db", "hunter2"), ("username", VALUE)],
+    ],
+)
+def test_a_credential_that_looks_like_a_setting_is_hidden(key, value):
+    assert Passwords(secret(**{key: value})).hide(f"got {value}") == "got [hidden]"
+
+
+def test_a_setting_that_is_also_a_password_is_hidden():
+    assert Passwords(secret(username="guest", password="guest")).hide("a guest") == "a [hidden]"
+
+
+def test_a_value_that_was_cut_off_within_a_text_is_hidden():
+    hide = Passwords(secret(a=VALUE)).hide
+    assert hide(f"is {VALUE[:12]}... instead of 1") == "is [hidden] instead of 1"
+
+
+def test_digests_keep_different_values_apart():
+    digest = Passwords(secret(a=VALUE, b=VALUE[::-1])).digest_data
+    first, same, other = digest([f"pw {VALUE}", f"pw {VALUE}", f"pw {VALUE[::-1]}"])
+    assert first == same != other
+    assert first.startswith("pw sha256:")
