@@ -26,12 +26,13 @@ from k8slite.lab.journal.realism_records import (
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Subject
 
-ETCD_REQUEST_SECONDS: Final = 5 + 2 * REALISTIC.raft_election
+ETCD_REQUEST_SECONDS: Final = 5
+"""etcd's time limit for a request, to which it adds two election timeouts."""
 FAILOVERS: Final = {
     "store_failover": (
         "raftkv-",
         "a store failover was hidden from API clients, whose requests can fail after "
-        f"{ETCD_REQUEST_SECONDS:g}s with etcd",
+        "{request:g}s with etcd",
     ),
     "shared_endpoint": (
         "apiserver-",
@@ -41,6 +42,9 @@ FAILOVERS: Final = {
 }
 """For each protection, the components whose failures it hides."""
 REACTION_SECONDS: Final = 2.0
+STRETCHED: Final = 1.5
+"""A failure takes a little longer than its timeout to be handled. Beyond this factor, the timeout
+itself was longer than configured, as happens on a busy machine."""
 
 
 def leniencies(journal: Journal) -> list[Leniency]:
@@ -50,14 +54,20 @@ def leniencies(journal: Journal) -> list[Leniency]:
         return []
     settings = journal.of(ClusterSettings)[0]
     found = []
-    felt = set(_felt_timeouts(journal, begin, {name: real for name, _, real in settings.timeouts}))
-    if timeouts := tuple(each for each in settings.timeouts if each[0] in felt):
+    felt = list(_felt_timeouts(journal, begin, {name: real for name, _, real in settings.timeouts}))
+    timeouts = []
+    for name, configured, real in settings.timeouts:
+        measured = (seconds for felt_name, seconds in felt if felt_name == name)
+        actual = {round(s, 1) if s > STRETCHED * configured else configured for s in measured}
+        timeouts += [(name, seconds, real) for seconds in sorted(actual) if seconds < real]
+    if timeouts:
         found.append(shortened(timeouts))
+    request = ETCD_REQUEST_SECONDS + 2 * settings.election_timeout
     for protection, (prefix, text) in FAILOVERS.items():
         spans = (span for span in journal.faults if _takes_down(journal, span, prefix))
         is_felt = any(_used_api(journal, span.start, span.end) for span in spans)
         if protection in settings.protections and is_felt:
-            found.append(Leniency("failover", text))
+            found.append(Leniency("failover", text.format(request=request)))
     if "portable_volumes" in settings.protections and journal.of(VolumeMoved):
         text = "a volume followed its pod to another zone, which a zonal disk cannot"
         found.append(Leniency("volume", text))
@@ -70,15 +80,19 @@ def leniencies(journal: Journal) -> list[Leniency]:
     return found
 
 
-def _felt_timeouts(journal: Journal, begin: float, real: dict[str, float]) -> Iterator[str]:
+def _felt_timeouts(
+    journal: Journal, begin: float, real: dict[str, float]
+) -> Iterator[tuple[str, float]]:
+    """Yield each timeout that came into play, with the time that it took, or 0 if unknown."""
     states = journal.of(Readiness)
     clients = {pod for each in journal.of(ApiClients) for pod in each.pods}
     pods = [e for e in states if e.kind == "pod" and _is_users(e.name, clients)]
     changes = [each for each in pods if each.t > begin]
     lost = {e.name for e in states if e.kind == "node" and e.state == "unready" and e.t > begin}
     lost &= {e.name for e in states if e.kind == "node" and e.state == "ready"}
-    if any(each.place in lost for each in pods):
-        yield from ("node_grace", "toleration")
+    for node in lost.intersection(each.place for each in pods):
+        yield "node_grace", _detection_seconds(journal, node, begin)
+        yield "toleration", 0.0
     for each in journal.derived(failovers):
         if each.role in LEASES.values():
             # A step that waits for the failover would have waited for a slower one too.
@@ -88,7 +102,7 @@ def _felt_timeouts(journal: Journal, begin: float, real: dict[str, float]) -> It
             if any(each.start < c.t < stop for c in changes) or _used_api(
                 journal, each.start, stop
             ):
-                yield "leader_lease"
+                yield "leader_lease", each.total
     # kube-proxy delays only an update that closely follows another, as in a rolling update.
     updates = []
     ready = set[str]()
@@ -106,7 +120,15 @@ def _felt_timeouts(journal: Journal, begin: float, real: dict[str, float]) -> It
     )
     has_load = any(load_subject(journal, load) is Subject.APPLICATION for load in journal.ops)
     if has_load and any(gap < real.get("proxy_sync", 0.0) for gap in gaps):
-        yield "proxy_sync"
+        yield "proxy_sync", 0.0
+
+
+def _detection_seconds(journal: Journal, node: str, begin: float) -> float:
+    """Measure the time from a fault on a node until the node was unready, or return 0."""
+    states = (each for each in journal.of(Readiness) if each.kind == "node" and each.name == node)
+    noticed = next(each.t for each in states if each.state == "unready" and each.t > begin)
+    spans = (s for s in journal.faults if node in s.fault.aims and not s.has(Trait.ONLY_SLOWS))
+    return min((noticed - s.start for s in spans if s.start <= noticed <= s.end), default=0.0)
 
 
 def _is_users(pod: str, api_clients: set[str]) -> bool:

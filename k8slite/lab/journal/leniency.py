@@ -26,7 +26,7 @@ class Leniency:
     text: str
     """It names no pod and no time of the run, so that many runs can share one sentence."""
     timeouts: tuple[tuple[str, float, float], ...] = ()
-    """As in `ClusterSettings`."""
+    """As in `ClusterSettings`, but with the measured time where that was much longer."""
 
     def to_json(self) -> dict[str, Any]:
         keys = ("name", "seconds", "kubernetes")
@@ -37,11 +37,18 @@ class Leniency:
 def shortened(timeouts: Iterable[tuple[str, float, float]]) -> Leniency:
     """The leniency of these timeouts, as `ClusterSettings` lists them."""
     distinct = tuple(dict.fromkeys(timeouts))
+    values: dict[tuple[str, float], list[float]] = {}
+    for name, ours, real in distinct:
+        values.setdefault((name, real), []).append(ours)
     figures = ", ".join(
-        f"{TIMEOUTS.get(name, name)} {duration_text(ours)} instead of {duration_text(real)}"
-        for name, ours, real in distinct
+        f"{TIMEOUTS.get(name, name)} {_range_text(ours)} instead of {duration_text(real)}"
+        for (name, real), ours in values.items()
     )
     return Leniency("timeouts", f"timeouts were shortened ({figures})", distinct)
+
+
+def _range_text(seconds: list[float]) -> str:
+    return " to ".join(map(duration_text, sorted({min(seconds), max(seconds)})))
 
 
 def leniency_notes(leniencies: Iterable[Leniency]) -> list[str]:

@@ -14,6 +14,8 @@ class ClusterSettings(NamedTuple):
     """The name of each shortened timeout, its seconds, and its seconds in Kubernetes."""
     protections: Sequence[str] = ()
     """The names of the active protections, such as `store_failover`."""
+    election_timeout: float = 1.0
+    """The store's election timeout in seconds, if that is longer than etcd's default."""
 
 
 class ApiClients(NamedTuple):

@@ -37,7 +37,8 @@ def record_settings(timings: Timings, journal: JournalWriter) -> None:
     shortened = [(name, ours[name], real[name]) for name in ours if ours[name] < real[name]]
     protections = [name for name, is_on in attrs.asdict(timings.protections).items() if is_on]
     if shortened or protections:
-        journal.write(ClusterSettings(0.0, shortened, protections))
+        election = max(timings.raft_election, REALISTIC.raft_election)
+        journal.write(ClusterSettings(0.0, shortened, protections, election))
 
 
 def _timeouts(timings: Timings) -> dict[str, float]:

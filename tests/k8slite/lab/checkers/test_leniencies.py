@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8slite.cluster.timings import FAST, REALISTIC
+from k8slite.cluster.timings import FAST, REALISTIC, with_store_timers
 from k8slite.experiments import run_scenario
 from k8slite.lab.checkers.leniencies import leniencies
 from k8slite.lab.journal import (
@@ -10,6 +10,7 @@ from k8slite.lab.journal import (
     FaultStarted,
     Journal,
     JournalWriter,
+    LeaseHeld,
     LoadStarted,
     Op,
     Phase,
@@ -124,3 +125,36 @@ def test_many_runs_give_each_figure_once():
     caveat = leniency_caveat([shortened([eviction]), shortened([eviction, updates])])
     assert "(pod eviction 5s instead of 5m, Service updates 100ms instead of 1s):" in caveat
     assert caveat.count("pod eviction") == 1
+
+
+@pytest.mark.parametrize(
+    ("seconds", "figure"),
+    [(5.5, "5s instead of 15s"), (9.26, "9.3s instead of 15s"), (16.3, None)],
+)
+def test_a_note_quotes_the_failover_time_that_the_run_had(seconds, figure):
+    lease = "kube-system/kube-scheduler"
+    records = [
+        LeaseHeld(0.0, lease, "scheduler-1", 1),
+        *fault("scheduler-1"),
+        LeaseHeld(2 + seconds, lease, "scheduler-2", 2, silence=seconds),
+        OPERATOR,
+    ]
+    caveat = leniency_caveat(leniencies(Journal([*settings(FAST), *START, *records])))
+    assert f"failover {figure})" in caveat if figure else not caveat
+
+
+def test_a_note_quotes_the_time_until_a_node_failure_was_noticed():
+    records = [fault("node-1")[0], FaultEnded(20, 2), NODE_LOST._replace(t=14.0)]
+    (found,) = leniencies(Journal([*settings(FAST), *START, *records]))
+    assert "node failure detection 12s instead of 50s" in found.text
+
+
+def test_a_note_counts_with_the_election_timeout_that_was_set():
+    slow = settings(with_store_timers(FAST, 0.0, 3.0))
+    (found,) = leniencies(Journal([*slow, *START, *fault("raftkv-1"), OPERATOR]))
+    assert "can fail after 11s with etcd" in found.text
+
+
+def test_runs_with_different_times_give_a_range():
+    runs = [shortened([("leader_lease", seconds, 15)]) for seconds in (9, 5, 8)]
+    assert "failover 5s to 9s instead of 15s" in leniency_caveat(runs)
