@@ -25,6 +25,7 @@ from k8slite.cluster.requests import Status
 from k8slite.grammar.fields import Invalid, duration_text
 from k8slite.lab.faults.effects import Effect, Killed, ShutDown
 from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.kinds.calls import awaited_moment
 from k8slite.lab.faults.options import OFFSET, Option, options_of
 from k8slite.lab.faults.scripted import ScriptedFault
 from k8slite.lab.faults.values import Fault
@@ -273,7 +274,9 @@ def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: r.Injec
     else:
         print(*dict.fromkeys(map(fault_words, done)), sep="\n")
         until = "until Ctrl-C." if arguments.hold else "until `k8slite chaos heal`."
-        if answer.injection and answer.injection.is_armed:
+        if awaited_moment(fault):
+            print("The fault waits for that moment. `k8slite chaos list` shows when it has fired.")
+        elif answer.injection and answer.injection.is_armed:
             print(
                 "The fault waits for that syscall. `k8slite chaos list` shows the calls seen so "
                 "far."

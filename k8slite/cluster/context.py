@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from k8slite.client.client import ClientConfig
     from k8slite.kubelet.kubelet import Kubelet
     from k8slite.kubelet.stats.summary import MachineState
+    from raftkv.server import Server
 
 __all__ = ["Context", "Hooks", "InheritingNet", "Jobs", "Running"]
 
@@ -62,6 +63,9 @@ class Hooks:
 
     routes: Mapping[type[Request[Any]], Callable[[Any], object]] = {}
     """Further requests of the supervisor. They are answered at once, and in their order."""
+
+    def member_opened(self, server: Server) -> None:
+        """Called with a store member before it reports that it is ready."""
 
     def api_interceptor(self) -> Intercept | None:
         """Return the interceptor, if any, between an API server's connections and its pipeline."""

@@ -88,6 +88,7 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
         async def leave() -> None:
             await server.hand_over()
 
+        context.hooks.member_opened(server)
         yield Running(server.status, leave)
 
 

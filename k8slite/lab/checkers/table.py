@@ -38,6 +38,7 @@ from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
 from k8slite.lab.checkers.run.faults import FaultsTookEffect
 from k8slite.lab.checkers.run.load import EnoughLoad
+from k8slite.lab.checkers.run.overlap import Overlap
 from k8slite.lab.checkers.transactions.appends import AppendHistory
 
 __all__ = [
@@ -52,6 +53,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         Completion,
         Baseline,
         FaultsTookEffect,
+        Overlap,
         EnoughLoad,
         Writes,
         Linearizable,

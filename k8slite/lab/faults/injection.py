@@ -82,6 +82,8 @@ class Injection:
     """Remarks for the user, such as differences from real machines."""
     is_armed: bool = False
     """Whether the fault is still waiting for its crash point. `seconds` counts from then."""
+    fired: float = 0.0
+    """When a fault that waited for a moment of the store took effect, as a Unix timestamp."""
 
     def __attrs_post_init__(self) -> None:
         # Only the evidence knows of pods that were hit after the start.
@@ -115,6 +117,7 @@ class Injection:
             "ended": self.ended,
             "active": self.active,
             **({"armed": True} if self.is_armed else {}),
+            **({"fired": self.fired} if self.fired else {}),
             "evidence": {
                 "tookEffect": evidence.took_effect,
                 "text": evidence.text,
@@ -162,4 +165,5 @@ class Injection:
             ),
             notes=tuple(stored["notes"]),
             is_armed=stored.get("armed", False),
+            fired=stored.get("fired", 0.0),
         )

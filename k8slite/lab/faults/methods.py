@@ -108,7 +108,8 @@ class BasicFaultMethods(abc.ABC):
 
         It stays down for `seconds`, or until it is healed if that is None. The default is long
         enough for a standby to take over. With `at`, such as {"before": "rename", "path": "*/db"},
-        pods are killed when they reach that crash point.
+        pods are killed when they reach that crash point. With a moment of the store, such as
+        "learner-catch-up", the target is killed while the leader is held there.
         """
         return self._inject("kill", target=target, seconds=_dead_for(seconds), at=at)
 

@@ -15,11 +15,16 @@ from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, choice, integer
 from k8slite.lab.base.path_patterns import short_name
 from k8slite.lab.faults.effect_values import Killed, Paused
 from k8slite.lab.faults.options import bounded_duration
+from raftkv.base.moments import Moment
 
 CALLS: Final = ("create", "write", "sync", "truncate", "rename", "delete")
 CALL: Final = choice(*CALLS)
+MOMENT: Final = choice(*map(str, Moment))
 HOLD: Final = bounded_duration(60.0, zero=True)
 SIMILAR_MAX: Final = 4
+_ONLY_FOR_SYSCALLS: Final = (
+    "before", "after", "path", "to", "following", "start", "stall", "together",
+)  # fmt: skip
 _DONE: Final = {
     "create": "creating",
     "write": "writing",
@@ -92,7 +97,7 @@ class CallsSeen:
 
 @attrs.frozen(kw_only=True)
 class Trigger:
-    """The `at` option of a fault: the crash point at which it fires."""
+    """The `at` option of a fault: the crash point or the store's moment at which it fires."""
 
     before: str = option(CALL, "fire just before this syscall", "")
     after: str = option(CALL, "fire just after this syscall has succeeded", "")
@@ -106,8 +111,12 @@ class Trigger:
     hold: float = option(HOLD, "block only the calling thread for this long before firing", 0.0)
     stall: bool = option(BOOLEAN, "during hold, also block other threads' file writes", False)
     together: float = option(HOLD, "how long a pod waits for the other pods (default: 3s)", 3.0)
+    moment: str = option(MOMENT, "instead of a syscall: a moment of the store's leader", "")
 
     def __attrs_post_init__(self) -> None:
+        for name in _ONLY_FOR_SYSCALLS if self.moment else ():
+            if getattr(self, name) != attrs.fields_dict(Trigger)[name].default:
+                raise Invalid("applies only to a syscall, not to a moment of the store", name)
         if self.before and self.after:
             raise Invalid("give only one of 'before' and 'after'")
         if self.to and self.call != "rename":
@@ -122,6 +131,8 @@ class Trigger:
         return Point(self.call, self.path or "*", self.to, self.following)
 
     def __str__(self) -> str:
+        if self.moment:
+            return f"at {self.moment}" + (f" (occurrence {self.nth})" if self.nth > 1 else "")
         words = f"{'after' if self.after else 'before'} {self.point}"
         if self.nth > 1:
             words += f" (call {self.nth})"
@@ -138,9 +149,15 @@ def _fields_in(text: str) -> Any:
 
         with contextlib.suppress(yaml.YAMLError):
             return yaml.safe_load(text)
+    if re.fullmatch("[a-z]+(-[a-z]+)+", text):
+        return {"moment": MOMENT.read(text)}
     pairs = [each.partition("=") for each in re.split(r",\s*(?=\w+=)", text)]
     if not all(sign for _, sign, _ in pairs):
-        raise Invalid(f"must be like before=rename,path=*/db, not {json.dumps(text)}")
+        moments = ", ".join(Moment)
+        raise Invalid(
+            f"must be like before=rename,path=*/db, not {json.dumps(text)}; the moments of the "
+            f"store are {moments}"
+        )
     return {name: _value_of(name, value) for name, _, value in pairs}
 
 
@@ -152,14 +169,17 @@ def _value_of(name: str, text: str) -> object:
 
 def _read_trigger(value: Any) -> Trigger:
     trigger: Trigger = _FIELDS.read(_fields_in(value) if isinstance(value, str) else value)
-    if not trigger.call:
+    if not (trigger.call or trigger.moment):
         raise Invalid(f"needs 'before' or 'after', with one of {', '.join(CALLS)}")
     return trigger
 
 
-TRIGGER: Final = Type(_read_trigger, _FIELDS.schema, _FIELDS.write)
+TRIGGER: Final = Type(_read_trigger, {"anyOf": [_FIELDS.schema, MOMENT.schema]}, _FIELDS.write)
 TriggerLike = Mapping[str, Any] | str
-AT_HELP: Final = "fire at a crash point (a file syscall), such as before=rename,path=*/db"
+AT_HELP: Final = (
+    "fire at a crash point (a file syscall), such as before=rename,path=*/db, or at a moment of "
+    f"the store: {', '.join(Moment)}"
+)
 
 
 def similar_points(wanted: Point, seen: Iterable[SeenPoint]) -> list[Point]:

@@ -29,6 +29,37 @@ class FirstCommit(NamedTuple):
     entry: int = 0
 
 
+class MembershipProposed(NamedTuple):
+    """The store's leader appended a membership change to its log."""
+
+    t: float
+    member: str
+    change: str
+    """`add`, `promote` or `remove`."""
+    id: int
+    """The ID of the member that the change is about."""
+
+
+class MomentHeld(NamedTuple):
+    """The store's leader is holding a moment open for the fault with this id."""
+
+    t: float
+    member: str
+    id: int
+    text: str
+
+
+class MomentEnded(NamedTuple):
+    """A member no longer holds the moment for this fault. A killed member does not report that."""
+
+    t: float
+    member: str
+    id: int
+
+
+StoreRecord = MembershipProposed | MomentHeld | MomentEnded
+
+
 class Checksum(NamedTuple):
     """The checksum of a member's state after it applied the log up to this index."""
 

@@ -89,6 +89,7 @@ class StepStarted(NamedTuple):
 
     t: float
     text: str
+    background: bool = False
 
 
 FaultRecord = (

@@ -37,6 +37,7 @@ from k8slite.lab.journal.component_records import (
     LeaseSought,
     LeaseWrite,
     RoleChanged,
+    StoreRecord,
 )
 from k8slite.lab.journal.fault_records import MAINTENANCE, FaultRecord
 from k8slite.lab.journal.operator_records import (
@@ -461,6 +462,7 @@ Record = (
     | WatchEvent
     | RoleChanged
     | FirstCommit
+    | StoreRecord
     | Checksum
     | LeaseHeld
     | LeaseSought

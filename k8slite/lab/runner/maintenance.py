@@ -129,7 +129,7 @@ class Maintainer:
         follows_task = self._begun > 1 and not (is_drain or step.must_finish)
         is_disturbed = follows_task or await self._has_fault_begun()
         # Pods that Kubernetes has replaced and that do not come back are the checkers' concern.
-        if must_succeed and not is_disturbed:
+        if (must_succeed and not is_disturbed) or (step.must_finish and app is None):
             self.has_stuck_rollout = step.must_finish and not has_finished
             return error, cause
         journal.write(TaskFailed(journal.now(), id_, error))

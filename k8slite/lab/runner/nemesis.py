@@ -17,6 +17,7 @@ import attrs
 import trio
 
 from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.kinds.calls import awaited_moment
 from k8slite.lab.faults.kinds.network import Partition
 from k8slite.lab.faults.kinds.processes import Kill
 from k8slite.lab.faults.points import Traced
@@ -353,6 +354,8 @@ class Nemesis:
         fault, calls = running.injection.fault, latest.evidence.calls
         if calls and isinstance(fault.effect, Traced):
             running.start = self._time_of(calls.reached) if calls.reached else self._journal.now()
+        elif awaited_moment(fault):
+            running.start = self._time_of(latest.fired) if latest.fired else self._journal.now()
         injection = attrs.evolve(latest, fault=fault)
         started = started_record(running.start, running.id, injection, running.name)
         self._journal.write(FaultTraits.of(started.t, started.id, fault.traits))

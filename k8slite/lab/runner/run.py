@@ -162,8 +162,9 @@ async def _experiment(
                 await observers.begin(scenario)
                 journal.write(Phase(journal.now(), "steps"))
                 async with nemesis.in_charge():
+                    leaders = (observers.apps, observers.successions)
                     is_stuck = await run_steps(
-                        steps, world, journal, nemesis, objects, directory, observers.apps
+                        steps, world, journal, nemesis, objects, directory, *leaders
                     )
                 if isinstance(world, TracksFlows):
                     await world.forget_dead_flows()

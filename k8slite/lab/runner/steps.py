@@ -15,6 +15,7 @@ from k8slite.grammar.fields import duration_text
 from k8slite.lab.base.command_field import command_text
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.table import CONDITIONS
+from k8slite.lab.faults.kinds.calls import awaited_moment
 from k8slite.lab.journal import JournalWriter, LogLine, Note, Step
 from k8slite.lab.journal.fault_records import CommandTimedOut, StepStarted
 from k8slite.lab.journal.traits import Trait
@@ -26,7 +27,9 @@ from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.runner.observers import look
 from k8slite.lab.runner.observers.apps import AppObserver
 from k8slite.lab.runner.observers.components import is_broken
+from k8slite.lab.runner.observers.successions import Successions
 from k8slite.lab.scenario import steps as s
+from k8slite.lab.targets.apps import RESERVED
 from k8slite.lab.targets.tasks import DRAIN
 from k8slite.lab.world import CannotInject, CommandResult, World
 from raftkv.base.nursery import open_background
@@ -120,6 +123,7 @@ class _Steps:
     """Runs the background commands, which report their results after the steps are `over`."""
     over: trio.Event
     maintainer: Maintainer
+    successions: Successions
     tasks: list[s.Maintenance] = attrs.Factory(list)
     """The tasks that have not ended."""
     command_ends: list[trio.Event] = attrs.Factory(list)
@@ -156,7 +160,7 @@ class _Steps:
     async def _run_in_background(self, step: s.Run, ended: trio.Event) -> None:
         began = self.journal.now()
         text = describe_step(step)
-        self.journal.write(StepStarted(began, text))
+        self.journal.write(StepStarted(began, text, background=True))
         result = await self.world.run_command(step.command, self.directory, self.over)
         error = _recorded(result, self.journal)
         cause = Cause.STOPPED.value if result.stopped and not error else ""
@@ -226,6 +230,8 @@ class _Steps:
                     holds = not status["reasons"]
                     seen = "; ".join(status["reasons"])
                     cause = Cause.BROKEN if is_broken(status) else Cause.TIMEOUT
+                elif isinstance(step.until, s.FailedOver) and step.until.app in RESERVED:
+                    holds, seen = self._has_failed_over(step.until.app)
                 elif isinstance(step.until, s.FailedOver):
                     holds, seen = self.apps[step.until.app].has_failed_over()
                     if not (holds or step.required) and self._lacks_majority(step.until.app):
@@ -252,6 +258,12 @@ class _Steps:
         if not step.required:
             return "", ""
         return f"not within {duration_text(step.timeout)}: {seen}", cause.value
+
+    def _has_failed_over(self, role: str) -> tuple[bool, str]:
+        for fault in self.nemesis.active.values():
+            if fault.is_armed and awaited_moment(fault.injection.fault):
+                return False, f"`{fault.injection.fault.title()}` has not fired"
+        return self.successions.has_failed_over(role)
 
     def _has_ended(self, name: str) -> bool:
         return not (self.nemesis.is_running(name) or any(task.name == name for task in self.tasks))
@@ -295,6 +307,7 @@ async def run_steps(
     objects: ObjectClient,
     directory: str,
     apps: Mapping[str, AppObserver] | None = None,
+    successions: Successions | None = None,
 ) -> bool:
     """Run expanded steps, and let their faults run out. A step that fails ends all others.
 
@@ -306,7 +319,9 @@ async def run_steps(
     async with open_background() as commands:
         async with open_background() as nursery:
             context = (world, journal, nemesis, objects, directory, apps or {})
-            runner = _Steps(*context, nursery, commands, over, maintainer)
+            runner = _Steps(
+                *context, nursery, commands, over, maintainer, successions or Successions()
+            )
             await runner.run(s.Sequence(tuple(steps)))
             while runner.tasks:
                 await trio.sleep(GLANCE_SECONDS)

@@ -11,7 +11,8 @@ from k8slite.lab import checkers as judging
 from k8slite.lab.checkers.limits.failover import FailoverTime
 from k8slite.lab.checkers.limits.restarts import Restarts
 from k8slite.lab.checkers.limits.two_leaders import TwoLeaders
-from k8slite.lab.faults.values import resolve
+from k8slite.lab.faults.kinds.calls import awaited_moment, may_join_later
+from k8slite.lab.faults.values import Fault, resolve
 from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.steps import (
     Ended,
@@ -27,7 +28,7 @@ from k8slite.lab.scenario.steps import (
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.apps import OF_LEADER, RESERVED, AppPods
 from k8slite.lab.targets.notation import Pods, parts_of
-from k8slite.lab.targets.resolution import NoTarget, NotNow, Snapshot
+from k8slite.lab.targets.resolution import NoTarget, NotNow, Snapshot, resolve_target
 from k8slite.lab.workloads.application.load import ApplicationLoad
 
 __all__ = ["check_references", "check_targets"]
@@ -76,12 +77,12 @@ def _check_apps(scenario: Scenario) -> None:
     """Check the applications that targets and `failover` name."""
     apps = {app.name: app for app in scenario.apps}
 
-    def check(name: str, needs_leader: bool, others: Sequence[str] = ()) -> None:
+    def check(
+        name: str, needs_leader: bool, others: Sequence[str] = (), what: str = "application"
+    ) -> None:
         if name not in apps:
             hint = "" if apps else " An application is declared in `apps`."
-            raise Invalid(
-                unknown("leader" if others else "application", name, [*others, *apps]) + hint
-            )
+            raise Invalid(unknown(what, name, [*others, *apps]) + hint)
         if needs_leader and not apps[name].leader:
             raise Invalid(f"`apps` does not say how to find the leader of {name}: add `leader`")
 
@@ -89,7 +90,10 @@ def _check_apps(scenario: Scenario) -> None:
     for path, step in walk(scenario.steps, "steps"):
         if isinstance(step, WaitUntil) and isinstance(step.until, FailedOver | Serving | Working):
             with at(*path, "wait", "until", step.until.kind):
-                check(step.until.app, not isinstance(step.until, Serving))
+                if not isinstance(step.until, FailedOver):
+                    check(step.until.app, isinstance(step.until, Working))
+                elif step.until.app not in RESERVED:
+                    check(step.until.app, True, RESERVED)
         targets = step.fault.targets() if isinstance(step, Inject) else []
         if isinstance(step, Maintenance):
             targets = list(parts_of(step.target))
@@ -107,7 +111,7 @@ def _check_apps(scenario: Scenario) -> None:
     for index, entry in enumerate(scenario.expect):
         if isinstance(entry, FailoverTime) and "/" not in entry.of and entry.of not in RESERVED:
             with at("expect", index, entry.kind, "of"):
-                check(entry.of, True, RESERVED)
+                check(entry.of, True, RESERVED, "leader")
         if isinstance(entry, Restarts) and entry.of:
             with at("expect", index, entry.kind, "of"):
                 check(entry.of, False)
@@ -131,6 +135,15 @@ def check_targets(scenario: Scenario, snapshot: Snapshot) -> None:
         if isinstance(step, Inject):
             try:
                 with contextlib.suppress(NotNow):
-                    resolve(step.fault, snapshot, random.Random(0))
+                    _resolve_now(step.fault, snapshot)
             except NoTarget as error:
                 raise Invalid(str(error), *path, step.fault.kind, "target") from None
+
+
+def _resolve_now(fault: Fault, snapshot: Snapshot) -> None:
+    if not awaited_moment(fault):
+        resolve(fault, snapshot, random.Random(0))
+        return
+    for target in fault.targets():
+        if not may_join_later(target):
+            resolve_target(target, snapshot, random.Random(0))

@@ -96,7 +96,7 @@ class Wait:
 
 @attrs.frozen
 class FailedOver:
-    """Another pod leads the application than the leader that a fault hit last."""
+    """An application, raft, scheduler or controller-manager has replaced the leader last hit."""
 
     kind: ClassVar = "failover"
     app: str
@@ -203,17 +203,24 @@ class Maintenance:
     app_only: bool = option(BOOLEAN, "for drain: evict only the application's pods", False)
     all_nodes: bool = option(BOOLEAN, "for drain: drain the application's nodes in turn", False)
     must_finish: bool = option(
-        BOOLEAN, "for rolling-restart: fail the run as soon as it cannot progress", False
+        BOOLEAN,
+        "for rolling-restart: fail the run as soon as it cannot progress; for a task of the "
+        "cluster: fail the run if the task fails, even under a fault",
+        False,
     )
     propagation_delay: float = option(
         DURATION, "how long the proxies keep routing to a pod that is no longer ready", 0.0
+    )
+    must_overlap: bool = option(
+        BOOLEAN, "make the run inconclusive unless a fault interrupts the task's work", False
     )
 
     def __attrs_post_init__(self) -> None:
         if self.all_nodes and (self.task != DRAIN or self.target):
             raise Invalid(f"applies only to a {DRAIN} without a target", "allNodes")
-        if self.must_finish and self.task != ROLLING_RESTART:
-            raise Invalid(f"applies only to {ROLLING_RESTART}", "mustFinish")
+        if self.must_finish and self.task not in (ROLLING_RESTART, *CLUSTER_TASKS):
+            tasks = ", ".join(CLUSTER_TASKS)
+            raise Invalid(f"applies only to {ROLLING_RESTART} and to {tasks}", "mustFinish")
         if self.propagation_delay > DELAY_SECONDS_MAX:
             raise Invalid(f"must be at most {DELAY_SECONDS_MAX:g}s", "propagationDelay")
         if self.app_only and self.task != DRAIN:

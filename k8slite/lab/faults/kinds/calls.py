@@ -12,8 +12,9 @@ from k8slite.grammar.fields import Invalid, choice, integer, option
 from k8slite.lab.faults.effects import Killed
 from k8slite.lab.faults.options import Option
 from k8slite.lab.faults.points import AT_HELP, TRIGGER, FailingCalls, Traced, Trigger
-from k8slite.lab.faults.values import Platform, TargetedFault
+from k8slite.lab.faults.values import Fault, Platform, TargetedFault
 from k8slite.lab.journal.traits import Trait
+from k8slite.lab.targets.notation import CONTROL_ROLES, Named, Target
 
 NO_CALLS: Final = "simulated pods run no programs and make no syscalls: run without --simulate"
 SHORT_WRITE: Final = "short-write"
@@ -27,13 +28,40 @@ def why_no_calls(fault: TargetedFault, platform: Platform) -> str:
     return "" if fault.aims_at_pods else f"only pods have crash points, not {fault.target}"
 
 
+def _why_no_moment(fault: TargetedFault, platform: Platform) -> str:
+    if platform.world == "simulation":
+        return "only a real cluster can hold a moment of the store: run without --simulate"
+    if not platform.store_members:
+        return "moments of the store need a cluster whose store is raftkv"
+    if fault.aims_at_pods:
+        return f"at a moment of the store, aim at components or nodes, not at {fault.target}"
+    return ""
+
+
+def awaited_moment(fault: Fault) -> Trigger | None:
+    """Return a fault's trigger if that is a moment of the store."""
+    return fault.at if isinstance(fault, TriggeredFault) and fault.at and fault.at.moment else None
+
+
+def may_join_later(target: Target) -> bool:
+    """Whether a target can be a control plane that a fault at a moment waits to see added."""
+    return isinstance(target, Named) and target.role in (*CONTROL_ROLES, "control-plane")
+
+
 @attrs.frozen(kw_only=True)
 class TriggeredFault(TargetedFault):
-    """The base class of faults that can wait for a crash point, given by `at`."""
+    """The base class of faults that can wait for a crash point or a moment, given by `at`."""
 
     at: Trigger | None = option(TRIGGER, AT_HELP, None)
 
+    @property
+    def crash_point(self) -> Trigger | None:
+        """The trigger, if that is a syscall of pods."""
+        return None if awaited_moment(self) else self.at
+
     def why_not(self, platform: Platform) -> str:
+        if awaited_moment(self):
+            return _why_no_moment(self, platform)
         return why_no_calls(self, platform) if self.at else super().why_not(platform)
 
     def option_label(self, option: Option, value: Any) -> str:
@@ -61,6 +89,8 @@ class IoError(TriggeredFault):
     then: str = option(choice(*RESTARTS), "how to restart the pods when the fault ends", "")
 
     def __attrs_post_init__(self) -> None:
+        if self.at.moment:
+            raise Invalid("applies only to kill, pause and power-loss", "at", "moment")
         if self.at.after:
             raise Invalid("a syscall can only fail before it runs: use 'before'", "at", "after")
         if self.at.hold or self.at.stall:

@@ -45,7 +45,7 @@ class Kill(TriggeredFault):
 
     @property
     def effect(self) -> Killed | StoppedAtPoint:
-        return StoppedAtPoint(self.at, Killed()) if self.at else Killed()
+        return StoppedAtPoint(self.crash_point, Killed()) if self.crash_point else Killed()
 
     def default_seconds(self, takeover_seconds: float) -> float:
         return 0.0 if all(isinstance(each, Pods) for each in self.targets()) else takeover_seconds
@@ -66,7 +66,7 @@ class Pause(TriggeredFault):
 
     @property
     def effect(self) -> Paused | StoppedAtPoint:
-        return StoppedAtPoint(self.at) if self.at else Paused()
+        return StoppedAtPoint(self.crash_point) if self.crash_point else Paused()
 
     def status_words(self, name: str) -> str:
         return f"{name} is paused"
@@ -123,11 +123,11 @@ class PowerLoss(TriggeredFault):
     @property
     def effect(self) -> Killed | StoppedAtPoint:
         killed = Killed(power=True, keep=self.keep)
-        return StoppedAtPoint(self.at, killed) if self.at else killed
+        return StoppedAtPoint(self.crash_point, killed) if self.crash_point else killed
 
     def why_not(self, platform: Platform) -> str:
-        if self.at:
-            return super().why_not(platform)
+        if (reason := super().why_not(platform)) or self.crash_point:
+            return reason
         if platform.world == "simulation":
             if self.keep:
                 return "`keep` is for the volumes of real pods: leave it out in a simulation"

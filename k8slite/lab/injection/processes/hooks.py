@@ -21,6 +21,7 @@ from k8slite.lab.injection.processes.faulty_net import FaultyNet
 from k8slite.lab.injection.processes.inspection.requests import ReviewAudit
 from k8slite.lab.injection.processes.pods.channel import wait_for_faults
 from raftkv.base.host import Net
+from raftkv.base.moments import Moment
 
 if TYPE_CHECKING:
     from k8slite.api.meta import Obj
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from k8slite.apiserver.server import Intercept
     from k8slite.kubelet.kubelet import Kubelet
     from k8slite.kubelet.stats.summary import MachineState
+    from raftkv.server import Server
 
 __all__ = ["Counters", "ReadCounters", "ResetConnections", "SetFaults", "with_faults"]
 
@@ -68,6 +70,32 @@ class ReadCounters(Request[Counters]):
     op = "counters"
 
 
+@attrs.frozen
+class Held:
+    """The state of a store member's hold. `evidence` is empty until the moment is reached."""
+
+    is_armed: bool
+    evidence: str
+
+
+@attrs.frozen
+class HoldMoment(Request[Held]):
+    """Makes a store member hold a moment for the fault `id`. Repeat it to learn the state."""
+
+    op = "hold"
+    id: int
+    moment: str
+    nth: int
+
+
+@attrs.frozen
+class ReleaseMoment(Request[None]):
+    """Ends the hold of the fault `id`."""
+
+    op = "release"
+    id: int
+
+
 def with_faults(context: Context, nursery: trio.Nursery) -> Context:
     """The context of a component, changed so that the requests of this module act on it."""
     host = FaultyHost(context.component.name)
@@ -79,7 +107,10 @@ class _FaultHooks(Hooks):
     def __init__(self, context: Context, host: FaultyHost, net: FaultyNet) -> None:
         self._context, self._host, self._net = context, host, net
         self._api: Core | None = None
+        self._member: Server | None = None
         self.routes = {
+            HoldMoment: self._hold,
+            ReleaseMoment: self._release,
             ReviewAudit: lambda _: self._review_audit(),
             SetFaults: self._set_faults,
             ResetConnections: lambda request: net.reset(request.peers),
@@ -93,6 +124,20 @@ class _FaultHooks(Hooks):
         self._host.set_syncs(faults.sync_delay, faults.syncs_hang)
         self._host.clock_offset = faults.clock_offset
         self._net.set_links(faults.links)
+
+    def member_opened(self, server: Server) -> None:
+        self._member = server
+
+    def _hold(self, request: HoldMoment) -> Held:
+        if self._member is None:
+            return Held(False, "")
+        holds = self._member.holds
+        is_armed = holds.arm(request.id, Moment(request.moment), request.nth)
+        return Held(is_armed, holds.evidence(request.id))
+
+    def _release(self, request: ReleaseMoment) -> None:
+        if self._member is not None:
+            self._member.holds.release(request.id)
 
     def api_interceptor(self) -> Intercept:
         from k8slite.cluster import creation_log

@@ -12,10 +12,11 @@ from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.lab.faults import effects
 from k8slite.lab.faults.effect_values import LeaseStall
 from k8slite.lab.faults.file_changes import FileChange
+from k8slite.lab.faults.kinds.calls import awaited_moment
 from k8slite.lab.faults.pod_faults import PodFault, Pressure
 from k8slite.lab.faults.pods import acts_outside_pods, hits_pods, needs_disks
 from k8slite.lab.faults.points import Traced
-from k8slite.lab.faults.values import Fault
+from k8slite.lab.faults.values import Fault, Resolved
 from k8slite.lab.injection.processes import targets
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
 from k8slite.lab.injection.processes.addresses import hosts_of
@@ -24,6 +25,7 @@ from k8slite.lab.injection.processes.delegates import OnPods
 from k8slite.lab.injection.processes.inspection.service import InspectionService
 from k8slite.lab.injection.processes.lease_stall import LeaseStalls
 from k8slite.lab.injection.processes.lost_disk import LostDisks
+from k8slite.lab.injection.processes.moments import AtMoments
 from k8slite.lab.injection.processes.node_power import NodePower
 from k8slite.lab.injection.processes.process_faults import ProcessFaults
 from k8slite.lab.injection.processes.settings import Settings
@@ -48,22 +50,42 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
         self._lost_disks = LostDisks(cluster, nursery)
         self._lease_stalls = LeaseStalls(cluster, nursery)
         self._api = ApiFaults(lambda: targets.api_client(cluster), nursery)
+        self._moments = AtMoments(cluster, nursery, self._fire)
 
     async def _aim(self, fault: Fault, seed: int) -> Active:
         cluster = self._cluster
         if reason := targets.why_not(fault, cluster.spec):
             raise control.Refused(reason)
-        resolved = await targets.aim(cluster, fault, seed)
+        if awaited_moment(fault):
+            await self._moments.check_targets(fault)
+            resolved = Resolved(fault)
+        else:
+            resolved = await targets.aim(cluster, fault, seed)
         if needs_disks(fault) or (hits_pods(resolved.fault) and not acts_outside_pods(fault)):
             await self.pods.prepare()  # takes seconds the first time, which are not the fault's
         active = self._add(fault, resolved, cluster.timings.chaos_dead)
-        active.held = {
-            n: cluster.children[n] for n in resolved.hit.components if n in cluster.children
-        }
-        active.note(*targets.limits_of(resolved, cluster.spec))
+        self._take_hold(active)
         return active
 
+    def _take_hold(self, active: Active) -> None:
+        children = self._cluster.children
+        active.held = {n: children[n] for n in active.resolved.hit.components if n in children}
+        active.note(*targets.limits_of(active.resolved, self._cluster.spec))
+
+    def _fire(self, active: Active, resolved: Resolved) -> Mechanism:
+        """Give an armed fault its targets and start its time. Returns its effect's mechanism."""
+        hit = resolved.hit
+        active.resolved, active.began = resolved, trio.current_time()
+        active.update(targets=hit.names, components=hit.components, choices=dict(resolved.choices))
+        active.update(is_armed=False, fired=self._clock())
+        active.last_for(active.injection.seconds)
+        self._take_hold(active)
+        return self._effect_mechanism(active)
+
     def _mechanism(self, active: Active) -> Mechanism:
+        return self._moments if awaited_moment(active.fault) else self._effect_mechanism(active)
+
+    def _effect_mechanism(self, active: Active) -> Mechanism:
         match effect := active.fault.effect:
             case effects.Scripted():
                 return Mechanism()

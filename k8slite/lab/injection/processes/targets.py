@@ -33,6 +33,7 @@ from k8slite.lab.faults.effects import (
     Resets,
 )
 from k8slite.lab.faults.file_changes import FileChange
+from k8slite.lab.faults.kinds.calls import awaited_moment
 from k8slite.lab.faults.kinds.processes import ONLY_SIMULATED
 from k8slite.lab.faults.pod_faults import Pressure
 from k8slite.lab.faults.points import Traced
@@ -99,6 +100,8 @@ def _lack_of_hooks(fault: Fault, hits_control_plane: bool, spec: ClusterSpec) ->
     why_not_here = distribution_of(spec).why_not
     if isinstance(effect, ApiDisturbance):
         return why_not_here(fault.kind)
+    if at := awaited_moment(fault):
+        return why_not_here(f"{fault.kind} {at}")
     only_drops = isinstance(effect, LinkState) and effect == LinkState(loss=effect.loss)
     is_internal = isinstance(effect, LinkState | Resets | DiskState | DiskLoss | ClockOffset)
     if hits_control_plane and is_internal and not only_drops:

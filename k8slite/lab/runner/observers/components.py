@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
 from k8slite.lab.journal import (
@@ -17,8 +17,10 @@ from k8slite.lab.journal import (
     LogLine,
     Member,
     Readiness,
+    Record,
     RoleChanged,
 )
+from k8slite.lab.journal.component_records import MembershipProposed, MomentEnded, MomentHeld
 from k8slite.lab.journal.service_records import ContainerStopping
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.world import Report
@@ -30,6 +32,14 @@ LOG_LINES_MAX: Final = 50
 TEXT_MAX: Final = 500
 MEMBER_SECONDS: Final = 0.9
 """The least time between two records of a member whose role and term stay the same."""
+OF_MEMBERS: Final[Mapping[str, Callable[..., Record]]] = {
+    "firstCommit": FirstCommit,
+    "checksum": Checksum,
+    "membershipProposed": MembershipProposed,
+    "momentHeld": MomentHeld,
+    "momentEnded": MomentEnded,
+}
+"""The reports of store members that become records as they are."""
 
 
 class Components:
@@ -119,10 +129,8 @@ class Components:
             elif event == "role":
                 leader = self._names.get(fields["leader"], "")
                 write(RoleChanged(t, source, **{**fields, "leader": leader}))
-            elif event == "firstCommit":
-                write(FirstCommit(t, source, **fields))
-            elif event == "checksum":
-                write(Checksum(t, source, **fields))
+            elif event in OF_MEMBERS:
+                write(OF_MEMBERS[event](t, source, **fields))
             elif event == "containerStopping":
                 write(ContainerStopping(t, **fields))
             elif event == "leaseSought":

@@ -40,6 +40,7 @@ from k8slite.lab.runner.observers.objects import ObjectObserver
 from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.runner.observers.probes import Prober
 from k8slite.lab.runner.observers.realism import RealismObserver
+from k8slite.lab.runner.observers.successions import Successions
 from k8slite.lab.runner.observers.work import WorkObserver
 from k8slite.lab.scenario.steps import (
     Action,
@@ -100,6 +101,7 @@ class Observers:
         limits = [each.longest for each in expect if isinstance(each, Recovery)]
         self._load_patience = max([SETTLE_SECONDS, *(limit + 1 for limit in limits)])
         self._components = Components(journal)
+        self.successions = Successions()
         self._realism = RealismObserver(client, journal, self._pods)
         self._objects = ObjectObserver(client, journal, self._pods)
         self.pod_at = self._objects.availability.pod_at
@@ -294,6 +296,7 @@ class Observers:
             self._faults.discard(record.id)
         if _may_change_health(record):
             self._status_due = 0.0
+        self.successions.saw_record(record)
         self._application.saw_record(record)
         self._prober.saw_record(record)
         self._pods.saw_record(record)

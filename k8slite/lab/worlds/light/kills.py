@@ -13,6 +13,7 @@ from k8slite.cluster.control import Refused
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.lab.faults.effects import ApiDisturbance, Effect, Killed, Scripted
 from k8slite.lab.faults.injection import Evidence
+from k8slite.lab.faults.kinds.calls import awaited_moment
 from k8slite.lab.faults.pods import hits_pods
 from k8slite.lab.faults.values import Fault, resolve
 from k8slite.lab.injection.injector import Active
@@ -47,6 +48,8 @@ class LightInjector(ServedInjector[Member]):
     async def _aim(self, fault: Fault, seed: int) -> Active[Member]:
         if fault.effect not in self._mechanisms:
             raise Refused(f"{fault.kind}: {NEEDS_PROCESSES}")
+        if at := awaited_moment(fault):
+            raise Refused(f"{fault.kind} {at}: {NEEDS_PROCESSES}")
         if hits_pods(fault):
             raise Refused(f"{fault.kind} of pods: {NEEDS_PROCESSES}; or delete the pods")
         resolved = resolve(fault, self._snapshot(), random.Random(seed))

@@ -1,0 +1,18 @@
+apiVersion: k8slite.io/v1
+kind: Scenario
+metadata: {name: kill-during-catch-up}
+spec:
+  description: The store's leader dies while a learner catches up, and its successor promotes the learner.
+  parameters:
+    timeout: 90s   # for each change of the control plane
+  cluster: {controlPlanes: 3, nodes: 0}
+  load:
+  - api: {rate: 20}
+  steps:
+  - kill: {target: raft-leader, at: learner-catch-up, for: inf}   # armed until that moment
+  - maintenance:
+      task: add-control-plane
+      timeout: $(params.timeout)
+      mustOverlap: true
+      mustFinish: true
+  - wait: {until: {failover: raft}, timeout: 10s}
