@@ -44,7 +44,7 @@ class JournalWriter:
         self.passwords = Passwords()
         """They are hidden from the file and from the listeners."""
         self.update_passwords: Callable[[], Awaitable[None]] = _do_nothing
-        """Learns the newest Secrets of the cluster, once `reading_secrets` has set it."""
+        """Learns the newest Secrets of the cluster, within `reading_secrets`. Not cancellable."""
         self._password_count = 0
         self._written_bytes = 0
         self._stale_bytes = 0

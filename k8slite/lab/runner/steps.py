@@ -164,10 +164,16 @@ class _Steps:
         result = await self.world.run_command(step.command, self.directory, self.over)
         error = _recorded(result, self.journal)
         cause = Cause.STOPPED.value if result.stopped and not error else ""
-        self.journal.write(Step(began, self.journal.now(), text, error, cause, "run"))
+        await self._finish(Step(began, self.journal.now(), text, error, cause, "run"))
         ended.set()
-        if error:
+
+    async def _finish(self, record: Step) -> None:
+        """Record the end of a step. If it has failed, end all other steps."""
+        if record.error:
             self.nursery.cancel_scope.cancel()
+            # The error is printed at once, and may quote a Secret that the step has just created.
+            await self.journal.update_passwords()
+        self.journal.write(record)
 
     async def _maintain(self, step: s.Maintenance) -> None:
         began = self.journal.now()
@@ -175,8 +181,7 @@ class _Steps:
         if error:
             end = self.journal.now()
             text = describe_step(step)
-            self.journal.write(Step(began, end, text, error, cause, "maintenance"))
-            self.nursery.cancel_scope.cancel()
+            await self._finish(Step(began, end, text, error, cause, "maintenance"))
             await trio.lowlevel.checkpoint()
         self.tasks.remove(step)
 
@@ -201,9 +206,8 @@ class _Steps:
             cause = ""
         kind = WAITS.get(type(step), type(step).__name__.lower())
         record = Step(began, self.journal.now(), describe_step(step), error, kind=kind)
-        self.journal.write(record._replace(cause=cause) if error or cause else record)
+        await self._finish(record._replace(cause=cause) if error or cause else record)
         if error:
-            self.nursery.cancel_scope.cancel()
             await trio.lowlevel.checkpoint()
 
     async def _error_of(self, step: s.Step) -> str:

@@ -14,7 +14,10 @@ from k8slite.grammar.fields import Invalid
 from k8slite.lab import journal as j
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.runner.secrets import reading_secrets
+from k8slite.lab.runner.steps import run_steps
+from k8slite.lab.scenario.steps import Run, Wait
 from k8slite.lab.workloads import NotReady
+from k8slite.lab.world import CommandResult
 from tests.k8slite.client.fake_api import FakeApi
 from tests.k8slite.client.world import MemoryHost
 
@@ -61,6 +64,23 @@ async def test_an_error_hides_a_secret_that_the_watch_has_not_delivered(error, a
 
     with pytest.raises(error, match=r"^denied: \[hidden\]$"):
         await fail()
+
+
+@pytest.mark.parametrize("background", [False, True])
+async def test_a_failed_step_hides_the_secret_that_it_has_just_created(background, autojump_clock):
+    async def run_command(*arguments):
+        api.add(SECRETS, secret(a=VALUE))
+        return CommandResult(1, f"denied: {VALUE}")
+
+    api, journal, shown = SilentWatches(), j.JournalWriter(None, float), []
+    journal.listeners.append(shown.append)
+    world = SimpleNamespace(run_command=run_command, host=MemoryHost(0))
+    nemesis = SimpleNamespace(wait_for_timed=trio.lowlevel.checkpoint)
+    steps = [Run("login", background=background), Wait(60.0)]
+    async with reading(api, journal):
+        await run_steps(steps, world, journal, nemesis, None, ".")
+    errors = [record.error for record in shown if type(record) is j.Step]
+    assert errors == ["exit code 1: denied: [hidden]"]
 
 
 async def test_a_deleted_secret_stays_hidden(autojump_clock):
