@@ -249,6 +249,7 @@ class Pipeline:
         asked = attributes_of(info)
         wanted = wanted_user(request)
         if wanted is not None:
+            request.impersonator = user
             user, constraint = await self._impersonator.become(user, wanted, asked)
             if request.audit is not None:
                 request.audit.as_user(user, constraint)

@@ -1,4 +1,5 @@
-# Makes kube-apiserver record who creates each object, for the cleanup after a chaos test.
+# Makes kube-apiserver record who creates and changes each object, for the cleanup after a chaos test.
+# The rules that are appended to these record the other writes of service accounts.
 # Only a response body contains the new object's UID. Secrets and tokens are logged without bodies.
 apiVersion: audit.k8s.io/v1
 kind: Policy
@@ -30,3 +31,10 @@ rules:
 - level: Metadata
   userGroups: [system:masters]
   verbs: [patch]
+- level: Metadata
+  userGroups: [k8slite:runs]
+  verbs: [update, delete, deletecollection]
+- level: Metadata
+  userGroups: [k8slite:runs, system:serviceaccounts]
+  resources:
+  - resources: [pods/exec, pods/attach]

@@ -99,8 +99,8 @@ class Request:
     """
 
     __slots__ = (
-        "_query", "answer_type", "audit", "body", "headers", "method", "outlives_client", "path",
-        "peer", "query_string", "received_at", "repeated", "seconds",
+        "_query", "answer_type", "audit", "body", "headers", "impersonator", "method",
+        "outlives_client", "path", "peer", "query_string", "received_at", "repeated", "seconds",
     )  # fmt: skip
 
     def __init__(
@@ -122,6 +122,8 @@ class Request:
         self.peer = peer
         self._query: dict[str, list[str]] | None = None
         self.audit: AuditRecord | None = None
+        self.impersonator: User | None = None
+        """The authenticated user, if the request acts as another."""
         self.received_at = 0.0
         self.answer_type = ""
         self.seconds = 0.0

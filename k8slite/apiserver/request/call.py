@@ -94,6 +94,10 @@ class Context:
     """The store, if values are encrypted."""
     before_create: Callable[[User, Obj], None] | None = field(kw_only=True, default=None)
     """Called just before a new object is stored. The write may still fail."""
+    before_change: Callable[[User, str, Obj, Obj | None], None] | None = field(
+        kw_only=True, default=None
+    )
+    """Called with the authenticated user and the arguments of `Call.announce_change`."""
 
     def is_stale(self, kind: Kind, entry: Entry) -> bool:
         """Return whether the entry is encrypted with another key or provider than new writes."""
@@ -153,6 +157,11 @@ class Call:
     async def may(self, asked: Attributes) -> bool:
         """Return whether the user is also authorized to do this."""
         return (await self.context.authorizer.decide(self.user, asked)).allowed
+
+    def announce_change(self, verb: str, old: Obj, new: Obj | None = None) -> None:
+        """Report an `update`, `delete` or `exec` that is about to happen. It may still fail."""
+        if self.context.before_change:
+            self.context.before_change(self.request.impersonator or self.user, verb, old, new)
 
     def warn(self, text: str) -> None:
         """Add a Warning header to the response, unless the text has control characters."""

@@ -56,6 +56,8 @@ async def commit(
         if old is None and await call.context.store.get(key) is not None:
             raise Conflict(None)
         return new
+    if before is not None:
+        call.announce_change("update", before, new)
     pristine = copy(new) if strategy.has_companions else new
     expected = 0 if old is None else old.revision
     async with quota_turn(call, new, before) as turn:
@@ -112,6 +114,7 @@ async def remove(call: Call, strategy: Strategy, obj: Obj, entry: Entry) -> int:
     key = storage_key(storage_kind(call.kind), metadata.get("namespace", ""), metadata["name"])
     if is_dry_run(call):
         return entry.revision
+    call.announce_change("delete", obj)
     extra_writes = await strategy.extra_writes(call, None, obj)
     written = [Write(key, None, entry.revision), *extra_writes]
     try:

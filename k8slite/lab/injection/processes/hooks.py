@@ -145,7 +145,7 @@ class _FaultHooks(Hooks):
 
         def attach(core: Core, pipeline: Pipeline) -> FaultHook:
             self._api = core
-            core.before_create = creation_log.recorder(self._context.layout)
+            creation_log.attach(core, self._context.layout)
             self._review_audit()
             return intercept(core, pipeline)
 

@@ -125,7 +125,7 @@ async def serve_components(
         open_background() as nursery,
     ):
         server.core.connections.has_timeouts = False
-        server.core.before_create = creation_log.recorder(context.layout)
+        creation_log.attach(server.core, context.layout)
         nursery.start_soon(_accept, server, listener, nursery)
         yield server
 
