@@ -147,6 +147,11 @@ def add_commands(actions: Any) -> None:
         help=f"allow destructive faults ({unfair}) to hit a majority of the replicas",
     )
     add(
+        "--allow-data-loss",
+        action="store_true",
+        help="with --name, let lose-disk and corrupt destroy data that the cluster already has",
+    )
+    add(
         "--shard",
         metavar="K/N",
         type=shard_of,
@@ -207,6 +212,7 @@ def _run(arguments: argparse.Namespace) -> int:
             until_covered=arguments.until_covered,
             skip_stages=arguments.skip_stages or (),
             skip_paths=arguments.skip_paths or (),
+            allow_data_loss=arguments.allow_data_loss,
         )
     except (BadFile, Invalid, NoSuchCluster) as error:
         raise UsageError(str(error)) from None

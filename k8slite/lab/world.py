@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Protocol, TypeAlias, runtime_checkable
 
@@ -105,6 +106,21 @@ class World(Protocol):
         Setting `stop` sends them SIGTERM instead, and waits for the result.
         """
         ...
+
+
+IS_OWN_CLIENT: Final = ContextVar("is_own_client", default=False)
+
+
+def open_own_api(world: World, connections: int) -> AbstractAsyncContextManager[Client]:
+    """Open a client for k8slite's own actions, such as a drain, without the run's credentials.
+
+    The cleanup then does not count them as changes that the user's commands have made.
+    """
+    token = IS_OWN_CLIENT.set(True)
+    try:
+        return world.open_api(connections)
+    finally:
+        IS_OWN_CLIENT.reset(token)
 
 
 class PodNetwork(NamedTuple):

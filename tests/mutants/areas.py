@@ -140,9 +140,9 @@ AREAS = {
         within("tests/k8slite", "controllers/test_local_attacher kubelet/test_attached_volumes"),
     ),
     "cleanup": Area(
-        within("k8slite/lab/objects", "cleanup cleanup_plan ownership provenance removal")
+        within("k8slite/lab/objects", "cleanup cleanup_plan impact ownership provenance removal")
         + within("k8slite/cluster", "creation_log"),
-        within("tests/k8slite/lab/objects", "test_cleanup*"),
+        within("tests/k8slite/lab/objects", "test_cleanup* test_impact"),
         within("tests/k8slite/lab/objects", "test_ownership"),
     ),
     "backups": Area(

@@ -230,6 +230,11 @@ def _effect_class(name: str) -> type[PodEffect]:
     raise ValueError(f"{name} is no effect on pods")
 
 
+def destroys_data(effect: object) -> bool:
+    """Whether an effect erases or damages files that were synced. Healing cannot undo that."""
+    return isinstance(effect, DiskLoss | FileChange)
+
+
 # The released form of an effect. Nothing in k8slite depends on it.
 
 DiskAction: TypeAlias = Literal[

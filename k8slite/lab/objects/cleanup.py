@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Final
 
 import attrs
@@ -15,7 +15,6 @@ from k8slite.api.meta import Obj
 from k8slite.api.status import CONFLICT, NOT_FOUND, ignoring
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.objects.cleanup_plan import (
-    CLAIM,
     DEFINITION,
     RECLAIM_POLICY,
     Kept,
@@ -23,7 +22,8 @@ from k8slite.lab.objects.cleanup_plan import (
     Reason,
     plan_cleanup,
 )
-from k8slite.lab.objects.ownership import Inventory, ref_of
+from k8slite.lab.objects.impact import CLAIM, Impact
+from k8slite.lab.objects.ownership import Inventory, Ref, ref_of
 from k8slite.lab.objects.provenance import BINDINGS, Provenance, claim_reference, owner_uids
 from k8slite.lab.objects.removal import (
     FINALIZE_SECONDS,
@@ -41,7 +41,6 @@ RETENTION: Final = "persistentVolumeClaimRetentionPolicy"
 ADOPTING: Final = (*REPLICATED, "DaemonSet", "Job")
 """The kinds whose controllers adopt an orphan again, unless they are being deleted."""
 REASONS: Final = {
-    Reason.REPLACEMENT: "the run replaced an older object of that name",
     Reason.RETAINED: "the reclaim policy is Retain",
     Reason.UNLISTED: "some of the contents cannot be listed",
     Reason.UNPROVEN: "creator unknown",
@@ -59,6 +58,8 @@ class Cleaner(Remover):
     _keeps_retained: bool = False
     _has_collector: bool = True
     """Whether the garbage collector runs. Without it nothing cascades, and orphaning never ends."""
+    damaged: Collection[Ref] = ()
+    """The pods whose data a fault has destroyed."""
     plan: Plan | None = None
     """The latest plan, which tells what is left after a timeout."""
 
@@ -70,7 +71,11 @@ class Cleaner(Remover):
         self._provenance.read(self._new_records())
         self._provenance.identify(now, self._kinds)
         self.plan = plan_cleanup(
-            self._provenance, now, keeps_retained=self._keeps_retained, unlisted=self.unlisted or ()
+            self._provenance,
+            now,
+            keeps_retained=self._keeps_retained,
+            unlisted=self.unlisted or (),
+            damaged=self.damaged,
         )
         return now, self.plan
 
@@ -173,7 +178,7 @@ def describe_leftovers(plan: Plan, older: Inventory, kubeconfig: str) -> Iterato
     older_uids = set(map(meta.uid, older.values()))
     owners = older_uids | {meta.uid(entry.obj) for entry in plan.kept}
     left = [
-        (entry.obj, _why(entry))
+        (entry.obj, _why(entry, plan.impact))
         for entry in plan.kept
         if owners.isdisjoint(owner_uids(entry.obj)) and not meta.deleting(entry.obj)
         if claim_reference(entry.obj).get("uid") not in older_uids
@@ -183,9 +188,7 @@ def describe_leftovers(plan: Plan, older: Inventory, kubeconfig: str) -> Iterato
     for obj, why in left:
         groups.setdefault((why, meta.namespace(obj)), []).append(obj)
     for (why, namespace), objects in groups.items():
-        names = ", ".join(map(label_of, objects[:NAMED_MAX]))
-        if objects[NAMED_MAX:]:
-            names += f" and {len(objects) - NAMED_MAX} more"
+        names = _some(list(map(ref_of, objects)))
         command = ["kubectl", "delete", *map(_qualified_name, objects)]
         if namespace:
             command += "-n", namespace
@@ -193,8 +196,24 @@ def describe_leftovers(plan: Plan, older: Inventory, kubeconfig: str) -> Iterato
         yield f"kept {names} ({why}). To delete: {shlex.join(command)}"
 
 
-def _why(kept: Kept) -> str:
-    return f"needed by {label_of(kept.needed_by)}" if kept.needed_by else REASONS[kept.reason]
+def _why(kept: Kept, impact: Impact) -> str:
+    if kept.needed_by:
+        return f"needed by {label_of(kept.needed_by)}"
+    if kept.reason is Reason.CHANGED:
+        return describe_changes(impact)
+    if kept.reason is Reason.BACKUP:
+        return f"possibly a backup: the run may have changed the data of {_some(impact.exposed)}"
+    return REASONS[kept.reason]
+
+
+def describe_changes(impact: Impact) -> str:
+    verb = "changed or deleted" if impact.is_observed else "may have changed or deleted"
+    return f"the run {verb} {_some(impact.changed)}, which it did not create"
+
+
+def _some(refs: Sequence[Ref]) -> str:
+    names = ", ".join(f"{ref.kind.lower()}/{ref.name}" for ref in refs[:NAMED_MAX])
+    return f"{names} and {len(refs) - NAMED_MAX} more" if refs[NAMED_MAX:] else names
 
 
 def _qualified_name(obj: Obj) -> str:

@@ -1,9 +1,11 @@
 """Decides which of a run's objects can be deleted without harming anybody else's (pure).
 
-Kubernetes spreads a deletion in many ways: to the contents of a namespace, to the objects of a
-CRD, from a claim to its volume, and so on. So every object that stays protects the objects that it
-needs, and these protect others in turn. Owners are the exception: they are deleted without their
-dependents, each of which is judged by itself.
+If the run changed anything that it did not create, all its objects stay (see `impact.py`).
+
+Otherwise, Kubernetes spreads a deletion in many ways: to the contents of a namespace, to the
+objects of a CRD, from a claim to its volume, and so on. So every object that stays protects the
+objects that it needs, and these protect others in turn. Owners are the exception: they are deleted
+without their dependents, each of which is judged by itself.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ from k8slite.api import meta
 from k8slite.api.helpers.pod_references import references_of
 from k8slite.api.kinds import by_name
 from k8slite.api.meta import Obj
+from k8slite.lab.objects.impact import CLAIM, Impact, impact_of, written_claims
 from k8slite.lab.objects.ownership import Inventory, Ref, is_of_the_cluster, ref_of
 from k8slite.lab.objects.provenance import (
     BINDINGS,
@@ -30,9 +33,9 @@ from k8slite.lab.objects.provenance import (
 )
 from k8slite.lab.objects.templates import of_kind, templates_in
 
-CLAIM: Final = "PersistentVolumeClaim"
 DEFINITION: Final = "CustomResourceDefinition"
 RECLAIM_POLICY: Final = "persistentVolumeReclaimPolicy"
+DATA_KINDS: Final = (("", CLAIM), (SNAPSHOTS, "VolumeSnapshot"))
 AUTOMANAGED: Final = "kube-aggregator.kubernetes.io/automanaged"
 ACCOUNT_NAME: Final = "kubernetes.io/service-account.name"
 
@@ -40,8 +43,9 @@ ACCOUNT_NAME: Final = "kubernetes.io/service-account.name"
 class Reason(enum.Enum):
     """Why an object that appeared during the run stays."""
 
+    CHANGED = enum.auto()
+    BACKUP = enum.auto()
     NEEDED = enum.auto()
-    REPLACEMENT = enum.auto()
     RETAINED = enum.auto()
     UNLISTED = enum.auto()
     UNPROVEN = enum.auto()
@@ -65,6 +69,7 @@ class Plan:
     """The UIDs of the volumes and snapshot contents in `delete` whose data the run created."""
     written_claims: list[Obj]
     """The claims that stay, and which a pod of the run has mounted for writing."""
+    impact: Impact
 
 
 def plan_cleanup(
@@ -73,9 +78,15 @@ def plan_cleanup(
     *,
     keeps_retained: bool = False,
     unlisted: Collection[tuple[str, str]] = (),
+    damaged: Collection[Ref] = (),
 ) -> Plan:
-    """Plan the cleanup. `unlisted` has the groups and kinds that are missing from `now`."""
+    """Plan the cleanup.
+
+    `unlisted` has the groups and kinds that are missing from `now`, and `damaged` has the pods
+    whose data a fault has destroyed.
+    """
     ours = provenance.created_by_run()
+    impact = impact_of(provenance, ours, now, damaged)
     now = {ref: obj for ref, obj in now.items() if not _is_automatic(obj, provenance)}
     older = set(map(meta.uid, provenance.before.values()))
     provisioned = _provisioned(provenance, ours)
@@ -88,8 +99,10 @@ def plan_cleanup(
         if uid not in ours:
             reason = Reason.FOREIGN if uid in provenance.creations else Reason.UNPROVEN
             kept.append(Kept(obj, reason))
-        elif _is_replacement(obj, provenance):
-            kept.append(Kept(obj, Reason.REPLACEMENT))
+        elif impact.changed:
+            kept.append(Kept(obj, Reason.CHANGED))
+        elif impact.exposed and (ref.group, ref.kind) in DATA_KINDS:
+            kept.append(Kept(obj, Reason.BACKUP))
         elif keeps_retained and uid in provisioned and obj["spec"].get(RECLAIM_POLICY) == "Retain":
             kept.append(Kept(obj, Reason.RETAINED))
         elif unlisted and (of_kind([obj], "Namespace") or _defined_kind(obj) in unlisted):
@@ -101,7 +114,7 @@ def plan_cleanup(
     staying = [obj for ref, obj in now.items() if ref not in delete]
     pods = of_kind((creation.obj for creation in provenance.creations.values()), "Pod")
     # Somebody else's pod may have left its data on a claim, even if the pod is gone by now.
-    pending = [(pod, _written_claims(pod)) for pod in pods if meta.uid(pod) not in ours]
+    pending = [(pod, written_claims(pod)) for pod in pods if meta.uid(pod) not in ours]
     pending += [(obj, needs.of(obj)) for obj in staying]
     for user, needed in pending:
         for ref in needed:
@@ -109,12 +122,13 @@ def plan_cleanup(
                 kept.append(Kept(delete.pop(ref), Reason.NEEDED, user))
                 pending.append((now[ref], needs.of(now[ref])))
 
-    written = {ref for pod in pods if meta.uid(pod) in ours for ref in _written_claims(pod)}
+    written = {ref for pod in pods if meta.uid(pod) in ours for ref in written_claims(pod)}
     return Plan(
         delete=list(delete.values()),
         kept=kept,
         provisioned=provisioned & set(map(meta.uid, delete.values())),
         written_claims=[obj for ref, obj in now.items() if ref in written and ref not in delete],
+        impact=impact,
     )
 
 
@@ -124,13 +138,6 @@ def _is_automatic(obj: Obj, provenance: Provenance) -> bool:
     if creation and creation.is_by_controller and of_kind([obj], "Endpoints", "VolumeAttachment"):
         return True
     return is_of_the_cluster(ref_of(obj)) or AUTOMANAGED in meta.labels(obj)
-
-
-def _is_replacement(obj: Obj, provenance: Provenance) -> bool:
-    """Whether the run has recreated an object of the user, as `kubectl replace --force` does."""
-    old = provenance.before.get(ref_of(obj))
-    is_dependent = bool(owner_uids(provenance.creations[meta.uid(obj)].obj))
-    return old is not None and not meta.deleting(old) and not is_dependent
 
 
 def _provisioned(provenance: Provenance, ours: set[str]) -> set[str]:
@@ -143,26 +150,10 @@ def _provisioned(provenance: Provenance, ours: set[str]) -> set[str]:
     }
 
 
-def _written_claims(pod: Obj) -> Iterator[Ref]:
-    for volume in pod["spec"].get("volumes") or ():
-        source = volume.get("persistentVolumeClaim")
-        if source and not source.get("readOnly"):
-            yield Ref(CLAIM, meta.namespace(pod), source["claimName"])
-
-
 def _defined_kind(obj: Obj) -> tuple[str, str] | None:
     if not of_kind([obj], DEFINITION):
         return None
     return obj["spec"]["group"], obj["spec"]["names"]["kind"]
-
-
-def _helm_release(obj: Obj) -> tuple[str, str] | None:
-    """Return the namespace and name of the Helm release that an object records or is part of."""
-    if obj.get("type") == "helm.sh/release.v1":
-        return meta.namespace(obj), meta.labels(obj).get("name", "")
-    notes = meta.annotations(obj)
-    name = notes.get("meta.helm.sh/release-name")
-    return (notes.get("meta.helm.sh/release-namespace", ""), name) if name else None
 
 
 def _bindings(ref: Ref, obj: Obj) -> Iterator[tuple[Ref, Ref]]:
@@ -187,10 +178,8 @@ class _Needs:
         self._by_uid = {meta.uid(obj): ref for ref, obj in now.items()}
         self._claims = [ref for ref in now if ref.kind == CLAIM]
         self._definitions = {_defined_kind(obj): ref for ref, obj in now.items()}
-        self._releases = defaultdict[tuple[str, str] | None, list[Ref]](list)
         self._linked = defaultdict[Ref, list[Ref]](list)
         for ref, obj in now.items():
-            self._releases[_helm_release(obj)].append(ref)
             for owner in self._owners(obj):
                 self._linked[owner].append(ref)
             for claim, volume in _bindings(ref, obj):
@@ -222,6 +211,3 @@ class _Needs:
                 yield ref._replace(kind="Service")
             case "", "Secret" if account := meta.annotations(obj).get(ACCOUNT_NAME):
                 yield Ref("ServiceAccount", ref.namespace, account)
-            case "", "Secret" if obj.get("type") == "helm.sh/release.v1":
-                # The run has upgraded the user's release, which must stay consistent.
-                yield from self._releases[_helm_release(obj)]

@@ -1,4 +1,4 @@
-"""Proves which objects a run created, from the API servers' records of who created what (pure).
+"""Proves which objects a run created, and collects its changes, from API server logs (pure).
 
 An object is the run's, by its UID, if one of these created it:
 
@@ -22,10 +22,10 @@ import orjson
 from k8slite.api import meta
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
+from k8slite.cluster.creation_log import POD_UID
 from k8slite.lab.objects.ownership import Inventory, Ref, claim_patterns, ref_of
 from k8slite.lab.objects.templates import of_kind
 
-POD_UID: Final = "authentication.kubernetes.io/pod-uid"
 CONTROLLERS: Final = (
     "system:kube-controller-manager",
     "system:serviceaccount:kube-system:",
@@ -39,6 +39,7 @@ BINDINGS: Final = {
 }
 """For each kind that stands for stored data, the field that names its claim, and that kind."""
 CREATED: Final = 201
+FIRST_ERROR: Final = 400
 
 
 @attrs.frozen
@@ -51,11 +52,26 @@ class Creation:
     @property
     def pod_uid(self) -> str:
         """The pod whose token the request used, or ""."""
-        return str(self.user.get("extra", {}).get(POD_UID, [""])[0])
+        return _pod_uid(self.user)
 
     @property
     def is_by_controller(self) -> bool:
         return not self.pod_uid and self.user["username"].startswith(CONTROLLERS)
+
+
+@attrs.frozen
+class Change:
+    """A request that may have changed or deleted an object, or that ran a command in a pod."""
+
+    user: Obj
+    ref: Ref
+    """It has no name if a whole collection was deleted."""
+    is_exec: bool = False
+    uid: str = ""
+    """Only k8slite's API server records it. That server omits requests without an effect."""
+    has_failed: bool = False
+    result: Obj | None = None
+    """The object after the request, if the audit log has it."""
 
 
 @attrs.define
@@ -67,8 +83,13 @@ class Provenance:
     before: Inventory = attrs.Factory(dict)
     creations: dict[str, Creation] = attrs.Factory(dict)
     """The creations since the run began, by the UID of their object."""
-    _by_name: dict[tuple[str, ...], list[Obj]] = attrs.Factory(dict)
-    """The audit events that lack a UID, by group, resource, namespace and name."""
+    changes: list[Change] = attrs.Factory(list)
+    records_changes: bool = True
+    """False if `changes` may be incomplete, for example because the API servers are too old."""
+    _by_name: dict[Ref, list[Obj]] = attrs.Factory(dict)
+    """The audit events of creations that lack a UID."""
+    _events: list[Obj] = attrs.Factory(list)
+    """The audit events whose kinds `identify` has yet to look up."""
 
     def read(self, lines: Iterable[bytes]) -> None:
         """Add lines of a creation log or an audit log."""
@@ -77,23 +98,22 @@ class Provenance:
                 entry = orjson.loads(line)
                 if "object" in entry:
                     self._add(entry["user"], entry["object"])
-                else:
+                    self.records_changes &= "version" in entry
+                elif target := entry.get("target"):
+                    is_exec = entry["verb"] == "exec"
+                    change = Change(entry["user"], ref_of(target), is_exec, meta.uid(target))
+                    self.changes.append(change)
+                elif "dryRun=" not in entry["requestURI"]:
                     self._add_audit_event(entry)
 
     def _add(self, user: Obj, obj: Obj) -> None:
         self.creations.setdefault(obj["metadata"]["uid"], Creation(user, obj))
 
     def _add_audit_event(self, event: Obj) -> None:
-        target = event["objectRef"]
-        is_stored = "dryRun=" not in event["requestURI"] and "subresource" not in target
-        if event["responseStatus"]["code"] != CREATED or not is_stored:
-            return
-        if "responseObject" in event:
+        if _is_creation(event) and "responseObject" in event:
             self._add(event["user"], event["responseObject"])
-            return
-        namespace = "" if target["resource"] == "namespaces" else target.get("namespace", "")
-        key = target.get("apiGroup", ""), target["resource"], namespace, target["name"]
-        self._by_name.setdefault(key, []).append(event)
+        elif "responseStatus" in event:
+            self._events.append(event)
 
     def identify(self, now: Inventory, kinds: Mapping[tuple[str, str], Kind]) -> None:
         """Find the objects of audit events without a UID.
@@ -101,11 +121,39 @@ class Provenance:
         A server sets the creation time while it handles the request. That time has whole seconds,
         so an object stays unexplained if two clients created its name within one second.
         """
+        names = {(kind.group, kind.plural): kind.kind for kind in kinds.values()}
+        for event in self._events:
+            target = event["objectRef"]
+            group = target.get("apiGroup", "")
+            if kind := names.get((group, target.get("resource"))):
+                namespace = target.get("namespace", "") if kinds[group, kind].namespaced else ""
+                self._add_by_name(event, Ref(kind, namespace, target.get("name", ""), group))
+        self._events.clear()
         for ref, obj in now.items():
-            key = ref.group, kinds[ref.group, ref.kind].plural, ref.namespace, ref.name
-            users = [event["user"] for event in self._by_name.get(key, ()) if _spans(event, obj)]
+            users = [event["user"] for event in self._by_name.get(ref, ()) if _spans(event, obj)]
             if users and all(user == users[0] for user in users):
                 self._add(users[0], obj)
+
+    def _add_by_name(self, event: Obj, ref: Ref) -> None:
+        is_exec = event["objectRef"].get("subresource") in ("exec", "attach")
+        if _is_creation(event):
+            self._by_name.setdefault(ref, []).append(event)
+        elif is_exec or _is_change(event):
+            has_failed = event["responseStatus"]["code"] >= FIRST_ERROR
+            is_patched = event["verb"] == "patch" and not has_failed
+            result = event.get("responseObject") if is_patched else None
+            self.changes.append(Change(event["user"], ref, is_exec, "", has_failed, result))
+
+    def is_run(self, user: Obj, ours: set[str]) -> bool:
+        """Whether a request has the credentials of the run, or the token of one of its pods."""
+        return self.group in user.get("groups", ()) or _pod_uid(user) in ours
+
+    def names_of_run(self, ours: set[str]) -> set[Ref]:
+        """Return the names under which only the run has created objects since it began."""
+        made = [(ref_of(creation.obj), uid in ours) for uid, creation in self.creations.items()]
+        for ref, events in self._by_name.items():
+            made += [(ref, self.is_run(event["user"], ours)) for event in events]
+        return {ref for ref, _ in made} - {ref for ref, is_ours in made if not is_ours}
 
     def created_by_run(self) -> set[str]:
         """Return the UIDs of the run's objects, including those that no longer exist."""
@@ -127,6 +175,21 @@ class Provenance:
             return False
         causes = set(_causes(creation, stateful_sets))
         return causes <= ours if causes else creation.pod_uid in ours
+
+
+def _pod_uid(user: Obj) -> str:
+    return str(user.get("extra", {}).get(POD_UID, [""])[0])
+
+
+def _is_creation(event: Obj) -> bool:
+    return "subresource" not in event["objectRef"] and event["responseStatus"]["code"] == CREATED
+
+
+def _is_change(event: Obj) -> bool:
+    """Whether an audit event is a write to an existing object."""
+    if event["verb"] == "create":
+        return event["objectRef"].get("subresource") in ("eviction", "binding")
+    return event["verb"] in ("update", "patch", "delete", "deletecollection")
 
 
 def _spans(event: Obj, obj: Obj) -> bool:

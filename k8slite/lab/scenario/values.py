@@ -96,6 +96,8 @@ class Scenario:
     """The values of parameters such as `password`, which its journal hides wherever they stand."""
     extensions: tuple[type, ...] = attrs.field(default=(), eq=False)
     """The user's classes that the tables need for it: `with extended(scenario.extensions)`."""
+    protected_uids: frozenset[str] | None = attrs.field(default=None, eq=False, repr=False)
+    """The claims and pods whose data no fault may destroy. None if the user chose the faults."""
 
     def __attrs_post_init__(self) -> None:
         names = [load.name for load in self.load or ()]

@@ -32,10 +32,12 @@ from k8slite.lab.tools.search.results import Part, SearchResult
 from k8slite.lab.tools.search.scope import Scope
 from k8slite.lab.tools.search.subject import (
     asked_kinds,
+    faults_of,
     holds_under_any_faults,
     jobs_of,
     subject_of,
 )
+from k8slite.lab.worlds.processes.data_guard import guarded
 
 __all__ = ["Progress", "Search", "identity_of", "plan_search", "search_scenario"]
 
@@ -71,6 +73,7 @@ def plan_search(
     until_covered: bool = False,
     skip_stages: Sequence[str] = (),
     skip_paths: Sequence[str] = (),
+    allow_data_loss: bool = False,
 ) -> Search:
     """Validate a search without starting it, and load the state of an interrupted search.
 
@@ -100,6 +103,10 @@ def plan_search(
         raise Invalid(
             "--until-covered needs `apps`, and cannot be combined with --simulate or --no-points"
         )
+    if name and not allow_data_loss:
+        with extended(scenario.extensions):
+            safe = guarded(experiment.scenario, name, faults_of(subject.space))
+        experiment = attrs.evolve(experiment, scenario=safe)
     scope = Scope((), tuple(skip_stages), tuple(skip_paths), until_covered)
     scope.check([task.name for app in scenario.apps for task in app.maintenance])
     notes = [OWN_STEPS] if written.steps else []
@@ -134,6 +141,7 @@ def plan_search(
         "--shard": shard[1] > 1 and f"{shard[0]}/{shard[1]}",
         "--jobs": jobs,
         "--name": name,
+        "--allow-data-loss": allow_data_loss,
         "--skip-stages": ",".join(skip_stages),
         "--skip-paths": ",".join(skip_paths),
     }
@@ -215,6 +223,7 @@ def search_scenario(
     until_covered: bool = False,
     skip_stages: Sequence[str] = (),
     skip_paths: Sequence[str] = (),
+    allow_data_loss: bool = False,
 ) -> SearchResult:
     """Search for a failure as `k8slite chaos search` does, whose flags are the arguments.
 
@@ -239,6 +248,7 @@ def search_scenario(
         until_covered=until_covered,
         skip_stages=skip_stages,
         skip_paths=skip_paths,
+        allow_data_loss=allow_data_loss,
     )
     if until_covered and seconds is USUAL_SECONDS:
         seconds = math.inf

@@ -12,6 +12,7 @@ from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.base.user_code import is_ours
 from k8slite.lab.experiments.capacity import clusters_max, mentions, why_alone
 from k8slite.lab.experiments.experiment import Experiment
+from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.scenario.steps import Inject, Manifests, Run
 from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
@@ -92,6 +93,16 @@ def subject_of(
     )
 
 
+def faults_of(space: Space) -> list[Fault]:
+    """Return an example of each kind of fault that the search injects at random times."""
+    return [_example(kind, group).fault for group in space.groups for kind in group.kinds]
+
+
+def _example(kind: str, group: Group) -> Inject:
+    options = _options_of(kind)
+    return PlannedFault(id=1, kind=kind, group=group.name, role="any", options=options).step()
+
+
 def without_disks(subject: SystemUnderTest, why: str) -> SystemUnderTest:
     """Remove the disk faults, after the host turned out not to support them."""
     groups = subject.space.groups
@@ -169,11 +180,8 @@ class _Abilities:
         return attrs.evolve(group, routines=tasks) if group.name == "raft" else group
 
     def _allows(self, kind: str, group: Group, what: str) -> bool:
-        fault = PlannedFault(
-            id=1, kind=kind, group=group.name, role="any", options=_options_of(kind)
-        )
         try:
-            probe = _checked(self._experiment, fault.step())
+            probe = _checked(self._experiment, _example(kind, group))
         except Invalid as error:
             self.refused.setdefault(what, error.message)
             return False

@@ -6,6 +6,7 @@ A trial mostly waits for timeouts and elections, so even two CPUs can run severa
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
 from collections.abc import Callable, Iterator
 from typing import Final
@@ -17,7 +18,7 @@ from k8slite.lab.experiments import capacity
 from k8slite.lab.experiments.events import Doing, Event
 from k8slite.lab.experiments.experiment import problem_of
 from k8slite.lab.experiments.pool import Pool, WorkerFailed
-from k8slite.lab.experiments.progress import show_event
+from k8slite.lab.experiments.progress import say, show_event
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.tools.search.trials import Trial, Use
 from k8slite.lab.worlds.processes.clusters import NoDisks
@@ -67,7 +68,8 @@ class TrialWorkers:
     _sample: capacity.CpuSample = attrs.Factory(lambda: capacity.sample_cpus())
 
     def __attrs_post_init__(self) -> None:
-        open_series = None if self.is_simulated else lambda: Series(disks=self.disks)
+        say_once = functools.cache(say)
+        open_series = None if self.is_simulated else lambda: Series(disks=self.disks, tell=say_once)
         self._pool = Pool(self._answer, self.is_simulated, open_series, self._note_activity)
 
     @property

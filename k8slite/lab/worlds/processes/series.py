@@ -58,6 +58,8 @@ class _Cluster:
     """The parameters of the last run."""
     inherited: list[str] = attrs.Factory(list)
     """Describes each claim that was kept with the last run's data."""
+    why_unclean: str = ""
+    """Set for good by the first run that leaves changes or objects in the user's cluster."""
     tell: Tell = attrs.field(default=lambda text: None)
 
 
@@ -69,10 +71,14 @@ class Series:
                 outcome = experiment.run(report, series=series)
 
     `disks`: put the volumes of all runs on disks, so that runs with and without faults of disks
-    can share a cluster. `is_single`: it has only one run, whose retained volumes stay.
+    can share a cluster. `is_single`: it has only one run, whose retained volumes stay. `tell` gets
+    the notes about the user's cluster, for a caller that does not show the notes of each run.
     """
 
-    def __init__(self, *, disks: bool = False, is_single: bool = False) -> None:
+    def __init__(
+        self, *, disks: bool = False, is_single: bool = False, tell: Tell | None = None
+    ) -> None:
+        self._tell = tell
         self.is_single = is_single
         self._disks = disks
         self._cluster: _Cluster | None = None
@@ -121,6 +127,8 @@ class Series:
             clusters.switch_disks_on(cluster.layout)
             cluster.has_disks = True
         pods = clusters.hits_pods_in(scenario)
+        if self._tell and not cluster.is_ours:
+            tell = self._tell
         cluster.tell = tell
         with _as_patient_as(cluster), contextlib.ExitStack() as stack:
             if not (cluster.is_ours or keep) and (not self.is_single or _may_create(scenario)):
@@ -129,12 +137,15 @@ class Series:
                 cluster.tracked = run
                 stack.enter_context(run.acting())
             world = stack.enter_context(open_process_world(cluster.layout, pods=pods))
+            world.protected_uids = scenario.protected_uids
             if cluster.is_ours and not (self.is_single or keep):
                 if not cluster.runs:
                     cluster.before = trio.run(_inventory, world, scenario.setup_timeout)
                 cluster.footprint = Footprint(cluster.before, manifests=_manifests(scenario))
             cluster.runs += 1
             cluster.parameters = scenario.parameters
+            if cluster.why_unclean:
+                tell(f"note: this run does not start clean. {cluster.why_unclean}")
             for claim in cluster.inherited:
                 tell(f"note: {claim}, and keeps the last run's data")
             yield world
@@ -222,10 +233,12 @@ def _clear_users(cluster: _Cluster, run: TrackedRun) -> str:
             return problem
     cluster.tracked = None
     run.close()
+    if run.why_unclean and not cluster.why_unclean:
+        cluster.why_unclean = f"In run {cluster.runs}, {run.why_unclean}"
     cluster.inherited = [
         f"{label_of(claim)} was in the cluster {cluster.spec.name} before"
         if ref_of(claim) in run.provenance.before
-        else f"{label_of(claim)} does not belong to the run alone"
+        else f"{label_of(claim)} may be needed outside the run"
         for claim in run.written_claims
     ]
     return ""

@@ -5,24 +5,30 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
+import os
 import secrets
 import tempfile
+import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final
 
 import trio
 
+from k8slite.api import meta
 from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
 from k8slite.cluster import control, creation_log, pod_audit
 from k8slite.cluster.layout import Layout, NoSuchCluster, write_file
 from k8slite.cluster.requests import Restart
 from k8slite.lab.base.user_code import first_error
+from k8slite.lab.faults.pod_faults import destroys_data
 from k8slite.lab.injection.processes.inspection.requests import ObservePods
 from k8slite.lab.injection.processes.remote import ASK_SECONDS
-from k8slite.lab.objects.cleanup import Cleaner, describe_leftovers
-from k8slite.lab.objects.ownership import Footprint, ref_of
+from k8slite.lab.objects.cleanup import Cleaner, describe_changes, describe_leftovers
+from k8slite.lab.objects.cleanup_plan import Reason
+from k8slite.lab.objects.ownership import Footprint, Ref, ref_of
 from k8slite.lab.objects.provenance import Provenance
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.templates import of_kind
@@ -38,6 +44,10 @@ SECONDS_PER_OBJECT: Final = 0.2
 DISCOVERY_SECONDS: Final = 30.0
 """How often the garbage collector of kube-controller-manager looks for new kinds."""
 COLLECTOR: Final = "garbage-collector-controller"
+UNOBSERVED: Final = (
+    "the API servers did not record who changed what, so the cleanup kept more than usual. If an "
+    "older k8slite started the cluster, restart it with `k8slite stop` and `k8slite start`"
+)
 
 
 class TrackedRun:
@@ -57,6 +67,9 @@ class TrackedRun:
     ) -> None:
         self.written_claims: list[Obj] = []
         """After `clean`, the claims that stay and contain data of the run."""
+        self.why_unclean = ""
+        """After `clean`, why the next run will find changes or objects of this one, or ""."""
+        self._began = time.time()
         self._layout = layout
         self._tell = tell
         self._manifests = manifests
@@ -97,13 +110,20 @@ class TrackedRun:
                 trio.run(_wait_until_healthy, world)
             directory = pod_audit.directory_of(layout, world.spec)
             tails = Tails(directory, f"*{pod_audit.SUFFIX}", from_end=True)
+            is_complete = partial(creation_log.audits_changes, layout)
         else:
             log = stack.enter_context(
                 creation_log.open_log(creation_log.directory_of(layout), self._name)
             )
             tails = Tails(log.parent, log.name, from_end=False)
+            is_complete = partial(os.path.exists, log)
         stack.callback(tails.close)
-        return tails.lines
+
+        def new_records() -> list[bytes]:
+            self.provenance.records_changes &= is_complete()
+            return tails.lines()
+
+        return new_records
 
     def _write_credentials(self, stack: contextlib.ExitStack) -> Path:
         """Write the administrator's credentials with the run's groups, and return the directory."""
@@ -173,6 +193,7 @@ class TrackedRun:
         async with self._open_cleaner(world) as cleaner:
             try:
                 with trio.move_on_after(stretched(seconds)) as limit:
+                    cleaner.damaged = await self._damaged_pods(world)
                     now, plan = await cleaner.look()
                     # The manifests may have changed a workload of the user, whose pods stay.
                     named = Footprint(self.provenance.before, True, self._manifests)
@@ -187,13 +208,25 @@ class TrackedRun:
                 self._report(cleaner)
         return cleaner.problem
 
+    async def _damaged_pods(self, world: ProcessWorld) -> list[Ref]:
+        injections = await world.faults(self._began)
+        hit = (name for i in injections if destroys_data(i.fault.effect) for name in i.targets)
+        return [Ref("Pod", *meta.split_key(name)) for name in hit if "/" in name]
+
     def _report(self, cleaner: Cleaner) -> None:
         for group, kind in sorted(cleaner.unlisted or ()):
             self._tell(f"note: kept any {kind}.{group} objects, whose conversion webhook failed")
-        if cleaner.plan:
-            kubeconfig = str(self._layout.kubeconfig)
-            for text in describe_leftovers(cleaner.plan, self.provenance.before, kubeconfig):
-                self._tell(f"note: {text}")
+        if not (plan := cleaner.plan):
+            return
+        for text in describe_leftovers(plan, self.provenance.before, str(self._layout.kubeconfig)):
+            self._tell(f"note: {text}")
+        reasons = {entry.reason for entry in plan.kept}
+        if not plan.impact.is_observed and reasons & {Reason.CHANGED, Reason.BACKUP}:
+            self._tell(f"note: {UNOBSERVED}")
+        if plan.impact.changed:
+            self.why_unclean = describe_changes(plan.impact)
+        elif Reason.BACKUP in reasons:
+            self.why_unclean = "the cleanup kept the run's claims"
 
 
 async def _wait_until_healthy(world: ProcessWorld) -> None:

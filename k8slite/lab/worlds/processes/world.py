@@ -20,6 +20,7 @@ import trio
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client, ClientConfig, open_client
+from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster import control, tuning
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.launcher.allocate import SLOTS
@@ -30,12 +31,16 @@ from k8slite.kubelet.paths import Paths
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import run_command
 from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.pod_faults import destroys_data
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.world import InjectorError
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.injection.requests import ListFaults
+from k8slite.lab.objects.older_volumes import VolumeUsers, refuse_loss
 from k8slite.lab.runner.observers.sources import file_reports, matching
+from k8slite.lab.targets.pods import Pods
 from k8slite.lab.world import (
+    IS_OWN_CLIENT,
     CannotInject,
     CommandResult,
     Connect,
@@ -80,6 +85,8 @@ class ProcessWorld:
         self.host = OsHost("chaos")
         self.command_times: list[tuple[float, float]] = []
         """When each command began and ended, in seconds since 1970."""
+        self.protected_uids: frozenset[str] | None = None
+        """As in a `Scenario`."""
         self._stack = stack
         self._credentials = RUN_CREDENTIALS.get({}).get(layout.root)
         self._faults = RemoteFaults(layout.socket, owned=True)
@@ -106,7 +113,7 @@ class ProcessWorld:
         config = ClientConfig(
             endpoints=(self.place.api,) if is_light else servers,
             spare_endpoints=() if is_light else tuple(map(self.place.apiserver, added_later)),
-            tls=self._tls("ca", "admin", self._credentials).client,
+            tls=self._tls("ca", "admin", None if IS_OWN_CLIENT.get() else self._credentials).client,
             user_agent="k8slite-chaos",
             connections_max=connections,
         )
@@ -168,6 +175,8 @@ class ProcessWorld:
         return await self._ask(request, abandon=True)
 
     async def inject(self, fault: Fault, seed: int) -> Injection:
+        if self.protected_uids is not None and destroys_data(fault.effect):
+            await self._spare_older_volumes(fault, self.protected_uids)
         try:
             injection = await self._ask(functools.partial(self._faults.begin_fault, fault, seed))
         except control.Malfunction as error:
@@ -176,6 +185,22 @@ class ProcessWorld:
             raise CannotInject(str(error)) from error
         self._active[injection.id] = injection
         return injection
+
+    async def _spare_older_volumes(self, fault: Fault, older: frozenset[str]) -> None:
+        """Raise Invalid if the fault might hit an older volume, or CannotInject if unknown."""
+        if not fault.aims_at_pods:
+            return
+        # A target that the pod objects alone cannot resolve may be any pod.
+        selections = [
+            target if isinstance(target, Pods) and not target.node_labels else Pods()
+            for target in fault.targets()
+        ]
+        try:
+            async with self.open_api(1) as client:
+                users = await VolumeUsers.read(client)
+        except REQUEST_ERRORS as error:
+            raise CannotInject(f"the claims cannot be listed: {error}") from None
+        refuse_loss([fault.kind], users.older_volumes(selections, older))
 
     async def heal(self, injection: Injection) -> Injection:
         try:

@@ -119,10 +119,14 @@ def unrelated_claim(user, name):
 
 
 def adopted_claim(user, name):
+    """Not mixed with the others, since a run that writes to the user's claim keeps its claims."""
     older = user.create(claim(f"data-{name}-0"))
     user.write_to(older)
     yield [database(name, "Delete")]
     user.cluster.wait_for(older, check=lambda obj: obj["metadata"].get("ownerReferences"))
+    eventually(lambda: len(user.cluster.list("pvc")) == 2)
+    user.need(user.cluster.wait_for(claim(f"data-{name}-1"), fields={"status.phase": "Bound"}))
+    user.write_to(claim(f"data-{name}-1"))
 
 
 def adopted_pod(user, name):
@@ -164,7 +168,7 @@ def shared_definition(user, name):
 
 def existing_object(user, name):
     user.create(manifest("cm", name))
-    yield [manifest("cm", name, data={"a": "b"})]
+    yield [manifest("cm", name)]
 
 
 def recreated_name(user, name):
@@ -213,7 +217,7 @@ def retained_volume(user, name):
 
 
 SITUATIONS = [
-    unrelated_claim, adopted_claim, adopted_pod, chain_of_dependents, shared_namespace,
+    unrelated_claim, adopted_pod, chain_of_dependents, shared_namespace,
     shared_definition, existing_object, recreated_name, claim_on_older_volume,
     volume_on_older_data, borrowed_claim, retained_volume,
 ]  # fmt: skip
@@ -272,14 +276,14 @@ def wait_for_garbage_collector(cluster):
     cluster.wait_for(dependent, deleted=True)
 
 
-def check_random_run(cluster, seed, directory):
+def check_random_run(cluster, seed, directory, pool=SITUATIONS):
     rng = random.Random(seed)
     user = User(cluster, rng, is_single=seed % 2 == 1)
     for policy in ("Delete", "Retain"):
         fields = {"provisioner": "k8slite.io/local", "reclaimPolicy": policy}
         user.create(manifest("sc", policy.lower(), **fields))
     initial = everything(cluster)
-    order = rng.sample(SITUATIONS, len(SITUATIONS) if seed < 2 else rng.randint(3, 9))
+    order = rng.sample(pool, len(pool) if seed < 2 else rng.randint(3, 9))
     situations = [start(user, start.__name__.replace("_", "-")) for start in order]
 
     notes = run_beside(user, situations, directory)
@@ -307,6 +311,12 @@ def check_random_run(cluster, seed, directory):
 def test_cleanup_deletes_the_runs_objects_and_spares_a_second_clients(seed, tmp_path):
     with open_light() as cluster:
         check_random_run(cluster, seed, tmp_path)
+
+
+@pytest.mark.long
+def test_a_claim_that_the_runs_stateful_set_adopted_survives_its_deletion(tmp_path):
+    with open_light() as cluster:
+        check_random_run(cluster, 0, tmp_path, [adopted_claim])
 
 
 UPSTREAM = pytest.param(True, marks=[pytest.mark.root, pytest.mark.tool("kube-apiserver")])

@@ -67,7 +67,7 @@ class Cluster:
         if creator == OLDER:
             self.provenance.before[ref_of(obj)] = obj
         elif creator != UNKNOWN:
-            self.provenance.read([json.dumps({"user": creator, "object": obj})])
+            self.provenance.read([json.dumps({"version": 2, "user": creator, "object": obj})])
         return obj
 
     def volume(self, creator, claim, policy):
@@ -75,6 +75,18 @@ class Cluster:
         volume = self.add(creator, "pv/volume", **spec)
         volume["metadata"]["annotations"] = {PROVISIONED_BY: "driver"}
         return volume
+
+    def change(self, user, verb, obj):
+        self.provenance.read(
+            [json.dumps({"version": 2, "user": user, "verb": verb, "target": obj})]
+        )
+        if verb == "delete":
+            del self.now[ref_of(obj)]
+
+    def edit(self, obj, **fields):
+        """Change an object without a record."""
+        self.now[ref_of(obj)] = obj | fields
+        return obj | fields
 
     def plan(self, **options):
         return plan_cleanup(self.provenance, self.now, **options)
@@ -142,6 +154,10 @@ def test_a_claim_is_the_runs_only_if_the_controller_created_it_for_the_runs_set(
 def test_a_replacement_of_a_users_object_stays_with_its_dependents(cluster):
     cluster.add(OLDER, "rs/web")
     cluster.add(CONTROLLER, "pod/web", cluster.add(RUN, "rs/web"))
+    assert cluster.doomed() == ""
+
+
+def test_reusing_the_name_of_a_deleted_object_or_of_a_dependent_is_no_replacement(cluster):
     cluster.add(OLDER, "cm/ended")["metadata"]["deletionTimestamp"] = "2030"
     cluster.add(OLDER, "cm/child")
     cluster.add(CONTROLLER, "cm/child", cluster.add(RUN, "cm/ended"))
@@ -200,13 +216,12 @@ def test_a_users_token_protects_its_service_account(cluster):
 
 
 def test_an_upgrade_of_the_users_helm_release_stays_whole(cluster):
-    for creator, release, revision in ((OLDER, "a", 1), (RUN, "a", 2), (RUN, "b", 1)):
-        secret = cluster.add(creator, f"secret/{release}{revision}")
-        secret["type"] = "helm.sh/release.v1"
-        secret["metadata"]["labels"] = {"name": release}
-    notes = {"meta.helm.sh/release-name": "a", "meta.helm.sh/release-namespace": "ns"}
-    cluster.add(RUN, "svc/added")["metadata"]["annotations"] = notes
-    assert cluster.doomed() == "b1"
+    cluster.add(OLDER, "secret/a1")
+    for label in ("secret/a2", "secret/b1", "svc/added"):
+        cluster.add(RUN, label)
+    assert cluster.doomed() == "a2 b1 added"
+    cluster.change(RUN, "update", cluster.now["Secret", "ns", "a1", ""])
+    assert cluster.doomed() == ""
 
 
 def test_whatever_may_contain_unlisted_objects_stays(cluster):
@@ -233,9 +248,10 @@ def test_the_new_volume_of_an_older_claim_is_not_offered_for_deletion(cluster):
     assert list(describe_leftovers(cluster.plan(), cluster.provenance.before, "")) == []
 
 
-def audited(user=RUN, second=5, code=201, uri="/", **target):
+def audited(user=RUN, second=5, code=201, uri="/", verb="create", **target):
     return {
         "user": user,
+        "verb": verb,
         "requestURI": uri,
         "objectRef": {"resource": "secrets", "namespace": "ns", "name": "a", **target},
         "responseStatus": {"code": code},
@@ -288,10 +304,11 @@ def test_the_creation_log_omits_contents_and_ends_with_its_test(cluster, tmp_pat
 
 
 async def test_deletions_are_ordered_conditional_and_never_cascade(cluster, autojump_clock):
-    cluster.add(OLDER, "pvc/older")
+    cluster.add(RUN, "pvc/shared")
+    cluster.add(USER, "pod/reader", **mounting("shared", readOnly=True))
     for label in ("ns/empty", "pvc/claim", "pod/idle", "rs/web", "toy/toy"):
         cluster.add(RUN, label)
-    cluster.add(RUN, "pod/writer", **mounting("older"))
+    cluster.add(RUN, "pod/writer", **mounting("shared"))
     assert await cluster.clean()
     assert [
         (r.name, r.propagation, r.grace_period_seconds, r.resource_version)

@@ -19,7 +19,7 @@ from k8slite.lab.objects.replacement import REPLICA_SETS, RESTARTED_AT, NotRepla
 from k8slite.lab.objects.states import why_not_ready
 from k8slite.lab.targets.apps import App
 from k8slite.lab.targets.pods import PodInfo
-from k8slite.lab.world import World, WorldError
+from k8slite.lab.world import World, WorldError, open_own_api
 
 POLL_SECONDS: Final = 0.5
 RESTORE_SECONDS: Final = 120.0
@@ -67,7 +67,7 @@ class Rollback:
 
     async def undo(self, world: World) -> None:
         """Return the workloads to their first pod templates. Raises WorldError."""
-        async with world.open_api(2) as client:
+        async with open_own_api(world, 2) as client:
             with trio.move_on_after(RESTORE_SECONDS):
                 while True:
                     with contextlib.suppress(*REQUEST_ERRORS):
