@@ -1,5 +1,6 @@
 """The pool's order, limits, repeats and cleanup, with real workers but without clusters."""
 
+import contextlib
 import io
 import multiprocessing
 import os
@@ -51,6 +52,18 @@ def run(perform, names, limit, *, is_adaptive=False, release=lambda: None, progr
     pool = InParallel(attempt, release, attempt, attempts, capacity.Admission(limit, is_adaptive))
     pool.run(tests, rows, progress or SuiteProgress([test.name for test in tests], io.StringIO()))
     return rows
+
+
+def test_a_fresh_cluster_runs_the_requested_one_of_several_tests_of_a_kind(monkeypatch):
+    tests = [SuiteTest(name, "dependency") for name in ("dependency-db", "dependency-cache")]
+    clusters = SimpleNamespace(
+        spec_for=lambda test: None,
+        open=lambda spec, images: contextlib.nullcontext(),
+        deploy=lambda layout, title: None,
+    )
+    monkeypatch.setattr(Attempts, "run", lambda self, test, layout, subject: row_of(test))
+    attempts = Attempts(clusters, "default/web", ServiceRow, lambda layout: (None, tests))
+    assert [attempts.run_on_fresh_cluster(None, test).test for test in tests] == tests
 
 
 def test_the_longest_tests_start_first():
