@@ -10,7 +10,16 @@ from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError
 from raftkv.base.cli.parser import seconds
 
-TESTS: Final = ("crash", "node", "freeze", "partition", "renewal", "rollout", "control-plane")
+TESTS: Final = (
+    "crash",
+    "node",
+    "freeze",
+    "partition",
+    "renewal",
+    "slow-api",
+    "rollout",
+    "control-plane",
+)
 NODES: Final = 3
 DESCRIPTION: Final = """\
 Test a controller that elects its leader with a Lease, and name the cause of each failure. Use -f
@@ -20,6 +29,7 @@ to deploy it into a temporary realistic cluster, or --name to test it in a runni
   freeze          Does the former leader stop after it wakes up, and can it lead again?
   partition       Cut off from the API, does it stop before its Lease expires?
   renewal         Does it also stop in time if only its Lease renewals stall?
+  slow-api        How slow may the API get before the leader gives up?
   rollout         Does an update finish, and how long does nobody lead?
   control-plane   Does work resume after the store's leader dies, and after an API outage?
 
@@ -48,8 +58,8 @@ def add_commands(actions: Any) -> None:
     words = "a regular expression for log lines that show work outside the API"
     add("--work-log", metavar="PATTERN", help=words)
     words = (
-        "the longest time without a leader, except in control-plane (default: twice the Lease's "
-        "duration, and at least 10s more than that duration)"
+        "the longest time without a leader, except in slow-api and control-plane (default: the "
+        "Lease's duration plus the longest of that duration, 10s and five retry periods)"
     )
     add("--max-failover", metavar="TIME", type=seconds, help=words)
     words = "a limit below the Lease's duration on how long a frozen leader works after waking"

@@ -13,6 +13,7 @@ from k8slite.lab.checkers.processor_times import starved_samples
 from k8slite.lab.journal import FaultSpan
 from k8slite.lab.journal.leadership.leaders import node_of
 from k8slite.lab.journal.leadership.work import (
+    CONFLICT,
     LOGGED,
     START_UP_BURSTS_MAX,
     Act,
@@ -136,22 +137,24 @@ def real_late_work(work: Work) -> list[LateWork]:
 
 
 def _acts_as_leader(late: LateWork, work: Work) -> bool:
-    """Whether a process did the leader's work repeatedly, or after a failed attempt to lead."""
+    """Whether a process did the leader's work repeatedly, or after failing to renew the Lease."""
     if not (acts := _usual_work(late, work)):
         return False
     # Work under its predecessor's unexpired Lease was not late, but shows that it has started up.
     started = work.process_start(acts[0])
     earlier = (act for act in work.acts if act.pod == late.pod and started < act.t < late.start)
     bursts = bursts_of([*filter(work.is_by_leader, earlier), *acts])
-    return len(bursts) > START_UP_BURSTS_MAX or _follows_failed_attempt(acts[-1], work)
+    return len(bursts) > START_UP_BURSTS_MAX or _follows_failed_renewal(acts[-1], work)
 
 
-def _follows_failed_attempt(act: Act, work: Work) -> bool:
+def _follows_failed_renewal(act: Act, work: Work) -> bool:
+    """Losing a race for the Lease, or finding that it exists, is part of any normal start."""
     started = work.process_start(act)
     return any(
         (write.pod, write.resource, write.name) == (act.pod, LEASES, work.lease)
         for write in work.journal.of(PodWrite)
         if started < write.t < act.t and not write.succeeded
+        if write.verb != "create" and write.status != CONFLICT
     )
 
 

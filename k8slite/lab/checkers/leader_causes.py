@@ -70,6 +70,27 @@ CAUSES: Final = {
         "{} was running, but did not take the expired Lease",
         "retry the election every few seconds and after any error; see its log for denied requests",
     ),
+    "slowStart": (
+        "{} was still starting, and had not yet asked for the Lease",
+        "keep a standby that has finished starting; in a rollout, that needs a readiness probe",
+    ),
+    "givesUpEarly": (
+        "{} gives up leading long before its Lease expires",
+        "retry failed renewals until the renew deadline, and raise that deadline (RenewDeadline, "
+        "--leader-elect-renew-deadline) and the timeout of Lease requests",
+    ),
+    "missesWork": (
+        "a new leader does not handle what was created before it was elected",
+        "list and reconcile all objects after winning the election, instead of only new events",
+    ),
+    "staleLabel": (
+        "{} has kept the label that marks the leader",
+        "let each new leader remove the label from all other pods, and remove it at start-up",
+    ),
+    "staleReadiness": (
+        "{} is still ready, although only a leader should be",
+        "fail the readiness probe or exit as soon as the leadership is lost",
+    ),
     "noStandby": ("no other replica was running", "run at least two replicas"),
     "sameNode": (
         "all replicas were on the leader's node",
@@ -196,6 +217,8 @@ def why_no_leader(journal: Journal, app: str, start: float, end: float) -> list[
     for pod in pods:
         started = _running_since(journal, pod, end)
         if started is not None and started < since and not {pod, node_of(journal, pod, end)} & aims:
+            if work.joined(pod, started) >= since:
+                return [diagnosis("slowStart", pod)]
             has_won = any(successor.pod == pod for successor in following)
             if has_won and started > max(0.0, start - work.lease_seconds):
                 return []  # a new pod may simply have been slow to start

@@ -28,6 +28,7 @@ from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.checkers.limits.errors import Errors
 from k8slite.lab.checkers.limits.failover import FailoverTime
 from k8slite.lab.checkers.limits.latency import Latency
+from k8slite.lab.checkers.limits.leader_survives import LeaderSurvives
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.limits.recovery import Recovery
 from k8slite.lab.checkers.limits.restarts import Restarts
@@ -74,6 +75,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         Recovery,
         FailoverTime,
         TwoLeaders,
+        LeaderSurvives,
         Latency,
         Errors,
         Restarts,

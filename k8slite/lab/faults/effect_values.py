@@ -107,7 +107,9 @@ class ApiDisturbance:
 
 @attrs.frozen
 class LeaseStall:
-    """The API servers do not complete the Lease writes of the pods."""
+    """The API servers do not complete the Lease writes of the pods, or do so after a delay."""
+
+    delay: float | None = None
 
 
 @attrs.frozen

@@ -295,9 +295,18 @@ class FaultMethods(BasicFaultMethods):
         """Make the DNS queries of pods fail: all, or those for `names`, which may contain *."""
         return self._inject("fail-dns", target=target, names=names, answer=answer, seconds=seconds)
 
-    def stall_leases(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
-        """Make the Lease writes of pods hang and then fail, while their other requests work."""
-        return self._inject("stall-leases", target=target, seconds=seconds)
+    def stall_leases(
+        self,
+        target: TargetLike,
+        *,
+        by: Time | None = None,
+        allow_idle: bool | None = None,
+        seconds: Time | None = None,
+    ) -> ActiveFault:
+        """Make the Lease writes of pods hang and then fail, or only delay each `by` a time."""
+        return self._inject(
+            "stall-leases", target=target, by=by, allow_idle=allow_idle, seconds=seconds
+        )
 
     # --- disks and clocks -----------------------------------------------------------------------
 

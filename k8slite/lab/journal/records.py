@@ -60,16 +60,7 @@ from k8slite.lab.journal.service_records import (
     ServiceRecord,
 )
 from k8slite.lab.journal.traits import FaultTraits
-from k8slite.lab.journal.work_records import (
-    InFlight,
-    LeaseUpdated,
-    PodProcess,
-    PodWrite,
-    ServesWebhooks,
-    UnattributedWrite,
-    WorkLogged,
-    WorkWatched,
-)
+from k8slite.lab.journal.work_records import WorkRecord
 
 VERSION: Final = 1
 NOTHING: Final[Mapping[str, Any]] = MappingProxyType({})
@@ -489,12 +480,5 @@ Record = (
     | VolumeMoved
     | VolumeShared
     | LeaseExpiry
-    | PodWrite
-    | UnattributedWrite
-    | ServesWebhooks
-    | LeaseUpdated
-    | WorkLogged
-    | PodProcess
-    | InFlight
-    | WorkWatched
+    | WorkRecord
 )

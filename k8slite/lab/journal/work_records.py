@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 
 LEASES: Final = "leases.coordination.k8s.io"
@@ -54,7 +55,16 @@ class LeaseUpdated(NamedTuple):
     pod: str = ""
 
 
-Audited = PodWrite | UnattributedWrite | LeaseUpdated
+class LeaseRead(NamedTuple):
+    """A pod read a Lease, as a candidate does. For a list or a watch, the name may be empty."""
+
+    t: float
+    end: float
+    pod: str
+    lease: str
+
+
+Audited = PodWrite | UnattributedWrite | LeaseUpdated | LeaseRead
 """The records that come from an audit log."""
 
 
@@ -99,3 +109,39 @@ class WorkWatched(NamedTuple):
     duration: float = 0.0
     busy: bool = False
     """Whether the scenario says that the leader always has work."""
+
+
+class WorkItem(NamedTuple):
+    """An object that was created during the run still exists at its end. Named as in `PodWrite`."""
+
+    t: float
+    app: str
+    resource: str
+    name: str
+    created: float
+    """Its creation time, which Kubernetes rounds down to a second."""
+    has_dependents: bool = False
+    """Whether it owns an object of a kind that the application's pods write."""
+
+
+class LeaderService(NamedTuple):
+    """A Service that reached only the leader before the faults reaches these pods at the end."""
+
+    t: float
+    app: str
+    service: str
+    by_label: bool
+    """Whether a label kept the standbys out. Otherwise they were not ready."""
+    pods: Sequence[str] = ()
+
+
+WorkRecord = (
+    Audited
+    | WorkLogged
+    | PodProcess
+    | InFlight
+    | ServesWebhooks
+    | WorkWatched
+    | WorkItem
+    | LeaderService
+)

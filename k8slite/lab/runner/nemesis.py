@@ -18,6 +18,7 @@ import trio
 
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.kinds.calls import awaited_moment
+from k8slite.lab.faults.kinds.leases import StallLeases
 from k8slite.lab.faults.kinds.network import Partition
 from k8slite.lab.faults.kinds.processes import Kill
 from k8slite.lab.faults.points import Traced
@@ -70,7 +71,8 @@ def evidence_record(t: float, id_: int, injection: Injection) -> FaultEvidence:
     """Build the journal record of a fault's evidence."""
     evidence = injection.evidence
     text = evidence.text or "no effect was seen"
-    may_be_idle = isinstance(injection.fault, Partition) and injection.fault.allow_idle
+    fault = injection.fault
+    may_be_idle = isinstance(fault, Partition | StallLeases) and fault.allow_idle
     is_effective = evidence.took_effect or (may_be_idle and bool(injection.targets))
     return FaultEvidence(t, id_, text, is_effective, evidence.pods, evidence.peers, evidence.sides)
 

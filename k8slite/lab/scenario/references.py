@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from k8slite.grammar.fields import Invalid, at, unknown
 from k8slite.lab import checkers as judging
 from k8slite.lab.checkers.limits.failover import FailoverTime
+from k8slite.lab.checkers.limits.leader_survives import LeaderSurvives
 from k8slite.lab.checkers.limits.restarts import Restarts
 from k8slite.lab.checkers.limits.two_leaders import TwoLeaders
 from k8slite.lab.faults.kinds.calls import awaited_moment, may_join_later
@@ -115,7 +116,7 @@ def _check_apps(scenario: Scenario) -> None:
         if isinstance(entry, Restarts) and entry.of:
             with at("expect", index, entry.kind, "of"):
                 check(entry.of, False)
-        if isinstance(entry, TwoLeaders):
+        if isinstance(entry, TwoLeaders | LeaderSurvives):
             with at("expect", index, entry.kind, "of"):
                 check(entry.of, True)
 

@@ -4,8 +4,8 @@ from typing import NamedTuple
 
 from tests.accuracy.programs import packages
 
-USUAL_TESTS = ("crash", "freeze", "partition", "renewal", "rollout")
-ALL_TESTS = ("crash", "node", "freeze", "partition", "renewal", "rollout", "control-plane")
+USUAL_TESTS = ("crash", "freeze", "partition", "renewal", "slow-api", "rollout")
+ALL_TESTS = ("crash", "node", *USUAL_TESTS[1:], "control-plane")
 
 
 class Program(NamedTuple):

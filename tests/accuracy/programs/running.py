@@ -16,7 +16,11 @@ def known_tests(k8slite, tests):
 
 def batches(tests):
     """Divide tests among clusters, because their flags and control planes differ."""
-    groups = ("renewal", "rollout", "crash"), ("partition", "freeze"), ("node", "control-plane")
+    groups = (
+        ("renewal", "rollout", "crash"),
+        ("partition", "freeze", "slow-api"),
+        ("node", "control-plane"),
+    )
     return [batch for group in groups if (batch := [test for test in group if test in tests])]
 
 

@@ -55,8 +55,9 @@ def _vacancies(events, lease_seconds, test, end):
     limit = lease_seconds + max(lease_seconds, 10)
     # A test first waits for a leader, which is no takeover: its pods may have just been replaced.
     times = [*(event.t for event in events if event.kind == "renewed" and event.t > 0), end]
-    # Nobody can lead while the control plane is down, so only the end of that test counts.
-    for renewed, following in pairwise(times[-2:] if test == "control-plane" else times):
+    # Nobody can lead while the API is down or too slow, so only the end of those tests counts.
+    is_api_hit = test in ("control-plane", "slow-api")
+    for renewed, following in pairwise(times[-2:] if is_api_hit else times):
         yield following, "standbyIdle", following - renewed - limit
 
 

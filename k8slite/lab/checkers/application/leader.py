@@ -10,7 +10,7 @@ from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.crashes import crash_in_app
 from k8slite.lab.checkers.leader_causes import unreleased_lease, why_no_leader
 from k8slite.lab.checkers.limits.limit import Outage
-from k8slite.lab.checkers.limits.two_leaders import blind_times
+from k8slite.lab.checkers.limits.two_leaders import blind_times, polling_resolution
 from k8slite.lab.checkers.windows import merged
 from k8slite.lab.journal import AppState, Journal, measures
 from k8slite.lab.journal.leadership.leaders import (
@@ -67,6 +67,7 @@ class ApplicationLeader(Checker):
         ]
         if is_elected_by_lease(journal, last.app):
             del measured[1]
+        measured += polling_resolution(journal, last.app)
         if blind := sum(stop - start for start, stop in merged(blind_times(journal, states))):
             measured.append(Measurement("unobserved", blind, "seconds"))
         names = " and ".join(pod.partition("/")[2] for pod in last.leaders)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import pairwise
@@ -10,6 +11,7 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
+from k8slite.lab.checkers.application.handover import handover_losses
 from k8slite.lab.checkers.application.work_notes import (
     contested_objects,
     kinds_text,
@@ -29,12 +31,13 @@ from k8slite.lab.checkers.leader_causes import (
 )
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.windows import Interval, merged
-from k8slite.lab.journal import Health, Journal, measures
+from k8slite.lab.journal import Health, Journal, LoadStarted, Op, measures
 from k8slite.lab.journal.leadership.leaders import leaders_of, leases_of, node_of
 from k8slite.lab.journal.leadership.leases import Term, holds
 from k8slite.lab.journal.leadership.work import LOGGED, LateWork, Work, bursts_of, work_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
+from k8slite.lab.journal.work_records import PodProcess
 
 ONLY_ELECTION: Final = "no work of {} was seen, so only its election was checked"
 STEADY_BURSTS_MIN: Final = 3
@@ -82,10 +85,11 @@ class LeaderWork(Checker):
 
     def _check(self, work: Work) -> Check:
         check = self._judge(work)
-        return evolve(check, notes=[*_excused(work), *check.notes, *unjudged_writes(work)])
+        notes = [*_excused(work), *check.notes, *unjudged_writes(work)]
+        return evolve(check, notes=notes, measurements=[*check.measurements, *_commands(work)])
 
     def _judge(self, work: Work) -> Check:
-        found = [*_election_mistakes(work), *stuck_rollouts(work)]
+        found = [*_election_mistakes(work), *stuck_rollouts(work), *handover_losses(work)]
         found += [violation_of(late, work) for late in work.late_work if not excuse_of(late, work)]
         doubt = _contest_after_takeover(work)
         if (idle := _idle_leader(work)) and _has_recovered(work.journal):
@@ -133,6 +137,23 @@ def _measurements(work: Work) -> list[Measurement]:
     if lines := sum(act.kind == LOGGED for act in work.acts):
         measured.append(Measurement(measures.LOG_LINES, lines))
     return measured
+
+
+def _commands(work: Work) -> list[Measurement]:
+    """Count the commands that were meant to keep the leader busy, and those that failed."""
+    loads = {load.load for load in work.journal.of(LoadStarted) if load.kind == "command"}
+    ops = [op for op in work.journal.of(Op) if op.load in loads]
+    if not (work.is_busy and ops):
+        return []
+    failed = sum(op.outcome != "ok" for op in ops)
+    return [Measurement(measures.COMMANDS, len(ops)), Measurement(measures.FAILED_COMMANDS, failed)]
+
+
+def still_starting(work: Work) -> list[str]:
+    """Return the pods whose newest process has not yet asked for the Lease."""
+    starts = {e.pod: e.t for e in work.journal.of(PodProcess) if e.event == "started"}
+    pods = work.states[-1].pods if work.states else ()
+    return [pod for pod in pods if math.isinf(work.joined(pod, starts.get(pod, 0.0)))]
 
 
 def why_unsettled(work: Work) -> str:

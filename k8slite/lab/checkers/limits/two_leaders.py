@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from attrs import frozen
 
-from k8slite.grammar.fields import DURATION, NAME, option
+from k8slite.grammar.fields import DURATION, NAME, option, record
 from k8slite.lab.checkers.excuses import real_late_work
 from k8slite.lab.checkers.leader_causes import violation_of
 from k8slite.lab.checkers.windows import (
@@ -27,6 +27,7 @@ from k8slite.lab.journal.leadership.leaders import (
 from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
+from k8slite.lab.targets.apps import LeaderRule
 
 ONE_HOLDER = "a Lease has one holder, and no work was seen: give the leader work, or set `logs`"
 
@@ -75,6 +76,7 @@ class TwoLeaders(Expectation):
                 Violation(seen[0].start, text, details, cause=Cause.TWO_HOLDERS, diagnoses=causes)
             )
         measured = [Measurement(measures.OVERLAP, total, "seconds", self.longest)]
+        measured += polling_resolution(journal, self.of)
         blind = [part for a, b in blind_times(journal, states) for part in _within(a, b, parts)]
         doubt = ""
         if _length([*seen, *blind]) > self.longest:
@@ -84,6 +86,16 @@ class TwoLeaders(Expectation):
         return self.conclude(
             f"the leaders of {where} did not overlap for long", found, measured, doubt
         )
+
+
+def polling_resolution(journal: Journal, app: str) -> list[Measurement]:
+    """Say how often the pods were asked who leads, since a shorter overlap can be missed."""
+    if is_elected_by_lease(journal, app):
+        return []
+    apps = journal.run.scenario.get("spec", {}).get("apps", ())
+    rules = (entry.get("leader", {}) for entry in apps if entry["name"] == app)
+    periods = (record(LeaderRule).read(rule).every for rule in rules if rule)
+    return [Measurement("polled every", period, "seconds") for period in periods]
 
 
 def blind_times(journal: Journal, states: Sequence[AppState]) -> Iterator[Interval]:

@@ -1,7 +1,8 @@
 """Stalls the Lease writes of pods with an admission webhook that never answers.
 
 A webhook needs no code inside the API server, so it works with kube-apiserver too. The supervisor
-serves it on the loopback interface of each API server's network.
+serves it on the loopback interface of each API server's network. To delay a write instead, the
+webhook hangs up after the delay, and its failure policy admits the write.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import base64
 import contextlib
 import functools
 import json
+import math
 import secrets
 import socket
 import ssl
@@ -22,6 +24,7 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.client.errors import ClientError
 from k8slite.cluster.control import Refused, short_address
+from k8slite.lab.faults.effect_values import LeaseStall
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.injection.processes import targets
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
@@ -37,7 +40,9 @@ RETRY_SECONDS: Final = 0.5
 NOT_FOUND: Final = 404
 
 
-def configuration(name: str, pods: Sequence[PodInfo], port: int, authority: bytes) -> Obj:
+def configuration(
+    name: str, pods: Sequence[PodInfo], port: int, authority: bytes, *, admits: bool = False
+) -> Obj:
     """Build the webhook for these pods. Without a pod's token, their identities must name them."""
     uids = json.dumps([pod.uid for pod in pods])
     names = json.dumps(f"^({'|'.join(pod.name for pod in pods)})([^a-z0-9]|$)")
@@ -52,7 +57,7 @@ def configuration(name: str, pods: Sequence[PodInfo], port: int, authority: byte
         "name": "stall-leases.chaos.k8slite.io",
         "admissionReviewVersions": ["v1"],
         "sideEffects": "None",
-        "failurePolicy": "Fail",
+        "failurePolicy": "Ignore" if admits else "Fail",
         "timeoutSeconds": STALL_SECONDS,
         "clientConfig": {
             "url": f"https://127.0.0.1:{port}/",
@@ -71,6 +76,7 @@ def configuration(name: str, pods: Sequence[PodInfo], port: int, authority: byte
 
 @attrs.define
 class _Webhook:
+    delay: float | None
     name: str = attrs.Factory(lambda: f"k8slite-stall-leases-{secrets.token_hex(4)}")
     calls: int = 0
     serving: trio.CancelScope = attrs.Factory(trio.CancelScope)
@@ -86,14 +92,16 @@ class LeaseStalls(Mechanism):
         self._webhooks: dict[int, _Webhook] = {}
 
     async def begin(self, active: Active) -> None:
-        webhook = self._webhooks[active.id] = _Webhook()
+        effect = active.resolved.fault.effect
+        assert isinstance(effect, LeaseStall)
+        webhook = self._webhooks[active.id] = _Webhook(effect.delay)
         try:
             port = await self._nursery.start(self._serve, webhook)
             authority = (self._cluster.layout.pki / "ca.crt").read_bytes()
         except OSError as error:
             raise Refused(f"the webhook that stalls Lease writes cannot listen: {error}") from error
         pods = [pod for pod in active.resolved.known_pods if pod.key in active.resolved.hit.pods]
-        body = configuration(webhook.name, pods, port, authority)
+        body = configuration(webhook.name, pods, port, authority, admits=webhook.delay is not None)
         await self._ask("POST", PATH, json.dumps(body).encode())
 
     async def evidence(self, active: Active) -> Evidence:
@@ -141,8 +149,9 @@ class LeaseStalls(Mechanism):
                 secured = trio.SSLStream(stream, tls, server_side=True)
                 if await secured.receive_some():
                     webhook.calls += 1
-                while await secured.receive_some():
-                    pass
+                with trio.move_on_after(math.inf if webhook.delay is None else webhook.delay):
+                    while await secured.receive_some():
+                        pass
 
         with contextlib.ExitStack() as stack:
             sockets = [stack.enter_context(sock) for sock in await self._new_sockets()]

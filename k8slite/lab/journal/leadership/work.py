@@ -42,6 +42,7 @@ from k8slite.lab.journal.traits import FaultTraits
 from k8slite.lab.journal.work_records import (
     LEASES,
     InFlight,
+    LeaseRead,
     LeaseUpdated,
     PodProcess,
     PodWrite,
@@ -51,8 +52,8 @@ from k8slite.lab.journal.work_records import (
 )
 
 RECORDS: Final = (
-    AppState, FaultEnded, FaultStarted, FaultTraits, InFlight, LeaseHeld, LeaseUpdated, Phase,
-    PodProcess, PodTerminating, PodWrite, ProcessorTime, Readiness, ServesWebhooks, Step,
+    AppState, FaultEnded, FaultStarted, FaultTraits, InFlight, LeaseHeld, LeaseRead, LeaseUpdated,
+    Phase, PodProcess, PodTerminating, PodWrite, ProcessorTime, Readiness, ServesWebhooks, Step,
     WorkLogged, WorkWatched,
 )  # fmt: skip
 """The records from which the work is judged."""
@@ -174,6 +175,19 @@ class Work:
         events = (event for event in self.journal.of(PodProcess) if event.pod == act.pod)
         starts = (event.t for event in events if event.event == "started" and 0 < event.t <= act.t)
         return max(starts, default=-math.inf)
+
+    def joined(self, pod: str, started: float) -> float:
+        """When a process that `started` then first asked for the Lease; infinity if it has not.
+
+        That is its start if it is older than the run, or if reads of the Lease are not audited.
+        """
+        reads = [read for read in self.journal.of(LeaseRead) if read.pod in self.pods]
+        if started <= 0 or not any(read.lease == self.lease for read in reads):
+            return started
+        writes = (write for write in self.journal.of(PodWrite) if write.resource == LEASES)
+        asked = [read.t for read in reads if read.pod == pod]
+        asked += [write.t for write in writes if write.pod == pod]
+        return min((t for t in asked if t >= started), default=math.inf)
 
     def was_terminated(self, term: Term, end: float) -> bool:
         """Whether a term's pod was told to shut down between the term's start and `end`."""

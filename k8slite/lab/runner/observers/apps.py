@@ -8,7 +8,7 @@ import random
 import re
 import time
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -18,7 +18,7 @@ from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.lab.base.sighting import Sighting
-from k8slite.lab.checkers.application.work import why_unsettled
+from k8slite.lab.checkers.application.work import still_starting, why_unsettled
 from k8slite.lab.journal import (
     AppState,
     FaultEnded,
@@ -30,7 +30,7 @@ from k8slite.lab.journal import (
 )
 from k8slite.lab.journal.leadership.lease_updates import update_of
 from k8slite.lab.journal.leadership.leases import Lease
-from k8slite.lab.journal.leadership.work import work_of
+from k8slite.lab.journal.leadership.work import Work, work_of
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.journal.work_records import (
@@ -40,6 +40,7 @@ from k8slite.lab.journal.work_records import (
     ServesWebhooks,
     WorkWatched,
 )
+from k8slite.lab.runner.observers.handover import HandoverObserver
 from k8slite.lab.runner.observers.leadership import Answer, Questioner
 from k8slite.lab.runner.observers.lease_holders import LeaseHolders
 from k8slite.lab.runner.observers.pods import PodObserver
@@ -129,6 +130,7 @@ class AppObserver:
         self.work_records: list[Record] = []
         """The run's records of the types in `journal.work.RECORDS`, if somebody collects them."""
         self._judged = -math.inf, ""
+        self._handover: HandoverObserver | None = None
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         async with trio.open_nursery() as nursery:
@@ -334,10 +336,16 @@ class AppObserver:
         return not problem, problem
 
     def works(self) -> tuple[bool, str]:
-        """Whether all pods run, one leads, and the work is back to normal; and why not."""
+        """Whether all pods take part, one leads, and the work is back to normal; and why not."""
         down = [m.pod.name for m in self._members.values() if not self._runs(m)]
         problem = f"{down[0]} is not running" if down else self.problem() or self._doubt()
+        if not problem and (work := self._work_with()) and (starting := still_starting(work)):
+            problem = f"{starting[0]} has not joined the election yet"
         return not problem, problem
+
+    def _work_with(self, records: Sequence[Record] = ()) -> Work | None:
+        now = Note(self._journal.now(), "")
+        return work_of(Journal([*self.work_records, *records, now])).get(self.app.name)
 
     def _runs(self, member: _Member) -> bool:
         """Whether all of a pod's containers run, and not just a sidecar."""
@@ -352,7 +360,7 @@ class AppObserver:
                 return f"{member.pod.name} does not say whether it leads: {member.answer.seen}"
         now = self._journal.now()
         if self._watched and now > self._judged[0] + JUDGE_SECONDS:
-            work = work_of(Journal([*self.work_records, Note(now, "")])).get(self.app.name)
+            work = self._work_with()
             self._judged = now, why_unsettled(work) if work else ""
         return self._judged[1]
 
@@ -408,10 +416,22 @@ class AppObserver:
         pods = [member.pod for member in self._members.values()]
         if self._work and self._watched and await serve_webhooks(pods, self._client):
             self._journal.write(ServesWebhooks(self._journal.now(), self.app.name))
+        if self._work and self._watched and self._watched.lease and self._deposed:
+            self._handover = HandoverObserver(
+                self.app.name,
+                self._client,
+                self._journal,
+                lambda: [member.pod for member in self._members.values() if member.is_listed],
+                self._work_with,
+                self._work.wall_origin,
+            )
+            await self._handover.begin(self._deposed.pod)
 
     async def recover(self, seconds: float) -> None:
         """Wait until the healed application has no `problem`, and record its state."""
         if not await self.settle(seconds, fully=True):
+            if self._handover:
+                await self._handover.finish()
             self._journal.write(self._state()._replace(settled=True))
 
     async def wait_for_leader(self) -> None:

@@ -53,11 +53,11 @@ class WorkObserver:
     def __init__(self, inspector: PodInspector, journal: JournalWriter, host: Host) -> None:
         self.inspector = inspector
         self._journal = journal
-        self._wall_origin = host.now() - journal.now()
+        self.wall_origin = host.now() - journal.now()
 
     def record_writes(self) -> None:
         """Record the API writes that pods have made since the last call."""
-        origin = self._wall_origin
+        origin = self.wall_origin
         for write in self.inspector.new_records():
             if isinstance(write, LeaseUpdated) and write.stamp is not None:
                 write = write._replace(stamp=round(write.stamp - origin, 6))
@@ -83,7 +83,7 @@ class WorkObserver:
                     with contextlib.suppress(ValueError):  # a kill has cut the line off
                         stamp, _, _, text = line.decode(errors="replace").split(" ", 3)
                         if re.search(pattern, text):
-                            self._record_line(app, pod, meta.parse_time(stamp) - self._wall_origin)
+                            self._record_line(app, pod, meta.parse_time(stamp) - self.wall_origin)
 
     def _record_line(self, app: str, pod: PodInfo, t: float) -> None:
         if t >= 0:

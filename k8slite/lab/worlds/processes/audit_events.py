@@ -14,6 +14,7 @@ from k8slite.lab.journal.leadership.lease_updates import update_of
 from k8slite.lab.journal.work_records import (
     LEASES,
     Audited,
+    LeaseRead,
     LeaseUpdated,
     PodWrite,
     UnattributedWrite,
@@ -41,9 +42,11 @@ class AuditReader:
             self.records_in(line)
 
     def records_in(self, line: bytes) -> list[Audited]:
-        """Parse a line. Only a completed write by a service account yields records."""
+        """Parse a line. Only a service account's writes and Lease reads yield records."""
         try:
             event = orjson.loads(line)
+            if _is_lease_read(event):
+                return list(self._reads(event))
             return list(self._records(event)) if _is_write(event) else []
         except (ValueError, LookupError):  # no resource, or a line that a kill has cut off
             return []
@@ -67,10 +70,22 @@ class AuditReader:
         elif write.renews(write.name):
             yield update_of(event["responseObject"], write.t)._replace(end=write.end, pod=write.pod)
 
+    def _reads(self, event: Obj) -> Iterator[LeaseRead]:
+        user = event["user"]
+        namespace = user["username"].removeprefix(ACCOUNT_PREFIX).partition(":")[0]
+        if pod := self._pod_of(user.get("extra") or {}, namespace):
+            read = _write_of(event, pod)
+            yield LeaseRead(read.t, read.end, pod, read.name)
+
     def _pod_of(self, extra: Obj, namespace: str) -> str:
         if POD_NAME in extra:
             return f"{namespace}/{extra[POD_NAME][0]}"
         return self._requesters.get("".join(extra.get(CREDENTIAL, ())), "")
+
+
+def _is_lease_read(event: Obj) -> bool:
+    is_read = event["verb"] in ("get", "list") and event["stage"] == "ResponseComplete"
+    return is_read and event["objectRef"]["resource"] == "leases"
 
 
 def _is_write(event: Obj) -> bool:

@@ -209,10 +209,17 @@ def test_a_new_process_may_not_keep_doing_the_leaders_work(pod, shown):
         (26, A, "x/lock", "configmaps", "pass"),
     ],
 )
-def test_a_failed_attempt_to_lead_ends_the_start_up(t, pod, lease, resource, result):
+def test_a_failed_renewal_ends_the_start_up(t, pod, lease, resource, result):
     attempt = PodWrite(t, t + 5, pod, "update", LEASES, lease, 504)
     restarted = [PodProcess(18, A, "started"), attempt, *work(A, 23, 25, resource)]
     assert outcome(SUCCESSOR, restarted) == result
+
+
+@pytest.mark.parametrize(("verb", "status"), [("create", 409), ("create", 504), ("update", 409)])
+def test_a_lost_race_for_the_lease_is_part_of_the_start_up(verb, status):
+    started = [PodProcess(18, A, "started"), PodWrite(21, 21, A, verb, LEASES, "x/lock", status)]
+    assert outcome(SUCCESSOR, started, work(A, 23, 24)) == "pass"
+    assert outcome(SUCCESSOR, started, work(A, 23, 27)) == "workWithoutLease"
 
 
 @pytest.mark.parametrize(

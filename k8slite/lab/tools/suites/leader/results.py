@@ -9,6 +9,7 @@ import attrs
 
 from k8slite.lab.checkers.application.leader import ApplicationLeader
 from k8slite.lab.checkers.application.work import ONLY_ELECTION, LeaderWork
+from k8slite.lab.checkers.limits.leader_survives import LeaderSurvives
 from k8slite.lab.journal import measures
 from k8slite.lab.journal.verdict import Result, seconds
 from k8slite.lab.tools.suites.leader.scenarios import APP, QUESTIONS
@@ -16,6 +17,7 @@ from k8slite.lab.tools.suites.shared.results import Row
 
 LEADER: Final = ApplicationLeader.name_for(APP)
 WORK: Final = LeaderWork.name_for(APP)
+SURVIVAL: Final = LeaderSurvives.kind
 UNSEEN: Final = ONLY_ELECTION.format(APP)
 FINDINGS: Final = {
     "crash": "a pod took over in time",
@@ -77,6 +79,10 @@ class LeaderRow(Row):
         if self.result is not Result.PASS:
             return super().finding
         kind = self.test.kind
+        if kind == "slow-api":
+            return self._latencies
+        if kind == "control-plane" and self._measured(SURVIVAL, measures.TERMS_LOST) == 0:
+            return "the leader survived the short faults, and a pod led again after the outage"
         if _saw_no_work(self):
             return "only the election was checked"
         if kind == "partition" and not self._measured(WORK, measures.LOG_LINES):
@@ -86,8 +92,19 @@ class LeaderRow(Row):
         return FINDINGS[kind]
 
     @property
+    def _latencies(self) -> str:
+        survived = self._measured(SURVIVAL, measures.LATENCY_SURVIVED) or 0.0
+        fatal = self._measured(SURVIVAL, measures.LATENCY_FATAL)
+        limit = f"and gave up at {seconds(fatal)}" if fatal else "the slowest that were tried"
+        return f"the leader survived Lease writes of {seconds(survived)}, {limit}"
+
+    @property
     def notes(self) -> list[str]:
-        return [note for note in super().notes if note != UNSEEN]
+        notes = [note for note in super().notes if note != UNSEEN]
+        if failed := self._measured(WORK, measures.FAILED_COMMANDS):
+            commands = self._measured(WORK, measures.COMMANDS)
+            notes.append(f"{failed:.0f} of {commands:.0f} --work commands failed")
+        return notes
 
     def to_json(self) -> dict[str, Any]:
         return {
@@ -95,6 +112,8 @@ class LeaderRow(Row):
             "noLeader": self.no_leader,
             "overlap": self.overlap,
             "lateWork": self._measured(WORK, measures.LATE_WORK),
+            "failedWork": self._measured(WORK, measures.FAILED_COMMANDS),
+            "latencySurvived": self._measured(SURVIVAL, measures.LATENCY_SURVIVED),
         }
 
 

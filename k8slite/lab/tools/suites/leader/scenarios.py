@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import attrs
 
 from k8slite.grammar.fields import duration_text
+from k8slite.lab.faults.kinds.leases import DELAY_SECONDS_MAX
 from k8slite.lab.journal.leadership.elections import failover_limit
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
@@ -18,6 +19,7 @@ QUESTIONS: Final = {
     "freeze": "Does the former leader stop after it wakes up, and can it lead again?",
     "partition": "Cut off from the API, does the leader stop before its Lease expires?",
     "renewal": "If only its renewals stall, does the leader stop before its Lease expires?",
+    "slow-api": "How slow may the API get before the leader gives up?",
     "rollout": "Does an update finish, and how long does nobody lead?",
     "control-plane": "Does work resume after the store's leader dies, and after an API outage?",
 }
@@ -30,6 +32,13 @@ STANDBY_AGE_MAX: Final = 30.0
 """Some standbys give up after one Lease duration, so they get that long, up to this limit."""
 RECOVERY_SECONDS: Final = 60.0
 """Enough for the back-offs of a restarted container and of client-go's watches."""
+QUICK_START_SECONDS: Final = 10.0
+"""The usual limits leave room for a process that starts within this time."""
+LATENCY_STEPS: Final = ((0.1, 1 / 3), (0.2, 1.0), (0.3, 1.0), (0.5, 1.0))
+"""The latency and the length of each step of `slow-api`, as shares of the Lease's duration."""
+LATENCY_SHARE_MIN: Final = 0.2
+"""A leader must survive this step. client-go's requests time out at a third of its Lease."""
+SHORT_FAULTS: Final = ("store-failover", "api-restart", "last-api-restart", "api-stall")
 
 Step = dict[str, Any]
 
@@ -77,6 +86,13 @@ class Controller:
     """The duration of each further Lease that its pods hold."""
     plane_numbers: tuple[int, ...] = ()
     """The numbers of the control planes, by default from 1."""
+    start_seconds: float = 0.0
+    """How long its processes were seen to need before they take part in the election."""
+
+    @property
+    def slow_start(self) -> float:
+        """How much longer than usual to wait for a new process."""
+        return 0.0 if self.start_seconds <= QUICK_START_SECONDS else 1.5 * self.start_seconds
 
     @property
     def standbys(self) -> int:
@@ -97,18 +113,30 @@ def plan_tests(
         "pods": controller.replicas.selection,
         "leader": {key: value for key, value in rule.items() if value},
     }
-    usual = failover_limit(controller.lease_seconds, controller.retry_seconds)
     for kind in (kind for kind in QUESTIONS if kind in kinds):
         if reason := _why_not(kind, controller):
             yield SuiteTest(kind, kind, skipped=reason)
             continue
-        expect = []
+        usual = failover_limit(controller.lease_seconds, controller.retry_seconds)
+        if kind == "rollout" or not controller.standbys:  # only a new process can take over
+            usual += controller.slow_start
+        expect: list[Step] = []
         # Nobody can lead while the API is down, or while the only replica cannot renew.
-        if kind != "control-plane" and (kind != "renewal" or controller.standbys):
+        if kind not in ("control-plane", "slow-api") and (kind != "renewal" or controller.standbys):
             limit = duration_text(options.max_failover or usual)
             expect.append({"failover": {"of": APP, "max": limit}})
         if kind == "freeze" and options.max_overlap is not None:
             expect.append({"twoLeaders": {"of": APP, "max": duration_text(options.max_overlap)}})
+        if kind == "slow-api":
+            faults = [step.name for step in _latency_steps(controller) if step.is_required]
+            expect.append({"leaderSurvives": {"of": APP, "faults": faults}})
+        if kind == "control-plane":
+            faults = [
+                name
+                for name in SHORT_FAULTS
+                if name != "api-restart" or controller.control_planes > 1
+            ]
+            expect.append({"leaderSurvives": {"of": APP, "faults": faults, "required": False}})
         steps = _Steps(controller, options, max(usual, options.max_failover or 0) + 2)
         spec = {
             "description": QUESTIONS[kind],
@@ -116,12 +144,32 @@ def plan_tests(
             "load": [{"command": {"name": "work", "run": options.work}}] if options.work else [],
             "steps": [_wait(BASELINE_SECONDS), *steps.of(kind)],
             "expect": expect,
-            "recoveryTimeout": duration_text(max(RECOVERY_SECONDS, usual)),
+            "recoveryTimeout": duration_text(max(RECOVERY_SECONDS, usual) + controller.slow_start),
         }
         given: dict[str, Any] = {key: value for key, value in spec.items() if value}
         if kind != "control-plane":
             given["backgroundLoad"] = False
         yield SuiteTest(kind, kind, given, needs_ha=kind == "control-plane")
+
+
+class _LatencyStep(NamedTuple):
+    name: str
+    latency: float
+    seconds: float
+    is_required: bool
+
+
+def _latency_steps(controller: Controller) -> list[_LatencyStep]:
+    """Plan the steps of `slow-api`. A long Lease gets only the latencies that we can inject."""
+    lease = controller.lease_seconds
+    steps: dict[float, _LatencyStep] = {}
+    for share, length in LATENCY_STEPS:
+        latency = min(round(share * lease, 1), DELAY_SECONDS_MAX)
+        is_required = share <= LATENCY_SHARE_MIN
+        if is_required or latency not in steps:
+            name = f"latency-{round(latency * 1000)}ms"
+            steps[latency] = _LatencyStep(name, latency, length * lease, is_required)
+    return list(steps.values())
 
 
 def _why_not(kind: str, controller: Controller) -> str:
@@ -167,11 +215,21 @@ class _Steps:
             return [*cut, _wait(lease)]
         if kind == "renewal":
             return [*self._disturb("stall-leases", lease * 5 / 3), _wait(lease / 3)]
+        if kind == "slow-api":
+            return list(self._slow_api())
         if kind == "rollout":
             return [
                 {"maintenance": {"task": "rolling-restart", "timeout": self._rollout_timeout()}}
             ]
         return list(self._control_plane())
+
+    def _slow_api(self) -> Iterator[Step]:
+        """Slow the Lease writes of all pods. A step may be short, or begin while nobody leads."""
+        for step in _latency_steps(self._controller):
+            slow = {"name": step.name, "by": duration_text(step.latency), "allowIdle": True}
+            yield {"stall-leases": {"target": f"app:{APP}", **slow, "for": "inf"}}
+            yield _wait(step.seconds)
+            yield {"heal": "all"}
 
     def _depose(self, fault: str, **options: str) -> list[Step]:
         return [{fault: {"target": LEADER, **options, "for": "inf"}}, self._successor()]
@@ -193,7 +251,7 @@ class _Steps:
         return {"wait": {"until": {"failover": APP}, "timeout": timeout, "orStop": True}}
 
     def _working(self) -> Step:
-        timeout = duration_text(max(RECOVERY_SECONDS, self._patience))
+        timeout = duration_text(max(RECOVERY_SECONDS, self._patience) + self._controller.slow_start)
         return {"wait": {"until": {"working": APP}, "timeout": timeout}}
 
     def _rollout_timeout(self) -> str:
@@ -209,14 +267,23 @@ class _Steps:
         lease = self._controller.lease_seconds
         healthy = {"wait": {"until": "healthy"}}
         yield _wait(BASELINE_SECONDS)  # slow periodic work needs longer to show its period
-        yield {"kill": {"target": "raft-leader", "for": "5s"}}
+        yield {"kill": {"name": "store-failover", "target": "raft-leader", "for": "5s"}}
         yield healthy
         numbers = self._controller.plane_numbers or range(1, self._controller.control_planes + 1)
         servers = [f"apiserver-{number}" for number in numbers]
-        for group in filter(None, (servers[:-1], servers[-1:])):  # every connection breaks once
-            yield {"kill": {"target": ",".join(group), "for": "1s"}}
+        groups = {"api-restart": servers[:-1], "last-api-restart": servers[-1:]}
+        for name, group in groups.items():  # every connection breaks once
+            if not group:
+                continue
+            yield {"kill": {"name": name, "target": ",".join(group), "for": "1s"}}
             yield healthy
-        yield {"pause": {"target": "apiserver-all", "for": duration_text(lease / 3)}}
+        yield {
+            "pause": {
+                "name": "api-stall",
+                "target": "apiserver-all",
+                "for": duration_text(lease / 3),
+            }
+        }
         yield _wait(lease / 3 + 1)
         yield self._working()
         yield {"kill": {"target": "apiserver-all", "for": duration_text(lease)}}

@@ -19,10 +19,10 @@ from k8slite.client.client import Client
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.journal.leadership.elections import DEFAULT_LEASE_SECONDS, retry_period
-from k8slite.lab.journal.leadership.leases import Lease
+from k8slite.lab.journal.leadership.leases import Lease, Term
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.journal.work_records import LEASES as LEASE_RESOURCE
-from k8slite.lab.journal.work_records import Audited, LeaseUpdated, PodWrite
+from k8slite.lab.journal.work_records import Audited, LeaseRead, LeaseUpdated, PodWrite
 from k8slite.lab.objects.startup import RBAC, WORKLOADS, list_all
 from k8slite.lab.objects.states import why_not_started
 from k8slite.lab.objects.templates import (
@@ -60,6 +60,7 @@ FIRST_LEASE_SECONDS: Final = 60.0
 """How long running pods get to write a Lease, unless the user sets a timeout."""
 FORBIDDEN_SECONDS: Final = 15.0
 """That time if RBAC lets none of them write one, and only other credentials could."""
+START_SECONDS_MAX: Final = 300.0
 OPERATORS: Final = {
     "In": "{} in ({})",
     "NotIn": "{} notin ({})",
@@ -148,6 +149,7 @@ class Survey:
                 for key, other in leases.items()
                 if other is not lease and other.terms[-1].pod in replicas
             },
+            start_seconds=_start_seconds(self._replicas.pods, lease.terms[0]),
             nodes=self._spec.nodes,
             runtime=self._spec.runtime,
             control_planes=self._spec.control_planes,
@@ -255,7 +257,25 @@ class Survey:
                     await client.delete(PODS, pod.name, pod.namespace, grace_period_seconds=1)
 
 
+def _start_seconds(pods: Sequence[PodInfo], first_term: Term) -> float:
+    """Estimate how long a process needs until it is ready, or until it takes a free Lease."""
+    times = [0.0]
+    for pod in pods:
+        status = pod.obj["status"]
+        states = (container["state"]["running"] for container in status["containerStatuses"])
+        started = max(meta.parse_time(state["startedAt"]) for state in states)
+        for condition in status.get("conditions") or ():
+            if (condition["type"], condition["status"]) == ("Ready", "True"):
+                times.append(meta.parse_time(condition["lastTransitionTime"]) - started)
+        if pod.key == first_term.pod:
+            times.append(first_term.start - started)
+    # A longer time belongs to a pod that was running long before we looked.
+    return round(max(time for time in times if time <= START_SECONDS_MAX))
+
+
 def _concerns_lease(record: Audited) -> bool:
+    if isinstance(record, LeaseRead):
+        return False
     return isinstance(record, LeaseUpdated) or record.resource == LEASE_RESOURCE
 
 

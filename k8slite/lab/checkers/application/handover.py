@@ -1,0 +1,47 @@
+"""Finds what a change of the leader has lost: its work, or its Service's traffic. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from k8slite.lab.checkers.leader_causes import diagnosis, name_of
+from k8slite.lab.journal import Readiness
+from k8slite.lab.journal.leadership.leases import holds
+from k8slite.lab.journal.leadership.work import Work
+from k8slite.lab.journal.leadership.work_items import unhandled_items
+from k8slite.lab.journal.verdict import Cause, Violation
+from k8slite.lab.journal.work_records import LeaderService
+
+
+def handover_losses(work: Work) -> Iterator[Violation]:
+    if items := unhandled_items(work):
+        count = "1 object that was" if len(items) == 1 else f"{len(items)} objects that were"
+        verb = "was" if len(items) == 1 else "were"
+        first = f"{items[0].resource} {items[0].name.removeprefix('/')}"
+        text = f"{count} created while nobody led {verb} never handled, such as {first}"
+        details = [f"{item.created:.0f}s: {item.resource} {item.name}" for item in items[:10]]
+        causes = [diagnosis("missesWork")]
+        yield Violation(items[0].created, text, details, cause=Cause.LOST, diagnoses=causes)
+    for service in work.journal.of(LeaderService):
+        if service.app == work.app and (former := former_leaders_in(service, work)):
+            text = f"the Service {service.service} still sends requests to {name_of(former[0])}"
+            causes = [diagnosis("staleLabel" if service.by_label else "staleReadiness", former[0])]
+            yield Violation(
+                service.t, f"{text}, which no longer leads", cause=Cause.BROKEN, diagnoses=causes
+            )
+
+
+def former_leaders_in(service: LeaderService, work: Work) -> list[str]:
+    """Return the former leaders behind a Service that is meant for the leader alone."""
+    if not service.by_label and _has_ready_standby(work):
+        return []  # the standbys were only slower to start
+    formers = (pod for pod in service.pods if work.terms_of(pod))
+    return [pod for pod in formers if not holds(work.terms, pod, service.t)]
+
+
+def _has_ready_standby(work: Work) -> bool:
+    return any(
+        seen.state == "ready" and not holds(work.terms, seen.name, seen.t)
+        for seen in work.journal.of(Readiness)
+        if seen.kind == "pod" and seen.name in work.pods
+    )

@@ -1,0 +1,175 @@
+"""Records what is left after leaders have changed: their work, and the Services that select one."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Callable, Collection, Sequence
+from typing import Any, Final
+
+import attrs
+import trio
+
+from k8slite.api import meta
+from k8slite.api.meta import Obj
+from k8slite.client.client import Client, error_of
+from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.journal import JournalWriter, Note, Record
+from k8slite.lab.journal.leadership.work import NEVER_WORK, Work
+from k8slite.lab.journal.leadership.work_items import unhandled_items
+from k8slite.lab.journal.work_records import LeaderService, PodWrite, WorkItem
+from k8slite.lab.objects.requests import (
+    DISCOVERY,
+    JSON,
+    Resource,
+    UnknownResource,
+    find_resource,
+    resources_in,
+)
+from k8slite.lab.objects.startup import list_all
+from k8slite.lab.targets.pods import PodInfo
+from raftkv.base.starvation import stretched
+
+LIST_SECONDS: Final = 10.0
+POLL_SECONDS: Final = 1.0
+PATIENCE_SECONDS_MIN: Final = 20.0
+"""How long, at least, a new leader may make no progress with what its predecessor has left."""
+
+
+@attrs.define
+class HandoverObserver:
+    """Call `begin` while one pod leads, and `finish` when one leads again."""
+
+    _app: str
+    _client: Client
+    _journal: JournalWriter
+    _pods: Callable[[], Sequence[PodInfo]]
+    _work_with: Callable[[Sequence[Record]], Work | None]
+    """Returns the application's work so far, with these further records."""
+    _wall_origin: float
+    _selectors: dict[LeaderService, Obj] = attrs.Factory(dict)
+
+    async def begin(self, leader: PodInfo) -> None:
+        """Find the Services that reach only the leader, although it has standbys."""
+        standbys = [pod for pod in self._pods() if pod.key != leader.key]
+        with trio.move_on_after(LIST_SECONDS), contextlib.suppress(*REQUEST_ERRORS):
+            for service in await list_all(self._client, ["services"]) if standbys else ():
+                selector = service["spec"].get("selector")
+                if not selector or meta.namespace(service) != leader.namespace:
+                    continue
+                if service["spec"].get("publishNotReadyAddresses") and _among(standbys, selector):
+                    continue
+                if _ready(_among([leader, *standbys], selector)) == [leader.key]:
+                    by_label = not _among(standbys, selector)
+                    found = LeaderService(0.0, self._app, meta.key(service), by_label)
+                    self._selectors[found] = selector
+
+    async def finish(self) -> None:
+        """Wait while the new leader catches up, and record what is left."""
+        if (work := self._work_with(())) is None:
+            return
+        patience = stretched(max(PATIENCE_SECONDS_MIN, 2 * work.lease_seconds))
+        items: list[WorkItem] = []
+        fewest = None
+        with trio.move_on_after(patience) as waiting:
+            while True:
+                with contextlib.suppress(*REQUEST_ERRORS):
+                    items = await self._list_items()
+                left = self._count_left(items)
+                if not left:
+                    break
+                if fewest is None:
+                    text = "waiting until the leader has taken over its predecessor's work"
+                    self._journal.write(Note(self._journal.now(), text))
+                if fewest is None or left < fewest:
+                    fewest = left
+                    waiting.deadline = trio.current_time() + patience
+                await trio.sleep(POLL_SECONDS)
+        for item in items:
+            self._journal.write(item)
+        for service, selector in self._selectors.items():
+            pods = tuple(_ready(_among(self._pods(), selector)))
+            self._journal.write(service._replace(t=self._journal.now(), pods=pods))
+
+    def _count_left(self, items: Sequence[WorkItem]) -> int:
+        """Count the unhandled objects, and the pods beside the leader that a Service may reach."""
+        work = self._work_with(items)
+        left = len(unhandled_items(work)) if work else 0
+        for service, selector in self._selectors.items():
+            # A restarted pod that has kept its label gets requests as soon as it is ready.
+            selected = _among(self._pods(), selector)
+            left += len(selected[1:] if service.by_label else _ready(selected)[1:])
+        return left
+
+    async def _list_items(self) -> list[WorkItem]:
+        """List this run's objects of the kinds that the pods wrote, and of their owners' kinds."""
+        work = self._work_with(())
+        if work is None or not work.is_busy:
+            return []
+        objects: dict[str, tuple[str, Obj]] = {}
+        served = await self._discover()
+        for name, namespace in _places_written(work):
+            with contextlib.suppress(UnknownResource):  # a CRD may have been deleted
+                objects |= await self._list_new(find_resource(served, name), namespace)
+        owners = {
+            (owner["apiVersion"], owner["kind"], meta.namespace(obj), owner["uid"])
+            for _, obj in objects.values()
+            for owner in obj["metadata"].get("ownerReferences") or ()
+        }
+        for api_version, kind, namespace in sorted({owner[:3] for owner in owners}):
+            with contextlib.suppress(UnknownResource):
+                objects |= await self._list_new(find_resource(served, kind, api_version), namespace)
+        owner_uids = {owner[3] for owner in owners}
+        now = self._journal.now()
+        return [
+            WorkItem(now, self._app, name, _key_of(obj), self._created(obj), uid in owner_uids)
+            for uid, (name, obj) in objects.items()
+        ]
+
+    def _created(self, obj: Obj) -> float:
+        return round(meta.parse_time(obj["metadata"]["creationTimestamp"]) - self._wall_origin, 3)
+
+    async def _list_new(self, resource: Resource, namespace: str) -> dict[str, tuple[str, Obj]]:
+        """Return the objects that are newer than the run, by UID and with their resource's name."""
+        if "list" not in resource.verbs:
+            return {}
+        listed = await self._get(resource.path(namespace or None))
+        name = ".".join(filter(None, [resource.plural, resource.group]))
+        objects = listed.get("items") or ()
+        return {meta.uid(obj): (name, obj) for obj in objects if self._created(obj) >= 0}
+
+    async def _discover(self) -> list[Resource]:
+        documents = [await self._get(path, DISCOVERY) for path in ("/api", "/apis")]
+        return [resource for document in documents for resource in resources_in(document)]
+
+    async def _get(self, path: str, accept: str = JSON) -> dict[str, Any]:
+        """Read a document. Raises REQUEST_ERRORS."""
+        response = await self._client.raw("GET", path, accept=accept)
+        if response.status != 200:
+            raise error_of(response)
+        return dict(json.loads(response.body))
+
+
+def _places_written(work: Work) -> list[tuple[str, str]]:
+    """Return each resource and namespace to which the application's pods have written."""
+    return sorted(
+        {
+            (write.resource.partition("/")[0], write.name.partition("/")[0])
+            for write in work.journal.of(PodWrite)
+            if write.pod in work.pods and write.succeeded
+            if not NEVER_WORK.fullmatch(write.resource)
+        }
+    )
+
+
+def _key_of(obj: Obj) -> str:
+    """Name an object as a `PodWrite` does."""
+    return f"{meta.namespace(obj)}/{meta.name(obj)}"
+
+
+def _among(pods: Collection[PodInfo], selector: Obj) -> list[PodInfo]:
+    return [pod for pod in pods if pod.is_active and selector.items() <= pod.labels.items()]
+
+
+def _ready(pods: Collection[PodInfo]) -> list[str]:
+    return [pod.key for pod in pods if meta.condition_is(pod.obj, "Ready")]
