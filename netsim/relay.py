@@ -32,6 +32,8 @@ LOOK_AGAIN_SECONDS = 0.02
 NO_DELAY = LinkSettings(latency=0.0, jitter=0.0)
 
 SleepUntil = Callable[[float], Awaitable[None]]
+Identify = Callable[[trio.abc.Stream], Awaitable[str]]
+"""Names the host that opened a connection. It raises OSError to refuse the connection."""
 
 
 class RelayAddress(NamedTuple):
@@ -84,9 +86,20 @@ class Relay(NetworkFaults):
         self, source: str, target: str, address: tuple[str, int], listen: str = "127.0.0.1"
     ) -> RelayAddress:
         """Open an address at which `source` reaches `target` at `address`. Raises OSError."""
-        self._hosts.update({source: None, target: None})
+
+        async def identify(_: trio.abc.Stream) -> str:
+            return source
+
+        self._hosts[source] = None
+        return await self.shared_route(identify, target, address, listen)
+
+    async def shared_route(
+        self, identify: Identify, target: str, address: tuple[str, int], listen: str = "127.0.0.1"
+    ) -> RelayAddress:
+        """Open one address at which several hosts reach `target`, each over its own link."""
+        self._hosts[target] = None
         listener = await self._net.listen(RelayAddress(listen, 0))
-        self._nursery.start_soon(self._serve, source, target, RelayAddress(*address), listener)
+        self._nursery.start_soon(self._serve, identify, target, RelayAddress(*address), listener)
         return listener.address
 
     def reset_connections(self, a: str, b: str) -> None:
@@ -96,18 +109,29 @@ class Relay(NetworkFaults):
                 scope.cancel()
 
     async def _serve(
-        self, source: str, target: str, address: RelayAddress, listener: _Listener
+        self, identify: Identify, target: str, address: RelayAddress, listener: _Listener
     ) -> None:
         try:
             async with trio.open_nursery() as nursery:
                 while True:
                     stream = await listener.accept()
-                    nursery.start_soon(self._connection, source, target, address, stream)
+                    nursery.start_soon(self._connection, identify, target, address, stream)
         finally:
             with trio.CancelScope(shield=True):
                 await listener.aclose()
 
     async def _connection(
+        self, identify: Identify, target: str, address: RelayAddress, near: trio.abc.Stream
+    ) -> None:
+        try:
+            source = await identify(near)
+            await self._relay(source, target, address, near)
+        except OSError as error:
+            self.fabric.note(f"relay to {target}: {error}")
+        finally:
+            await trio.aclose_forcefully(near)
+
+    async def _relay(
         self, source: str, target: str, address: RelayAddress, near: trio.abc.Stream
     ) -> None:
         there = self.fabric.link(source, target)
@@ -127,7 +151,6 @@ class Relay(NetworkFaults):
                 self.fabric.note(f"relay {source} {target}: {error}")
             finally:
                 del self._connections[scope]
-                await trio.aclose_forcefully(near)
 
     async def _send_over(self, link: Link, source: trio.abc.Stream) -> Chunk:
         """The next chunk. It arrives after the link's delay, and only while the link is open."""

@@ -12,9 +12,9 @@ import pytest
 from bench.record import __main__ as recorder
 from bench.record import monitor, usage, versions
 from bench.record.tables import TABLES
-from bench.record.usage import Disturbance, Sample
 from k8slite.codegen.results import BLOCK, NOT_RECORDED, pages_with_results
 from raftkv.base.version import VERSION
+from raftkv.bench.disturbance import Disturbance, Sample, disturbance, sample
 from raftkv.bench.processes import BenchFailed
 from tests.test_docs import ROOT, mistake_in
 
@@ -157,7 +157,7 @@ def test_descendants_and_kernel_threads_are_not_other_work(tmp_path):
         (tmp_path / str(pid)).mkdir()
         line = b"%d (a) \xff) S %d 0 0 0 -1 %d 9 9 9 9 1 10 100 1000 20 0" % (pid, parent, flags)
         (tmp_path / f"{pid}/stat").write_bytes(line)
-    assert usage.sample(tmp_path) == Sample(total=504, idle=400, steal=80, others=2222)
+    assert sample(tmp_path)[:4] == (504, 400, 80, 2222)
 
 
 @pytest.mark.parametrize(
@@ -166,7 +166,7 @@ def test_descendants_and_kernel_threads_are_not_other_work(tmp_path):
 )
 def test_steady_work_steal_time_and_bursts_disturb(others, steal, burst, is_refused):
     samples = [Sample(100 * n, 0, steal * n, others * n + burst * (n > 9)) for n in range(30)]
-    assert usage.disturbance(samples).exceeds(0.05) == is_refused
+    assert disturbance(samples).exceeds(0.05) == is_refused
 
 
 def monitored(script, timeout):

@@ -11,8 +11,9 @@ import time
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from bench.record import usage
 from raftkv.base.linux.syscalls import PR_SET_CHILD_SUBREAPER, checked, libc
+from raftkv.bench import disturbance
+from raftkv.bench.disturbance import Disturbance
 from raftkv.bench.processes import BenchFailed
 
 POLL_SECONDS: Final = 0.05
@@ -23,7 +24,7 @@ class Run(NamedTuple):
     code: int
     output: str
     seconds: float
-    disturbance: usage.Disturbance
+    disturbance: Disturbance
 
 
 def run(command: Sequence[str], timeout: float) -> Run:
@@ -35,7 +36,7 @@ def run(command: Sequence[str], timeout: float) -> Run:
     checked(libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0), "become a subreaper")
     inherited = _descendants()
     began = time.monotonic()
-    samples = [usage.sample()]
+    samples = [disturbance.sample()]
     with tempfile.TemporaryFile("w+") as output:
         # In its own session, it gets Ctrl-C only from us. A second signal would abort its cleanup.
         child = subprocess.Popen(
@@ -45,17 +46,17 @@ def run(command: Sequence[str], timeout: float) -> Run:
             while child.returncode is None:
                 if time.monotonic() - began > timeout:
                     raise BenchFailed(f"the benchmark did not finish within {timeout:g} s")
-                _wait(child, min(usage.BURST_SECONDS, timeout))
-                samples.append(usage.sample())
+                _wait(child, min(disturbance.BURST_SECONDS, timeout))
+                samples.append(disturbance.sample())
         finally:
             _stop(child, inherited)
         output.seek(0)
         seconds = time.monotonic() - began
-        return Run(child.returncode, output.read(), seconds, usage.disturbance(samples))
+        return Run(child.returncode, output.read(), seconds, disturbance.disturbance(samples))
 
 
 def _descendants() -> set[int]:
-    return usage.descendants(usage.processes(), os.getpid())
+    return disturbance.descendants(disturbance.processes(), os.getpid())
 
 
 def _wait(child: subprocess.Popen[bytes], seconds: float) -> None:

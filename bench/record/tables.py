@@ -125,7 +125,8 @@ TABLES: Final = {
         exit_codes=(0, 1),  # A missed performance target is still a result.
     ),
     "native": Table(
-        command="raftkv bench --sizes 3 --clients 64 --compare etcd --seconds 3 --rounds 5",
+        command="raftkv bench --sizes 3 --clients 64 --compare etcd --protocol raftkv "
+        "--seconds 3 --rounds 5",
         trial="--seconds 0.3 --rounds 2",
         seconds=60,
         subject="Native protocol",

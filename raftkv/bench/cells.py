@@ -16,8 +16,9 @@ from typing import Any
 import attrs
 import trio
 
+from raftkv.base.version import VERSION
 from raftkv.bench.children import open_child
-from raftkv.bench.latency import merged, quantiles_ms
+from raftkv.bench.latency import merged, quantiles_ms, sample_count, supported_quantiles_ms
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
 from raftkv.bench.load.sources import KEY_BYTES, count_of, key_of
 from raftkv.bench.processes import START_SECONDS, BenchFailed, Running
@@ -36,8 +37,8 @@ POSITIVE: Any = attrs.validators.gt(0)
 class LoadOptions:
     """The settings of a load.
 
-    `everywhere` spreads requests over all etcd members instead of only the leader (raftkv's clients
-    always use the leader). `processes` is the number of load processes, for when one cannot
+    `everywhere` spreads gRPC requests over all live members instead of only the leader (native
+    clients always use the leader). `processes` is the number of load processes, for when one cannot
     saturate the store. `kill_leader` sends SIGKILL to the leader halfway through, and works only
     with raftkv.
     """
@@ -94,6 +95,9 @@ class Cell:
     """The latency of a lone request, which caps the throughput of a fixed number of clients."""
     load_busy_share: float = 0.0
     """The share of the time in which the busiest load process used a CPU or waited for one."""
+    relay_busy_share: float = 0.0
+    """The share of the time in which this process, which runs the relays, used a CPU."""
+    version: str = ""
 
 
 async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
@@ -110,12 +114,17 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
         with trio.fail_after(START_SECONDS):
             leader = await leader_of(running)
         surveys.append(await survey(running))
+        # `leader_of` accepts any member of an existing etcd, whose leader may not be listed.
+        led = next((n for n, answer in surveys[-1].items() if answer.status.is_leader), None)
+        leader = leader if running.is_ours or led is None else led
         before = await running.usage()
         began = time.monotonic()
+        own_before = time.process_time()
         async with contextlib.AsyncExitStack() as restarts:
             killed_at, summaries = await _generate(running, leader, clients, options, restarts)
             after = await running.usage()
             seconds = time.monotonic() - began
+            own_seconds = time.process_time() - own_before
         if options.kill_leader:
             versions.update(summaries[0]["sent"])
         if not (problem := _problem(summaries, options)):
@@ -127,8 +136,6 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
     spent = [end.since(begin) for begin, end in zip(before, after, strict=True)]
     cpu_us = [round(1e6 * each.cpu_seconds / asked, 1) for each in spent]
     elections = _elections(surveys[0], await survey(running), planned=int(options.kill_leader))
-    # The load sends requests to any member of a running etcd, which may not be its leader.
-    led = next((n for n, answer in surveys[-1].items() if answer.status.is_leader), None)
     if options.kill_leader:
         await check_nothing_lost(running, summaries[0]["acknowledged"], versions)
     return Cell(
@@ -151,7 +158,23 @@ async def load(running: Running, clients: int, options: LoadOptions) -> Cell:
         round_trip_ms=0.0 if led is None else surveys[-1][led].round_trip_ms,
         unloaded_ms=1000 * min(each["unloaded_seconds"] for each in summaries),
         load_busy_share=max(each["busy_share"] for each in summaries),
+        relay_busy_share=own_seconds / seconds,
+        version=version_of(running, surveys[-1]),
     )
+
+
+def version_of(running: Running, answers: Mapping[int, Answer]) -> str:
+    """Name the release of the members, or all releases if they differ."""
+    if running.is_ours and running.store != "etcd":
+        return VERSION  # Through etcd's API, raftkv reports the version of etcd that it follows.
+    return "/".join(sorted({answer.status.version for answer in answers.values()} - {""}))
+
+
+def identity(store: str, version: str, everywhere: bool) -> dict[str, str]:
+    """Say what was measured and how, for a row of results."""
+    protocol = "raftkv" if store == "raftkv" else "etcd"
+    target = "all" if everywhere and protocol == "etcd" else "leader"
+    return {"version": version, "protocol": protocol, "target": target}
 
 
 def _problem(summaries: Sequence[dict[str, Any]], options: LoadOptions) -> str:
@@ -186,6 +209,7 @@ def circumstances(cells: Sequence[Cell]) -> dict[str, Any]:
         "round_trip_ms": round(median(trips), 2) if trips else None,
         "unloaded_ms": round(median(unloaded), 2) if unloaded else None,
         "load_busy_share": round(median(busy), 2),
+        "relay_busy_share": round(max(cell.relay_busy_share for cell in cells), 2),
     }
 
 
@@ -193,7 +217,7 @@ def figures(cells: Sequence[Cell]) -> dict[str, Any]:
     """Combine the rounds of one cell.
 
     Requests and latencies are pooled. CPU time is the mean, memory the maximum, and the failover
-    gap the median.
+    gap the median. A percentile is None if there are too few samples for it.
     """
     first = cells[0]
     rounds = len(cells)
@@ -201,9 +225,11 @@ def figures(cells: Sequence[Cell]) -> dict[str, Any]:
     seconds = first.options.seconds * rounds
     by_member = [sum(each) / rounds for each in zip(*(cell.cpu_us for cell in cells), strict=True)]
     memory = [max(each) for each in zip(*(cell.memory_mb for cell in cells), strict=True)]
+    pooled = merged(cell.histogram_us for cell in cells)
     gaps = sorted(round(1000 * cell.gap_seconds) for cell in cells if cell.gap_seconds is not None)
     return {
         "store": first.store,
+        **identity(first.store, first.version, first.options.everywhere),
         "members": first.members,
         "clients": first.clients,
         "op": first.options.op,
@@ -213,7 +239,8 @@ def figures(cells: Sequence[Cell]) -> dict[str, Any]:
         "seconds": seconds,
         "requests": requests,
         "per_second": round(requests / seconds, 1),
-        **quantiles_ms(merged(cell.histogram_us for cell in cells)),
+        "samples": sample_count(pooled),
+        **supported_quantiles_ms(pooled),
         "cpu_us": round(sum(by_member), 1),
         "cpu_us_by_member": [round(each, 1) for each in by_member],
         "memory_mb": max(memory, default=0.0),
@@ -229,10 +256,13 @@ def figures(cells: Sequence[Cell]) -> dict[str, Any]:
 
 def _by_round(cells: Sequence[Cell]) -> dict[str, Any]:
     """Collect the per-round values of each figure, and the leader's costs."""
-    quantiles = [quantiles_ms(cell.histogram_us) for cell in cells]
+    quantiles = [supported_quantiles_ms(cell.histogram_us) for cell in cells]
     found: dict[str, Any] = {
         f"{name}_by_round": [each[name] for each in quantiles] for name in quantiles[0]
     }
+    found["samples_by_round"] = [sample_count(cell.histogram_us) for cell in cells]
+    if cells[0].gap_seconds is not None:
+        found["gap_ms_by_round"] = [round(1000 * (cell.gap_seconds or 0)) for cell in cells]
     if cells[0].cpu_us:
         found["cpu_us_by_round"] = [round(sum(cell.cpu_us), 1) for cell in cells]
         found["memory_mb_by_round"] = [max(cell.memory_mb) for cell in cells]
@@ -253,7 +283,8 @@ async def _generate(
     """Run the load processes. Returns when the leader was killed, and their summaries."""
     first = (leader + options.skip) % len(running.endpoints)
     routes = running.routes or running.endpoints
-    endpoints = watched = routes[first:] + routes[:first]
+    in_turn = sorted(running.alive, key=lambda member: (member - first) % len(routes))
+    endpoints = watched = [routes[member] for member in in_turn]
     if not options.kill_leader and (running.store == "raftkv" or not options.everywhere):
         endpoints = endpoints[:1]
     processes = 1 if options.kill_leader or options.rate else min(options.processes, clients)

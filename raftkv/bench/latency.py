@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import bisect
 import itertools
+import math
 import struct
 import zlib
 from collections import Counter
@@ -67,6 +68,27 @@ def quantiles_ms(encoded: str) -> dict[str, float]:
         return _highest_in(buckets[bisect.bisect_left(ranks, rank)]) / 1000
 
     return {name: at(percent) if counts else 0.0 for name, percent in PERCENTILES.items()}
+
+
+def samples_needed(percent: float) -> int:
+    """Return how many samples a percentile needs: 5 for the median, 29 for p90, 299 for p99.
+
+    With fewer, the chance exceeds 5% that even the slowest sample is below the true percentile.
+    """
+    return math.ceil(math.log(0.05) / math.log(percent / 100))
+
+
+def sample_count(encoded: str) -> int:
+    return _decode(encoded).total()
+
+
+def supported_quantiles_ms(encoded: str) -> dict[str, float | None]:
+    """Like `quantiles_ms`, but with None for a tail percentile that has too few samples."""
+    count = sample_count(encoded)
+    return {
+        name: value if name == "p50_ms" or count >= samples_needed(PERCENTILES[name]) else None
+        for name, value in quantiles_ms(encoded).items()
+    }
 
 
 def worst_ms(encoded: str) -> float:

@@ -102,6 +102,16 @@ class Running:
     """From a login, if the store has users."""
     cpus: CpuSets = ()
 
+    @property
+    def is_ours(self) -> bool:
+        """Whether the benchmark has started these members."""
+        return bool(self.processes)
+
+    @property
+    def alive(self) -> list[int]:
+        """The members (from 0) that have not been killed."""
+        return [n for n in range(len(self.endpoints)) if n not in self._may_be_dead]
+
     async def usage(self) -> list[Usage]:
         """Read the resource usage of each member."""
         waited = [times_of(process.pid).waited for process in self.processes]
@@ -134,7 +144,7 @@ class Running:
         return f"m{number + 1}" if self.processes else self.endpoints[number]
 
     async def restore_leader(self) -> None:
-        """Move leadership back to the first member, if its place affects the figures."""
+        """Move leadership back to the first member, if that runs on another host."""
 
     async def slow_down(self, number: int) -> None:
         """Pause a member again and again. Run this as a task for the rest of the member's life.

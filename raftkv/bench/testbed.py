@@ -44,7 +44,11 @@ class Testbed:
 
 
 async def inspect_testbed(
-    directory: str | None, hosts: Sequence[Host], size: int, options: Sequence[str] = ()
+    directory: str | None,
+    hosts: Sequence[Host],
+    size: int,
+    options: Sequence[str] = (),
+    needs_etcd: bool = False,
 ) -> Testbed:
     """Inspect the first `size` hosts, or without hosts this machine. Raises BenchFailed, OSError.
 
@@ -61,6 +65,8 @@ async def inspect_testbed(
         for number, (name, session) in enumerate(zip(names, running.sessions, strict=True)):
             found.machines[name], disk = await session.call("inspect")
             found.disks[name] = Disk(*disk)
+            if needs_etcd:
+                await session.call("etcd_version", session.host.etcd)
             trips = await session.call("round_trips", running.endpoints[number + 1 :])
             for other, ms in zip(names[number + 1 :], trips, strict=True):
                 if ms is not None:

@@ -34,8 +34,9 @@ from raftkv.base.cli.parser import UsageError, check_writable, seconds
 from raftkv.base.cli.progress import open_progress
 from raftkv.base.own_files import ForeignFile, check_replaceable
 from raftkv.base.page import is_page
-from raftkv.bench.command import conclude, election_timeout, numbers
+from raftkv.bench.command import Outputs, conclude, election_timeout, numbers
 from raftkv.bench.disk import data_parent, probe_disk
+from raftkv.bench.report import trust
 from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of
 from raftkv.bench.sites.formulas import Conditions, can_be_led
 from raftkv.bench.sites.placement import place
@@ -154,7 +155,8 @@ def run(given: argparse.Namespace) -> int:
         return await _measure(_with_leader(assessments), given.dir)
 
     # If that fails, the other figures are still shown.
-    code = conclude("plan", measure, lambda _: "", "table") if given.measure else 0
+    outputs = Outputs(warnings=trust.warnings)
+    code = conclude("plan", measure, _warn, "table", outputs=outputs) if given.measure else 0
     for each in _with_leader(assessments):
         pairs = [(route.leader, route.client) for route in each.routes]
         found = simulate(each.placement, conditions, pairs, each.placement.leader_in(each.leader))
@@ -169,6 +171,12 @@ def run(given: argparse.Namespace) -> int:
         command = shlex.join(["raftkv", "plan", *given.words])
         Path(given.report).write_text(views.as_html(assessments, conditions, command), "utf-8")
     return code
+
+
+def _warn(measured: dict[str, Any]) -> str:
+    """Print only the warnings of a measurement, since its figures go into the plan."""
+    sys.stderr.writelines(f"warning: {each}\n" for each in measured["warnings"])
+    return ""
 
 
 def _with_leader(assessments: list[Assessment]) -> list[Assessment]:

@@ -22,8 +22,10 @@ from raftkv.base.nursery import open_background
 from raftkv.base.serve_command import serve_command
 from raftkv.bench.children import tell
 from raftkv.bench.disk import probe_disk
+from raftkv.bench.disturbance import sample
 from raftkv.bench.hosts.lines import Lines
 from raftkv.bench.processes import BenchFailed, Running, TlsFiles, free_ports, open_processes
+from raftkv.bench.stores import etcd
 from raftkv.bench.stores.survey import survey
 
 SILENCE_SECONDS: Final = 15.0
@@ -49,8 +51,12 @@ class _Agent:
                 pass
             case ["prepare", parent, address, listen]:
                 return self._prepare(parent, address, listen)
-            case ["start", settings, flags, pems]:
-                await self._start(settings, flags, pems)
+            case ["start", store, etcd_program, settings, flags, pems]:
+                await self._start(store, etcd_program, settings, flags, pems)
+            case ["etcd_version", program]:
+                return _etcd_version(program)
+            case ["sample"]:
+                return sample()
             case ["inspect"]:
                 return BOOT_ID.read_text().strip(), probe_disk(str(self._directory.parent))
             case ["round_trips", endpoints]:
@@ -84,17 +90,25 @@ class _Agent:
             ) from None
 
     async def _start(
-        self, settings: dict[str, Any], flags: list[str], pems: dict[str, str]
+        self,
+        store: str,
+        etcd_program: str,
+        settings: dict[str, Any],
+        flags: list[str],
+        pems: dict[str, str],
     ) -> None:
         """Start the member. `settings` are keywords of `serve_command`."""
-        paths = {part: self._directory / f"{part}.pem" for part in ("ca", "cert", "key")}
-        for part, path in paths.items():
-            path.write_text(pems[part])
-            flags += [f"--tls-{part}", str(path)]
-        self._tls = TlsFiles(*map(str, paths.values()))
-        command = serve_command(self._directory / "data", *flags, **settings)
+        paths = [self._directory / f"{part}.pem" for part in ("ca", "cert", "key")]
+        for path in paths:
+            path.write_text(pems[path.stem])
+        self._tls = TlsFiles(*map(str, paths))
+        data = self._directory / "data"
+        if store == "etcd":
+            command = [etcd_program, *_etcd_flags(data, settings, self._tls), *flags]
+        else:
+            command = _raftkv_command(data, settings, self._tls, flags, store == "raftkv-grpc")
         self._running = await self._stack.enter_async_context(
-            open_processes("raftkv", [settings["client_listen"]], [command], self._directory)
+            open_processes(store, [settings["client_listen"]], [command], self._directory)
         )
 
     async def _round_trips(self, endpoints: list[str]) -> list[float | None]:
@@ -102,6 +116,35 @@ class _Agent:
         others = Running("raftkv", endpoints, [], [], Path(), tls=self._tls)
         answers = await survey(others) if endpoints else {}
         return [answers[n].round_trip_ms if n in answers else None for n in range(len(endpoints))]
+
+
+def _raftkv_command(
+    data: Path, settings: dict[str, Any], tls: TlsFiles, flags: list[str], is_grpc: bool
+) -> list[str]:
+    flags = [*flags, "--tls-ca", tls.ca, "--tls-cert", tls.certificate, "--tls-key", tls.key]
+    if is_grpc:
+        flags.append(f"--listen-client-urls=https://{settings['client_listen']}")
+        flags.append(f"--advertise-client-urls=https://{settings['advertise']}")
+        settings = settings | {"client_listen": ""}
+    return serve_command(data, *flags, **settings)
+
+
+def _etcd_flags(data: Path, settings: dict[str, Any], tls: TlsFiles) -> list[str]:
+    name, client, peers = settings["name"], settings["client_listen"], settings["peers"]
+    flags = etcd.flags(name, data, client, peers, settings["peer_listen"], "https")
+    flags.append(f"--advertise-client-urls=https://{settings['advertise']}")
+    for side in ("--", "--peer-"):
+        flags += [f"{side}trusted-ca-file={tls.ca}", f"{side}client-cert-auth"]
+        flags += [f"{side}cert-file={tls.certificate}", f"{side}key-file={tls.key}"]
+    return flags
+
+
+def _etcd_version(program: str) -> str:
+    try:
+        return etcd.version(program)
+    except BenchFailed as error:
+        advice = "install etcd there, or give its path with --remote-etcd"
+        raise BenchFailed(f"{error}; {advice}") from None
 
 
 def _listen_address(advertised: str) -> str:

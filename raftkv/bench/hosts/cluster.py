@@ -14,10 +14,13 @@ import trio
 from raftkv.base.host import Address
 from raftkv.base.linux.syscalls import memfd_create
 from raftkv.base.nursery import open_background
+from raftkv.bench.disturbance import Sample
 from raftkv.bench.hosts.certificates import issue
 from raftkv.bench.hosts.ssh import Host, Session, open_session
 from raftkv.bench.processes import START_SECONDS, Action, BenchFailed, Running, TlsFiles, Usage
-from raftkv.bench.sites.processes import make_leader
+from raftkv.bench.stores.clients import open_cluster_client
+from raftkv.bench.stores.leadership import lead
+from raftkv.bench.stores.survey import retry
 from raftkv.client import KvClient, connect
 from raftkv.client.router import UNREACHABLE
 
@@ -41,11 +44,23 @@ class _Member(NamedTuple):
 class RemoteMembers(Running):
     sessions: Sequence[Session] = ()
 
+    @property
+    def is_ours(self) -> bool:
+        return True
+
+    async def samples(self) -> dict[str, Sample]:
+        """Read the CPU counters of each host."""
+        return {each.host.name: Sample(*await each.call("sample")) for each in self.sessions}
+
     async def usage(self) -> list[Usage]:
         return [Usage(*await session.call("usage")) for session in self.sessions]
 
     async def act(self, number: int, action: Action) -> None:
         await self.sessions[number].call("act", action)
+        if action == "kill":
+            self._may_be_dead.add(number)
+        elif action == "restart":
+            self._may_be_dead.discard(number)
 
     async def slow_down(self, number: int) -> None:
         await self.sessions[number].call("slow")
@@ -58,8 +73,7 @@ class RemoteMembers(Running):
 
     async def restore_leader(self) -> None:
         # Otherwise chance would give one size a nearer leader than another.
-        async with connect(*self.addresses, tls=self.contexts()) as kv:
-            await make_leader(kv, 1)
+        await lead(self, 0)
 
 
 async def check_hosts(hosts: Sequence[Host]) -> None:
@@ -70,7 +84,7 @@ async def check_hosts(hosts: Sequence[Host]) -> None:
 
 @contextlib.asynccontextmanager
 async def open_on_hosts(
-    hosts: Sequence[Host], options: Sequence[str] = ()
+    hosts: Sequence[Host], options: Sequence[str] = (), store: str = "raftkv"
 ) -> AsyncIterator[RemoteMembers]:
     """Run fresh members with mutual TLS, and remove them at the end. Raises BenchFailed."""
     async with contextlib.AsyncExitStack() as stack:
@@ -79,12 +93,12 @@ async def open_on_hosts(
         peers = {f"m{number}": str(member.peer) for number, member in enumerate(members, 1)}
         async with trio.open_nursery() as nursery:
             for name, member in zip(peers, members, strict=True):
-                nursery.start_soon(_start, member, name, peers, options, pems)
+                nursery.start_soon(_start, member, store, name, peers, options, pems)
         tls = TlsFiles(*(stack.enter_context(_in_memory(pems[n])) for n in ("ca", "cert", "key")))
         endpoints = [str(m.client) for m in members]
         sessions = [m.session for m in members]
-        await _wait_joined(members, tls)
-        running = RemoteMembers("raftkv", endpoints, [], [], Path(), tls=tls, sessions=sessions)
+        running = RemoteMembers(store, endpoints, [], [], Path(), tls=tls, sessions=sessions)
+        await (_wait_etcd_joined(running) if store == "etcd" else _wait_joined(members, tls))
         await running.restore_leader()
         yield running
 
@@ -116,7 +130,12 @@ async def _open_agents(hosts: Sequence[Host]) -> AsyncIterator[list[_Member]]:
 
 
 async def _start(
-    member: _Member, name: str, peers: dict[str, str], flags: Sequence[str], pems: dict[str, str]
+    member: _Member,
+    store: str,
+    name: str,
+    peers: dict[str, str],
+    flags: Sequence[str],
+    pems: dict[str, str],
 ) -> None:
     settings = {
         "name": name,
@@ -125,7 +144,7 @@ async def _start(
         "client_listen": str(Address(member.listen, member.client.port)),
         "peer_listen": str(Address(member.listen, member.peer.port)),
     }
-    await member.session.call("start", settings, flags, pems)
+    await member.session.call("start", store, member.session.host.etcd, settings, flags, pems)
     with trio.move_on_after(CONNECT_SECONDS), contextlib.suppress(OSError):
         return await trio.aclose_forcefully(await trio.open_tcp_stream(*member.client))
     host = member.session.host.name
@@ -142,6 +161,19 @@ async def _wait_joined(members: Sequence[_Member], tls: TlsFiles) -> None:
                     await trio.sleep(0.05)
             if problem:
                 raise BenchFailed(f"host {member.session.host.name}: {problem}; {NETWORK_ADVICE}")
+
+
+async def _wait_etcd_joined(running: RemoteMembers) -> None:
+    """Wait until all members answer. etcd serves clients only once it has joined a quorum."""
+    async with open_cluster_client(running) as client:
+        for member in running.alive:
+            with trio.move_on_after(START_SECONDS) as timeout:
+                await retry(running, client.status, member)
+            if timeout.cancelled_caught:
+                host = running.name_of(member)
+                raise BenchFailed(
+                    f"host {host}: its etcd did not join the others; {NETWORK_ADVICE}"
+                )
 
 
 async def _why_not_joined(kv: KvClient, member: _Member, members: Sequence[_Member]) -> str:

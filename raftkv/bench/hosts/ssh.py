@@ -50,9 +50,10 @@ class Host(NamedTuple):
     program: str
     directory: str
     listen: str = ""
+    etcd: str = "etcd"
 
 
-def parse_hosts(text: str, program: str, directory: str) -> list[Host]:
+def parse_hosts(text: str, program: str, directory: str, etcd: str = "etcd") -> list[Host]:
     """Parse the value of `--hosts`. Raises ValueError."""
     # Quoting these characters works differently in sh, fish and csh.
     if not program.isprintable() or re.search(r"^-|^$|[\\!]", program):
@@ -73,7 +74,7 @@ def parse_hosts(text: str, program: str, directory: str) -> list[Host]:
                 f"--hosts: {address!r} after {name}= is not an IP address, or PUBLIC_IP/LISTEN_IP"
             ) from None
         public, listen, *_ = *ips, "", ""
-        hosts.append(Host(name, public, program, directory, listen))
+        hosts.append(Host(name, public, program, directory, listen, etcd))
     return hosts
 
 

@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import textwrap
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from statistics import median
 from typing import Any, Final
 
+from raftkv.bench.latency import samples_needed
+from raftkv.bench.report import trust
 from raftkv.bench.report.sizes import count
 
 Row = dict[str, Any]
@@ -17,6 +20,8 @@ Loads = Mapping[str, Row]
 
 WIDTH: Final = 100
 BUSY_SHARE_MAX: Final = 0.9
+RELAY_SHARE_MAX: Final = 0.7
+"""It is lower, because the relays idle while the load starts."""
 CEILING_SHARE_MAX: Final = 0.6
 """Above this share of the clients' ceiling, requests hardly queue, so the store is not full."""
 ROUND_TRIPS_PER_ELECTION_MIN: Final = 5
@@ -30,22 +35,40 @@ def in_memory(results: Row) -> list[Row]:
 
 
 def measured(results: Row, loads: Loads) -> list[str]:
-    """State the fsync times, the round trips, and which hosts led."""
+    """State the fsync times, the round trips, which hosts led, and the other work."""
     said = []
     if avoided := results.get("avoided_directory"):
         said.append(f"The temporary directory is in memory, so the data was kept out of {avoided}.")
     if disks := results.get("disks"):
-        said.append(f"An fsync took {', '.join(map(_fsync, disks))}.")
+        said.append(_about_fsync(disks, loads if results.get("fsync", True) else {}))
     if trips := results.get("round_trips"):
         pairs = (f"{each['ms']:.2f} ms {' to '.join(each['hosts'])}" for each in trips)
         said.append(f"Round trips between hosts took {', '.join(pairs)}.")
-    if times := [each["round_trip_ms"] for each in loads.values() if each.get("round_trip_ms")]:
+    # A round trip that took longer than a whole request was timed in a slow moment.
+    times = [
+        trip
+        for each in loads.values()
+        if (trip := each.get("round_trip_ms")) and trip <= each["p50_ms"]
+    ]
+    if times:
         span = " to ".join(dict.fromkeys(f"{each:.2f}" for each in (min(times), max(times))))
         said.append(f"A round trip from the load to the leader took {span} ms.")
     leaders = sorted({name for each in loads.values() for name in each.get("leaders", ())})
     if leaders and (results.get("hosts") or "endpoints" in results):
         said.append(f"The leader was on {_listed(leaders, len(leaders))}.")
-    return said
+    if any(each.get("p99_ms", 0) is None for each in loads.values()):
+        said.append(
+            f"A p99 needs {samples_needed(99)} samples, so some are left out: raise --seconds."
+        )
+    return said + trust.measured(results)
+
+
+def _about_fsync(disks: Sequence[Row], loads: Loads) -> str:
+    """State the fsync times, unless a synced write was faster than they allow."""
+    writes = [each["p50_ms"] for each in loads.values() if not each.get("reads_percent")]
+    if writes and median(disk["fsync_ms"] for disk in disks) > min(writes):
+        return "A trial fsync was slower than the measured writes, so the disk's speed varied."
+    return f"An fsync took {', '.join(map(_fsync, disks))}."
 
 
 def _fsync(disk: Row) -> str:
@@ -56,7 +79,14 @@ def _fsync(disk: Row) -> str:
 
 def warnings(results: Row, loads: Loads) -> list[str]:
     """Return a sentence for each reason to distrust the figures."""
-    return [*_about_testbed(results), *_about_elections(loads), *_about_generator(loads)]
+    found = [*trust.warnings(results), *_about_testbed(results), *_about_elections(loads)]
+    found += _about_samples(loads)
+    found += _about_target(results.get("results", ()))
+    # When other programs take the CPUs, the benchmark's own parts only seem to be the limit.
+    if not trust.is_busy(results):
+        found += _about_generator(loads)
+        found += _about_relays(loads) if results.get("emulated_round_trip_ms") else ()
+    return found
 
 
 def _about_testbed(results: Row) -> Iterator[str]:
@@ -73,10 +103,11 @@ def _about_testbed(results: Row) -> Iterator[str]:
             "its CPUs, have no real network between them, and would fail together."
         )
     longest = max((each["ms"] for each in results.get("round_trips", ())), default=0.0)
+    longest = max(longest, results.get("emulated_round_trip_ms", 0.0))
     if ROUND_TRIPS_PER_ELECTION_MIN * longest > 1000 * results.get("election_seconds", 1.0):
         yield (
             f"The election timeout is short for a round trip of {longest:.0f} ms. `raftkv plan` "
-            "recommends one, which --failures takes as --election-timeout."
+            "recommends a value for --election-timeout."
         )
 
 
@@ -89,6 +120,32 @@ def _about_elections(loads: Loads) -> Iterator[str]:
         yield (
             f"{repeated} with {_listed(names)} had to be repeated after a leader change or "
             "a failed request. The figures leave out those stalls, so clients would see worse."
+        )
+
+
+def _about_samples(loads: Loads) -> Iterator[str]:
+    needed = samples_needed(50)
+    if few := [name for name, each in loads.items() if each.get("samples", needed) < needed]:
+        yield (
+            f"Fewer than {needed} requests were timed with {_listed(few)}, which is too few for "
+            "a median. Raise --seconds."
+        )
+
+
+def _about_target(rows: Sequence[Row]) -> Iterator[str]:
+    spread = [row for row in rows if row.get("target") == "all"]
+    if any(0 < row.get("healthy", row)["clients"] < row["members"] for row in spread):
+        yield (
+            "Each client stays with one member, and the first with the leader. So a load with "
+            "fewer clients than members did not reach all members."
+        )
+
+
+def _about_relays(loads: Loads) -> Iterator[str]:
+    if busy := [n for n, each in loads.items() if each["relay_busy_share"] > RELAY_SHARE_MAX]:
+        yield (
+            f"The relays that delay the links ran out of CPU time with {_listed(busy)}, so the "
+            "store may be faster than shown. Use --hosts for a real network."
         )
 
 
@@ -106,10 +163,15 @@ def _about_generator(loads: Loads) -> Iterator[str]:
     }
     limited = [n for n, top in ceilings.items() if loads[n]["per_second"] > CEILING_SHARE_MAX * top]
     if limited:
+        load, ceiling = loads[limited[0]], ceilings[limited[0]]
+        why = (
+            f"a request's round trip takes {load['unloaded_ms']:.3g} ms without load, so "
+            f"{count(most, 'client')} cannot exceed about {ceiling:,.0f}/s"
+        )
+        if max(load["per_second_by_round"]) > ceiling:
+            why = f"requests were no slower with {count(most, 'client')} than without load"
         yield (
-            f"The load generator limited the throughput with {_listed(limited)}: a request's round "
-            f"trip takes {loads[limited[0]]['unloaded_ms']:.3g} ms without load, so "
-            f"{count(most, 'client')} cannot exceed about {ceilings[limited[0]]:,.0f}/s. "
+            f"The load generator limited the throughput with {_listed(limited)}: {why}. "
             "Raise --clients."
         )
 

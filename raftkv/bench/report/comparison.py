@@ -38,11 +38,14 @@ def load_of(row: Row) -> tuple[Any, ...]:
 
 
 def _counterparts(results: Sequence[Row]) -> list[tuple[Row, Row]]:
-    others = {(row["members"], load_of(row)): row for row in results if row["store"] != "raftkv"}
+    def key(row: Row) -> tuple[Any, ...]:
+        return row["members"], row.get("placement"), load_of(row)
+
+    others = {key(row): row for row in results if row["store"] != "raftkv"}
     return [
-        (row, others[row["members"], load_of(row)])
+        (row, others[key(row)])
         for row in results
-        if row["store"] == "raftkv" and (row["members"], load_of(row)) in others
+        if row["store"] == "raftkv" and key(row) in others
     ]
 
 

@@ -7,6 +7,7 @@ the light or dark setting of the reader. The picture grows with its labels, so t
 from __future__ import annotations
 
 import math
+import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from xml.sax.saxutils import escape, quoteattr
 
@@ -22,6 +23,7 @@ LABEL_HEIGHT, LINE_HEIGHT = 15, 18
 CHARACTER, BOLD_CHARACTER = 7.7, 9.2
 """The width of a digit in the widest of the fonts. Words are narrower on average."""
 LEGEND_WIDTH = 110
+NOTE_CHARACTERS = 135
 
 BASE = """
   svg { font: 12px system-ui, -apple-system, "Segoe UI", "DejaVu Sans", sans-serif }
@@ -107,11 +109,12 @@ def render(
     categories: Mapping[str, Sequence[str]],
     panels: Sequence[Panel],
     legend: Sequence[tuple[str, bool]] = (),
+    notes: Sequence[str] = (),
 ) -> str:
     """Render the panels as an SVG document.
 
     `categories` maps each name to a row of labels below the horizontal axis. Each `legend` entry is
-    a text and whether its lines are dashed.
+    a text and whether its lines are dashed. `notes` are paragraphs below the panels.
     """
     width = (WIDTH - LEFT - RIGHT - (len(panels) - 1) * (BETWEEN + RIGHT)) / len(panels)
     places = max(map(len, categories.values()))
@@ -120,22 +123,38 @@ def render(
     right = max(RIGHT, math.ceil(longest * CHARACTER) - 4)
     base = max(HEIGHT - BOTTOM, TOP + LABEL_HEIGHT * max(map(len, labels)))
     categories, keys = _shortened(categories, width / max(places, 1))
-    whole = WIDTH + (right - RIGHT) * len(panels), base + BOTTOM + LINE_HEIGHT * len(keys)
-    parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {whole[0]} {whole[1]}" role="img">',
-        f"<title>{escape(title)}</title><desc>{escape(subtitle)}</desc>",
-        f"<style>{STYLE}</style>",
-        f'<rect class="paper" width="{whole[0]}" height="{whole[1]}"/>',
-        _text(MARGIN, 30, title, "ink title"),
-        _text(MARGIN, 50, subtitle, "soft"),
-        *_legend(legend),
-        *(_text(MARGIN, base + BOTTOM + LINE_HEIGHT * n, key, "ink") for n, key in enumerate(keys)),
-    ]
+    parts: list[str] = [*_legend(legend)]
     for number, panel in enumerate(panels):
         low, high = _range(panel)
         area = _Area(LEFT + number * (width + right + BETWEEN), width, low, high, places, base)
         parts += [*_frame(area, panel, categories), *_lines(area, panel)]
-    return "\n".join([*parts, "</svg>"]) + "\n"
+    size = WIDTH + (right - RIGHT) * len(panels), base + BOTTOM
+    return document(title, subtitle, size, parts, [*keys, *notes])
+
+
+def document(
+    title: str, subtitle: str, size: tuple[float, float], parts: Sequence[str], notes: Sequence[str]
+) -> str:
+    """Wrap SVG elements into a document of this width and height, and add notes below them."""
+    lines = [line for note in notes for line in textwrap.wrap(note, NOTE_CHARACTERS)]
+    width, height = size[0], size[1] + LINE_HEIGHT * len(lines)
+    elements = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" role="img">',
+        f"<title>{escape(title)}</title><desc>{escape(subtitle)}</desc>",
+        f"<style>{STYLE}</style>",
+        f'<rect class="paper" width="{width}" height="{height}"/>',
+        text(MARGIN, 30, title, "ink title"),
+        text(MARGIN, 50, subtitle, "soft"),
+        *parts,
+        *(text(MARGIN, size[1] + LINE_HEIGHT * n, line, "ink") for n, line in enumerate(lines)),
+        "</svg>",
+    ]
+    return "\n".join(elements) + "\n"
+
+
+def is_chart(head: bytes) -> bool:
+    """Whether a file that begins like this was written by `document`."""
+    return head.startswith(b"<svg ") and b'</style>\n<rect class="paper" width=' in head
 
 
 def _shortened(
@@ -151,7 +170,7 @@ def _shortened(
     return {**categories, name: numbers}, keys
 
 
-def _text(x: float, y: float, words: str, classes: str, anchor: str = "start") -> str:
+def text(x: float, y: float, words: str, classes: str, anchor: str = "start") -> str:
     return (
         f'<text x="{x:.1f}" y="{y:.1f}" class="{classes}" text-anchor="{anchor}">'
         f"{escape(words)}</text>"
@@ -164,7 +183,7 @@ def _legend(legend: Sequence[tuple[str, bool]]) -> Iterator[str]:
         yield f'<g class="c{NEUTRAL}{" second" if second else ""}">'
         yield f'<path class="line" d="M{x} 26h34"/>'
         yield f'<circle class="dot" cx="{x + 17}" cy="26" r="4"/>'
-        yield _text(x + 42, 30, words, "ink") + "</g>"
+        yield text(x + 42, 30, words, "ink") + "</g>"
         x += LEGEND_WIDTH
 
 
@@ -188,21 +207,21 @@ def _steps(low: float, high: float) -> Iterator[float]:
 
 def _frame(area: _Area, panel: Panel, categories: Mapping[str, Sequence[str]]) -> Iterator[str]:
     right, base = area.left + area.width, area.base
-    yield _text(area.left - LEFT + MARGIN, TOP - 18, panel.heading, "ink heading")
+    yield text(area.left - LEFT + MARGIN, TOP - 18, panel.heading, "ink heading")
     lowest = math.inf
     for step in _steps(area.low, area.high):
         if area.low <= step <= area.high and (y := area.y(step)) <= lowest - LABEL_HEIGHT:
             lowest = y
             yield f'<path class="grid" d="M{area.left:.1f} {y:.1f}H{right:.1f}"/>'
-            yield _text(area.left - 8, y + 4, f"{step:,.10g}", "soft", "end")
+            yield text(area.left - 8, y + 4, f"{step:,.10g}", "soft", "end")
     yield f'<path class="axis" d="M{area.left:.1f} {base}H{right:.1f}"/>'
     longest = max((len(each) for words in categories.values() for each in words), default=0)
     stride = max(1, math.ceil(longest * BOLD_CHARACTER * area.categories / area.width))
     for line, (name, words) in enumerate(categories.items()):
         y = base + 22 + LINE_HEIGHT * line
-        yield _text(area.left - 8, y, name, "soft", "end")
+        yield text(area.left - 8, y, name, "soft", "end")
         for place, each in list(enumerate(words))[::stride]:
-            yield _text(area.x(place), y, each, "soft" if line else "ink heading", "middle")
+            yield text(area.x(place), y, each, "soft" if line else "ink heading", "middle")
 
 
 def _lines(area: _Area, panel: Panel) -> Iterator[str]:
@@ -220,7 +239,7 @@ def _lines(area: _Area, panel: Panel) -> Iterator[str]:
         yield f'<g class="series {classes}" data-series={quoteattr(series.name)}>'
         yield f'<path class="line" d="M{path}"/>'
         for place, rounds in enumerate(series.rounds):
-            if len(rounds) > 1 and min(rounds):
+            if len(rounds) > 1 and all(rounds):
                 x = area.x(place)
                 top = area.y(max(rounds))
                 bottom = area.y(min(rounds))
@@ -235,7 +254,7 @@ def _lines(area: _Area, panel: Panel) -> Iterator[str]:
     labels.sort(key=lambda label: label[0])
     heights = spread_out([y for y, _, _ in labels], LABEL_HEIGHT, area.base)
     for y, (_, x, series) in zip(heights, labels, strict=True):
-        yield _text(x + 10, y + 4, series.label, f"label c{series.colour % COLOURS}")
+        yield text(x + 10, y + 4, series.label, f"label c{series.colour % COLOURS}")
 
 
 def spread_out(heights: Sequence[float], gap: float, bottom: float) -> list[float]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from raftkv.bench.report import labels, trust
 from raftkv.bench.report.caveats import NO_DISK, in_memory
 from raftkv.bench.report.plot import Panel, Series, render
 
@@ -22,6 +23,8 @@ def draw(results: dict[str, Any]) -> str:
     rows: list[Row] = results["results"]
     stores = list(dict.fromkeys(row["store"] for row in rows))
     legend = [(store, store != stores[0]) for store in stores]
+    notes = [labels.stores(results), *trust.measured(results)]
+    notes += [f"Warning: {each}" for each in results.get("warnings", ())]
     median = ("median latency in ms, less is better", "p50_ms")
     if rows[0].get("rate"):
         rates = sorted({row["rate"] for row in rows})
@@ -32,7 +35,9 @@ def draw(results: dict[str, Any]) -> str:
         offered = {
             "offered/s": [f"{rate / 1000:g}k" if rate > 999 else str(rate) for rate in rates]
         }
-        return render("Latency against offered load", conditions(results), offered, panels, legend)
+        return render(
+            "Latency against offered load", conditions(results), offered, panels, legend, notes
+        )
     clusters = {_cluster(row): row for row in rows}
     sizes = [row["members"] for row in clusters.values()]
     categories = {
@@ -45,7 +50,9 @@ def draw(results: dict[str, Any]) -> str:
         Panel(heading, _series(rows, list(clusters), _cluster, _clients, field))
         for heading, field in ((f"{what} per second, more is better", "per_second"), median)
     ]
-    return render("What a larger quorum costs", conditions(results), categories, panels, legend)
+    return render(
+        "What a larger quorum costs", conditions(results), categories, panels, legend, notes
+    )
 
 
 def conditions(results: dict[str, Any]) -> str:
@@ -61,9 +68,8 @@ def conditions(results: dict[str, Any]) -> str:
         return ", ".join([*parts, f"the cluster at {', '.join(results['endpoints'])}"])
     synced = NO_DISK if in_memory(results) else "every write synced by a majority"
     parts.append(synced if results["fsync"] else "WITHOUT fsync")
-    if results["latency_ms"] or results["jitter_ms"]:
-        latest = results["latency_ms"] + results["jitter_ms"]
-        parts.append(f"{results['latency_ms']:g} to {latest:g} ms one way between members")
+    if latency := labels.latency(results):
+        parts.append(latency)
     hosts = ", ".join(results.get("hosts", ()))
     parts.append(f"members on {hosts}" if hosts else "all members and the load on one machine")
     parts += [f"{' = '.join(each)} (one machine)" for each in results.get("shared_machines", ())]
@@ -87,12 +93,12 @@ def _series(
     for row in rows:
         label = ", ".join([name_of(row), *(f"{row[name]}{unit}" for name, unit in varied)])
         lines.setdefault((row["store"], label), {})[place_of(row)] = row
-    labels = list(dict.fromkeys(label for _, label in lines))
+    names = list(dict.fromkeys(label for _, label in lines))
     return [
         Series(
             f"{store}, {label}",
             [line.get(place, {}).get(field) for place in places],
-            colour=labels.index(label),
+            colour=names.index(label),
             label=label if store == rows[0]["store"] else "",
             second=store != rows[0]["store"],
             rounds=[line.get(place, {}).get(f"{field}_by_round", ()) for place in places],

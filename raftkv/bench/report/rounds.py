@@ -1,20 +1,28 @@
-"""Combines the rounds of `raftkv bench --failures` into one JSON row per cluster size. Pure."""
+"""Combines the rounds of `raftkv bench --failures` into one JSON row per cluster. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from statistics import fmean, median
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
-from raftkv.bench.cells import Cell, circumstances
-from raftkv.bench.latency import quantiles_ms
+from raftkv.bench.cells import Cell, circumstances, identity
+from raftkv.bench.latency import merged, quantiles_ms, sample_count, supported_quantiles_ms
+
+STATES: Final = {
+    "healthy": "Healthy",
+    "one_down": "One follower down",
+    "one_down_one_slow": "One down, another slow",
+}
+DEGRADED: Final = "one_down_one_slow"
+ESTIMATE: Final = "estimated_per_second"
 
 
 @attrs.define
 class Round:
-    """The measurements on one fresh cluster: loads by cluster state, and outages by fault.
+    """The measurements on one fresh cluster: loads, outages and predictions, each by state.
 
     An extra round has only the one load that an undecided comparison needs.
     """
@@ -26,6 +34,19 @@ class Round:
     lost: int = 0
     duplicated: int = 0
     is_extra: bool = False
+    sites: dict[str, int] = attrs.field(factory=dict)
+    predicted: dict[str, dict[str, float]] = attrs.field(factory=dict)
+
+
+def site_state(site: str) -> str:
+    """Name the state in which a site is lost. A row lacks it if that leaves no quorum."""
+    return f"without_{site}"
+
+
+def states_of(rows: Sequence[dict[str, Any]]) -> dict[str, str]:
+    """Return the heading of each state in which these rows had a load."""
+    sites = (site for row in rows for site in row.get("sites", ()))
+    return STATES | {site_state(site): f"Site {site} lost" for site in sites}
 
 
 def tolerated(size: int) -> int:
@@ -46,7 +67,9 @@ def combine(rounds: Sequence[Round], *, with_estimate: bool) -> dict[str, Any]:
     healthy = [each.throughput["healthy"] for each in rounds if "healthy" in each.throughput]
     row: dict[str, Any] = {
         "store": healthy[0].store,
+        **identity(healthy[0].store, healthy[0].version, healthy[0].options.everywhere),
         "members": healthy[0].members,
+        **({"sites": first.sites} if first.sites else {}),
         "tolerates": tolerated(healthy[0].members),
         "rounds": len(full),
         "extra_rounds": len(rounds) - len(full),
@@ -56,23 +79,36 @@ def combine(rounds: Sequence[Round], *, with_estimate: bool) -> dict[str, Any]:
     }
     for state in first.latency:
         timed = [each.latency[state] for each in rounds if state in each.latency]
-        quantiles = [quantiles_ms(cell.histogram_us) for cell in timed]
         cells = [each.throughput[state] for each in rounds if state in each.throughput]
-        row[state] = (
-            _figure("p50_ms", [each["p50_ms"] for each in quantiles])
-            | _figure("p99_ms", [each["p99_ms"] for each in quantiles])
-            | _figure("per_second", [cell.requests / cell.options.seconds for cell in cells])
-            | circumstances([*timed, *cells])
-        )
+        row[state] = _latency(timed) | circumstances([*timed, *cells])
+        if cells:
+            rates = [cell.requests / cell.options.seconds for cell in cells]
+            row[state] |= _figure("per_second", rates)
     row["healthy"] |= _figure("leader_cpu_us", [cell.leader_cpu_us for cell in healthy])
     row["healthy"] |= _figure("leader_bytes", [cell.leader_bytes for cell in healthy])
-    if with_estimate:
-        row["healthy"] |= _figure("estimated_per_second", [*map(estimated_per_second, healthy)])
-    for fault in first.outages:
-        means = [1000 * fmean(each.outages[fault]) for each in full]
-        gaps = [round(1000 * gap) for each in full for gap in each.outages[fault]]
-        row[f"leader_{fault}"] = _figure("outage_ms", means) | {"gaps_ms": gaps}
+    estimate = _figure(ESTIMATE, [*map(estimated_per_second, healthy)])
+    # A member that used several CPUs has already beaten this upper bound for one CPU.
+    if with_estimate and estimate[ESTIMATE] >= row["healthy"]["per_second"]:
+        row["healthy"] |= estimate
+    for state in first.outages:
+        means = [1000 * fmean(each.outages[state]) for each in full]
+        gaps = [round(1000 * gap) for each in full for gap in each.outages[state]]
+        row[state] = row.get(state, {}) | _figure("outage_ms", means) | {"gaps_ms": gaps}
+    for state, predicted in first.predicted.items():
+        row[state] |= predicted
     return row
+
+
+def _latency(cells: Sequence[Cell]) -> dict[str, Any]:
+    """Summarize latencies. If a round is too short for a p99, all rounds are pooled for it."""
+    histograms = [cell.histogram_us for cell in cells]
+    found = _figure("p50_ms", [quantiles_ms(each)["p50_ms"] for each in histograms])
+    found["samples"] = sum(map(sample_count, histograms))
+    tails = [supported_quantiles_ms(each)["p99_ms"] for each in histograms]
+    if None not in tails:
+        return found | _figure("p99_ms", [each for each in tails if each is not None])
+    pooled = supported_quantiles_ms(merged(histograms))["p99_ms"]
+    return found | {"p99_ms": pooled, "p99_ms_by_round": tails}
 
 
 def _figure(name: str, values: Sequence[float]) -> dict[str, Any]:

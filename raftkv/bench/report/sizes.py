@@ -124,8 +124,11 @@ def summary(rows: Sequence[Row]) -> list[Row]:
     return found
 
 
-def conclusion(items: Sequence[Row]) -> str:
-    """Format the summary that ends the output. It is empty if no sizes were compared."""
+def conclusion(items: Sequence[Row], *, is_busy: bool = False) -> str:
+    """Format the summary that ends the output. It is empty if no sizes were compared.
+
+    `is_busy` says that other programs, rather than other members, made the members wait.
+    """
     lines = []
     varies = [len(set(each)) > 1 for each in zip(*map(_kind, items), strict=True)]
     for item in items:
@@ -137,7 +140,7 @@ def conclusion(items: Sequence[Row]) -> str:
     if any(each.get("decided") is False for each in figures):
         lines.append("Some comparisons need more rounds: raise --rounds or --extra-time.")
     waiting = max((item["waiting_share"] for item in items), default=0.0)
-    if waiting > WAITING_SHARE_MAX:
+    if waiting > WAITING_SHARE_MAX and not is_busy:
         lines += [
             f"Members waited for a CPU up to {waiting:.0%} of the time, which adds to the costs.",
             "Use --failures to estimate costs on separate hosts, or --hosts to measure them.",

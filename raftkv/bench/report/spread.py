@@ -16,16 +16,18 @@ _STUDENT: Final = (12.71, 4.3, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23)
 """Student's t for 95%, by degrees of freedom from 1 on. The last one stands for all further."""
 
 
-def with_spread(value: float, rounds: Sequence[float]) -> str:
+def with_spread(value: float, rounds: Sequence[float | None]) -> str:
     """Format a figure with its distance to the furthest round: `27,488 ±4%`.
 
-    Rounds that are far apart are shown as their range instead: `10.5 (9.12-329)`.
+    Rounds that are far apart are shown as their range instead: `10.5 (9.12-329)`. There is no
+    spread if a round lacks the figure.
     """
-    if len(rounds) < 2 or not value:
+    known = [each for each in rounds if each is not None]
+    if len(known) < max(len(rounds), 2) or not value:
         return _rounded(value)
-    distance = max(abs(each / value - 1) for each in rounds)
+    distance = max(abs(each / value - 1) for each in known)
     if distance > DISTANCE_MAX:
-        return f"{_rounded(value)} ({_rounded(min(rounds))}-{_rounded(max(rounds))})"
+        return f"{_rounded(value)} ({_rounded(min(known))}-{_rounded(max(known))})"
     return f"{_rounded(value)} ±{distance:.0%}"
 
 

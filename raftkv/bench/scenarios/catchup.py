@@ -25,7 +25,7 @@ from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import POSITIVE, run_queue
 from raftkv.bench.children import Child, open_child
-from raftkv.bench.command import add_output, conclude, table
+from raftkv.bench.command import Outputs, add_output, conclude, table
 from raftkv.bench.latency import percentile
 from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.stores.filling import fill
@@ -106,7 +106,9 @@ def run(arguments: argparse.Namespace) -> int:
     except ValueError as error:
         sys.stderr.write(f"bench catchup: {error}\n")
         return 2
-    return conclude("catchup", functools.partial(measure, absence), show, arguments.output)
+    return conclude(
+        "catchup", functools.partial(measure, absence), show, arguments.output, outputs=Outputs()
+    )
 
 
 @attrs.frozen

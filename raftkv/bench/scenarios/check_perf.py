@@ -25,7 +25,7 @@ import trio
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import open_progress
 from raftkv.bench.cells import POSITIVE, LoadOptions, figures, load
-from raftkv.bench.command import add_output, conclude, table
+from raftkv.bench.command import Outputs, add_output, conclude, table
 from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.stores.table import leader_of, open_store
 
@@ -74,7 +74,9 @@ def run(arguments: argparse.Namespace) -> int:
     except ValueError as error:
         sys.stderr.write(f"bench check_perf: {error}\n")
         return 2
-    return conclude("check_perf", functools.partial(measure, check), show, arguments.output)
+    return conclude(
+        "check_perf", functools.partial(measure, check), show, arguments.output, outputs=Outputs()
+    )
 
 
 async def measure(check: Check) -> dict[str, Any]:

@@ -21,8 +21,9 @@ import attrs
 
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import Progress, open_progress
+from raftkv.base.version import VERSION
 from raftkv.bench.cells import LoadOptions, figures, load
-from raftkv.bench.command import add_output, conclude, table
+from raftkv.bench.command import Outputs, add_output, conclude, table
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
 from raftkv.bench.processes import Running
 from raftkv.bench.report import caveats
@@ -107,6 +108,7 @@ def run(arguments: argparse.Namespace) -> int:
         show,
         arguments.output,
         lambda found: int(not all(row["met"] for row in found["results"])),
+        outputs=Outputs(warnings=_warnings),
     )
 
 
@@ -124,7 +126,7 @@ async def measure(seconds: float, rounds: int, directory: str | None = None) -> 
                     for what, value in (await _one_round(running, seconds, progress)).items():
                         values[what, store].append(value)
     rows = [_row(what, values[what, THEIRS], values[what, OURS]) for what in TARGETS]
-    return {"results": rows, **testbed.results()}
+    return {"protocol": "etcd", "results": rows, **testbed.results()}
 
 
 async def _measure_sustained(seconds: float, rounds: int, directory: str | None) -> dict[str, Any]:
@@ -145,6 +147,7 @@ async def _measure_sustained(seconds: float, rounds: int, directory: str | None)
             _row(what, *([each.figures[what] for each in found[s]] for s in (THEIRS, OURS)))
             for what in found[OURS][0].figures
         ],
+        "protocol": "etcd",
         "sustained_seconds": seconds,
         "store_flags": flags,
         "snapshots": {store: [each.snapshots for each in found[store]] for store in found},
@@ -187,6 +190,10 @@ def _row(what: str, theirs: list[float], ours: list[float]) -> dict[str, Any]:
     }
 
 
+def _warnings(results: dict[str, Any]) -> list[str]:
+    return caveats.warnings(results, results.get("loads", {}))
+
+
 def show(results: dict[str, Any]) -> str:
     rows = [
         row
@@ -194,7 +201,10 @@ def show(results: dict[str, Any]) -> str:
         | {"met": ("yes" if row["met"] else "NO") if row["target"] else ""}
         for row in results["results"]
     ]
-    head = f"# {MEMBERS} members, etcd {results['machine']['etcd']}\n"
+    head = (
+        f"# {MEMBERS} members; raftkv {VERSION} and etcd "
+        f"{results['machine']['etcd']}, both over etcd's gRPC API\n"
+    )
     columns = COLUMNS
     loads = results.get("loads", {})
     notes = caveats.measured(results, loads)
@@ -206,7 +216,7 @@ def show(results: dict[str, Any]) -> str:
             f"{' '.join(results['store_flags'][store])}."
             for store, taken in results["snapshots"].items()
         ]
-    warnings = caveats.warning_paragraphs(caveats.warnings(results, loads))
+    warnings = caveats.warning_paragraphs(_warnings(results))
     head += caveats.paragraph(" ".join(notes), "# ")
     return "\n".join([head + table(columns, rows), *warnings])
 

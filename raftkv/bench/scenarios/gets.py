@@ -17,8 +17,10 @@ import attrs
 from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.bench.cells import POSITIVE, Cell, LoadOptions, figures, load
-from raftkv.bench.command import add_output, conclude, numbers, table
+from raftkv.bench.command import Outputs, add_output, conclude, numbers, table
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
+from raftkv.bench.report import labels, raw
+from raftkv.bench.report.caveats import paragraph
 from raftkv.bench.report.comparison import add_ratios
 from raftkv.bench.stores.filling import fill
 from raftkv.bench.stores.table import open_store
@@ -48,6 +50,12 @@ class Reads:
     stores: tuple[str, ...] = ("raftkv",)
     rounds: int = attrs.field(default=1, validator=POSITIVE)
     directory: str | None = None
+    protocol: str = "auto"
+    """How clients talk to raftkv: raftkv, etcd, or auto, which is etcd's API in a comparison."""
+
+    @property
+    def uses_grpc(self) -> bool:
+        return self.protocol == "etcd" or (self.protocol == "auto" and "etcd" in self.stores)
 
     @property
     def seconds(self) -> float:
@@ -68,12 +76,22 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--connections", type=int, default=8, help="number of client connections (default: 8)")
     add("--keys", type=int, default=10_000, help="number of existing keys (default: 10000)")
     add("--value-bytes", type=int, default=256, help="size of each value (default: 256)")
-    add("--everywhere", action="store_true", help="read from all etcd members, not only the leader")
+    add(
+        "--everywhere",
+        action="store_true",
+        help="over etcd's API, read from all members, not only the leader",
+    )
     add(
         "--compare",
         choices=("etcd",),
         default=None,
         help="compare with this store, in alternating runs",
+    )
+    add(
+        "--protocol",
+        choices=("auto", "raftkv", "etcd"),
+        default="auto",
+        help="how clients talk to raftkv (default: etcd's API with --compare, or else its own)",
     )
     add(
         "--rounds",
@@ -82,7 +100,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="N",
         help="repeat each measurement N times (default: 1)",
     )
-    add_output(parser)
+    add_output(parser, csv=True)
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -102,11 +120,15 @@ def run(arguments: argparse.Namespace) -> int:
             ("raftkv", arguments.compare) if arguments.compare else ("raftkv",),
             arguments.rounds,
             arguments.dir,
+            getattr(arguments, "protocol", "auto"),
         )
     except ValueError as error:
         sys.stderr.write(f"bench gets: {error}\n")
         return 2
-    return conclude("gets", functools.partial(measure, reads), show, arguments.output)
+    outputs = Outputs(planned_seconds=reads.seconds, rows=raw.loads)
+    return conclude(
+        "gets", functools.partial(measure, reads), show, arguments.output, outputs=outputs
+    )
 
 
 async def measure(reads: Reads) -> dict[str, Any]:
@@ -119,7 +141,7 @@ async def measure(reads: Reads) -> dict[str, Any]:
             for _ in range(reads.rounds):
                 for store in reads.stores:
                     await _one_store(reads, store, size, cells, progress)
-            results += [figures(each) for each in cells.values()]
+            results += [figures(each) | {"store": store} for (_, store), each in cells.items()]
     add_ratios(results)
     return {"results": results}
 
@@ -131,7 +153,8 @@ async def _one_store(
     cells: dict[tuple[int, str], list[Cell]],
     progress: Progress,
 ) -> None:
-    async with open_store(store, size, parent=reads.directory) as running:
+    served = "raftkv-grpc" if store == "raftkv" and reads.uses_grpc else store
+    async with open_store(served, size, parent=reads.directory) as running:
         with progress.step(f"{store}, {size} members: filling", FILL_SECONDS):
             await fill(running, reads.load.keys, reads.load.value_bytes)
         for clients in reads.clients:
@@ -142,7 +165,7 @@ async def _one_store(
 
 def show(results: dict[str, Any]) -> str:
     ratio = {"RATIO": "ratio"} if any("ratio" in each for each in results["results"]) else {}
-    return table(COLUMNS | ratio, results["results"])
+    return paragraph(labels.stores(results), "# ") + table(COLUMNS | ratio, results["results"])
 
 
 def main() -> int:

@@ -17,7 +17,8 @@ import functools
 from typing import Any, Final
 
 from raftkv.base.cli.progress import open_progress
-from raftkv.bench.command import add_output, conclude, table
+from raftkv.base.version import VERSION
+from raftkv.bench.command import Outputs, add_output, conclude, table
 from raftkv.bench.load.observing import Observed, observe
 from raftkv.bench.stores.etcd import find_etcd
 from raftkv.bench.stores.operating import find_etcdctl, open_operator
@@ -74,6 +75,7 @@ def run(arguments: argparse.Namespace) -> int:
         _show,
         arguments.output,
         lambda found: int(any(row.get("met") is False for row in found["results"])),
+        outputs=Outputs(),
     )
 
 
@@ -129,6 +131,5 @@ def _show(results: dict[str, Any]) -> str:
     words = {True: "yes", False: "NO", None: ""}
     rows = [row | {"verdict": words[row.get("met")]} for row in results["results"]]
     size = f"{results['keys']:,} keys of {results['value_bytes']} bytes"
-    return f"# {MEMBERS} members, {size}, etcd {results['machine']['etcd']}\n" + table(
-        COLUMNS, rows
-    )
+    stores = f"raftkv {VERSION} and etcd {results['machine']['etcd']}, both over etcd's gRPC API"
+    return f"# {MEMBERS} members, {size}; {stores}\n" + table(COLUMNS, rows)

@@ -5,6 +5,7 @@ and ends with a decision table after about six minutes.
 
 examples:
   raftkv bench --sizes 3,5,7 --failures --report quorum.html
+  raftkv bench --sizes 3,5 --sites london,frankfurt,washington --failures --compare etcd
   raftkv bench --sizes 3,5 --failures --hosts a,b,c,d,e
   raftkv bench --sizes 3,5 --clients 64 --compare etcd --svg quorum.svg
   raftkv bench --sizes 3,5 --rates auto              latency against offered load, up to saturation
@@ -17,33 +18,39 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Callable, Sequence
-from pathlib import Path
+from collections.abc import Sequence
 from typing import Any, Final
 
 import attrs
 import trio
 
 from raftkv.base.cli.credentials import add_credentials, credentials_of
-from raftkv.base.cli.parser import UsageError, check_writable, seconds
-from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
-from raftkv.base.page import is_page
+from raftkv.base.cli.parser import UsageError, seconds
+from raftkv.base.own_files import ForeignFile
 from raftkv.bench.cells import LoadOptions
-from raftkv.bench.command import add_output, conclude, election_timeout, machine, numbers, table
+from raftkv.bench.command import (
+    Explicit,
+    Outputs,
+    add_output,
+    check_output_files,
+    conclude,
+    election_timeout,
+    numbers,
+)
 from raftkv.bench.disk import PERSISTENT_TEMPORARY
 from raftkv.bench.hosts.ssh import Host, parse_hosts
 from raftkv.bench.processes import BenchFailed, TlsFiles
-from raftkv.bench.report import caveats, decision, decision_page
-from raftkv.bench.report.quorum_plot import conditions, draw
-from raftkv.bench.report.sizes import conclusion, count
-from raftkv.bench.report.spread import with_spread
-from raftkv.bench.scenarios.failures import FailureMeasurement, Settings
+from raftkv.bench.report import decision, decision_page, quorum_table, raw
+from raftkv.bench.report.quorum_plot import draw
+from raftkv.bench.report.quorum_table import show
+from raftkv.bench.scenarios.failures import FailureMeasurement
 from raftkv.bench.scenarios.grid import Grid, Measurement, Remote, measure
 from raftkv.bench.scenarios.outages import exit_code
-from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of
+from raftkv.bench.sites.flags import MEMBERS_MAX, add_placement_flags, counts, placements_of, spread
+from raftkv.bench.sites.placement import Placement
 from raftkv.bench.sites.round_trips import site_name
-from raftkv.bench.stores.etcd import find_etcd
-from raftkv.bench.stores.links import NO_WIRES, PRESETS, parse_latency
+from raftkv.bench.stores.etcd import version
+from raftkv.bench.stores.links import PRESETS, parse_latency
 from raftkv.bench.stores.remote import endpoints_of
 
 __all__ = ["Grid", "add_arguments", "measure", "run", "run_quorum"]
@@ -55,43 +62,6 @@ GRPC_VALUE_BYTES_MAX: Final = 60_000
 """Our gRPC load sends a request only if it fits into the first flow control window."""
 KUBERNETES: Final = {"reads": "20", "value_bytes": "2048", "watchers": 3}
 PLAIN: Final = {"reads": "0", "value_bytes": "256", "watchers": 0}
-COLUMNS: Final = {
-    "STORE": "store",
-    "PLACEMENT": "placement",
-    "MEMBERS": "members",
-    "CLIENTS": "clients",
-    "OFFERED/S": "rate",
-    "READS %": "reads_percent",
-    "BYTES": "value_bytes",
-    "PUT/S": "per_second",
-    "P50 MS": "p50_ms",
-    "P90 MS": "p90_ms",
-    "P99 MS": "p99_ms",
-    "P99.9 MS": "p999_ms",
-    "CPU US/PUT": "cpu_us",
-    "LEADER US": "leader_cpu_us",
-    "LEADER BYTES": "leader_bytes",
-    "MEMORY MB": "memory_mb",
-    "ELECTIONS": "elections",
-    "GAP MS": "gap_ms",
-    "LOST": "lost",
-    "RATIO": "ratio",
-    "VS OTHER STORE": "versus_store",
-    "VS PREVIOUS": "versus_previous",
-}
-
-
-class _Explicit(argparse.Action):
-    """Stores a value, and sets `has_fixed_NAME` to tell it from a default that can adapt."""
-
-    def __call__(
-        self,
-        parser: argparse.ArgumentParser,
-        namespace: argparse.Namespace,
-        values: Any,
-        option_string: str | None = None,
-    ) -> None:
-        vars(namespace).update({self.dest: values, f"has_fixed_{self.dest}": True})
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -99,7 +69,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add(
         "--sizes",
         default="1,3,5,7,9",
-        action=_Explicit,
+        action=Explicit,
         metavar="N,...",
         help="cluster sizes (default: %(default)s; with --failures 3,5,7)",
     )
@@ -107,7 +77,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--compare",
         choices=("etcd",),
         default=None,
-        help="compare with this store, in alternating runs",
+        help="compare with this store, in alternating runs with the same protocol and load",
     )
     add("--no-fsync", action="store_true", help="acknowledge writes before fsync (unsafe)")
     add(
@@ -121,16 +91,23 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="kill the leader half-way; measure the failover time, check that no write is lost",
     )
+    add(
+        "--election-timeout",
+        type=election_timeout,
+        metavar="TIME",
+        help="election timeout of all stores, with a tenth of it as heartbeat (default: 1s)",
+    )
     _add_failures(parser.add_argument_group("decision table"))
     _add_hosts(parser.add_argument_group("members on other machines"))
     _add_load(parser.add_argument_group("load"))
-    sites = parser.add_argument_group("sites, instead of --sizes (see `raftkv plan --help`)")
+    sites = parser.add_argument_group("sites (see `raftkv plan --help`)")
     sites.add_argument(
         "--sites",
         type=counts,
         action="append",
         metavar="SITE=N,...",
-        help="a placement of voters; may be repeated",
+        help="a placement of voters, or sites without numbers over which --sizes are spread; "
+        "may be repeated",
     )
     sites.add_argument(
         "--client-site",
@@ -148,12 +125,6 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="all members of an existing store; the benchmark uses its own key prefix and "
         "deletes its keys afterwards",
     )
-    add(
-        "--protocol",
-        choices=("auto", "raftkv", "etcd"),
-        default="auto",
-        help="client protocol (default: raftkv's if the endpoints support it)",
-    )
     for part, words in (
         ("ca", "trusted CA certificate"),
         ("cert", "client certificate"),
@@ -163,10 +134,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_credentials(remote)
     add = parser.add_argument
     add("--svg", default=None, metavar="FILE", help="write a chart of the results to this file")
+    add("--report", metavar="FILE", help="also write a self-contained HTML page with charts")
     add(
         "--rounds",
         type=int,
-        action=_Explicit,
+        action=Explicit,
         default=3,
         metavar="N",
         help="repeat each measurement N times (default: 3)",
@@ -179,7 +151,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help="time budget for extra rounds when a comparison is undecided (default: 90s; 0 with "
         "--rounds)",
     )
-    add_output(parser)
+    add_output(parser, csv=True)
 
 
 def _add_failures(group: argparse._ArgumentGroup) -> None:
@@ -187,14 +159,7 @@ def _add_failures(group: argparse._ArgumentGroup) -> None:
     add(
         "--failures",
         action="store_true",
-        help="also measure with failed and slow members, and compare the sizes in one table",
-    )
-    add("--report", metavar="FILE", help="also write a self-contained HTML page with charts")
-    add(
-        "--election-timeout",
-        type=election_timeout,
-        metavar="TIME",
-        help="election timeout of all stores, with a tenth of it as heartbeat (default: 1s)",
+        help="also measure with failed members, slow members and lost sites, in one table",
     )
 
 
@@ -206,6 +171,7 @@ def _add_hosts(group: argparse._ArgumentGroup) -> None:
         help="start one member on each host, through ssh; behind NAT, IP is the public address",
     )
     add("--remote-raftkv", metavar="PATH", help="path of raftkv on the hosts, if not in their PATH")
+    add("--remote-etcd", metavar="PATH", help="path of etcd on the hosts, if not in their PATH")
     add("--remote-dir", metavar="DIR", help="directory for data on the hosts (default: /var/tmp)")
 
 
@@ -231,6 +197,19 @@ def _add_load(group: argparse._ArgumentGroup) -> None:
         metavar="TIME",
         help="duration of each measurement (default: 2s)",
     )
+    add(
+        "--protocol",
+        choices=("auto", "raftkv", "etcd"),
+        default="auto",
+        help="how clients talk to raftkv: its native protocol or etcd's gRPC API (default: etcd's "
+        "with --compare or --target all, or if --endpoints support no other)",
+    )
+    add(
+        "--target",
+        choices=("leader", "all"),
+        help="send the load to the leader or to all members (default: leader; all for --endpoints "
+        "with etcd's API)",
+    )
     add("--connections", type=int, default=8, help="number of client connections (default: 8)")
     add("--value-bytes", metavar="N,...", help="value sizes in bytes (default: 256)")
     add(
@@ -247,66 +226,53 @@ def _add_load(group: argparse._ArgumentGroup) -> None:
     )
 
 
-def _is_chart(path: Path) -> bool:
-    head = head_of(path)
-    return head.startswith(b"<svg ") and b'</style>\n<rect class="paper" width=' in head
-
-
 def run(arguments: argparse.Namespace) -> int:
     """Run the command. Returns the exit code."""
     parser = argparse.ArgumentParser()
     add_arguments(parser)
     parser.parse_args([], arguments)  # A caller's own namespace may lack the newer flags.
     try:
-        for file, what, is_ours in (
-            (arguments.svg, "a chart of raftkv", _is_chart),
-            (arguments.report, "a report", is_page),
-        ):
-            check_writable(file, arguments.dir)
-            if file:
-                check_replaceable(Path(file), what, is_ours)
+        check_output_files(arguments.dir, arguments.svg, arguments.report)
         grid = _grid(arguments)
-        failures = _failure_settings(arguments, grid)
-        if arguments.compare:
-            find_etcd()
+        if arguments.failures:
+            _check_failures(arguments, grid)
+        if arguments.compare and not grid.hosts:
+            version()
     except (ValueError, UsageError, ForeignFile, BenchFailed) as error:
         sys.stderr.write(f"bench quorum: {error}\n")
         return 1 if isinstance(error, BenchFailed) else 2
-    if failures:
-        return _run_failures(FailureMeasurement(failures), arguments)
+    return (_run_failures if arguments.failures else _run_loads)(grid, arguments)
+
+
+def _run_loads(grid: Grid, given: argparse.Namespace) -> int:
     measurement = Measurement(grid)
-    code = conclude("quorum", measurement.run, show, arguments.output, so_far=measurement.results)
-    return _save(arguments.svg, draw, measurement.results()) or code
+    outputs = Outputs(
+        planned_seconds=grid.seconds,
+        warnings=quorum_table.warnings,
+        rows=raw.loads,
+        files=[(given.svg, draw), (given.report, quorum_table.render)],
+    )
+    return conclude(
+        "quorum", measurement.run, show, given.output, so_far=measurement.results, outputs=outputs
+    )
 
 
-def _run_failures(measurement: FailureMeasurement, given: argparse.Namespace) -> int:
-    results = measurement.results
-    code = conclude("quorum", measurement.run, decision.show, given.output, exit_code, results)
-    return _save(given.report, decision_page.render, results() | {"machine": machine()}) or code
+def _run_failures(grid: Grid, given: argparse.Namespace) -> int:
+    load = attrs.evolve(grid.load, value_bytes=grid.value_sizes[0])
+    measurement = FailureMeasurement(attrs.evolve(grid, load=load))
+    outputs = Outputs(
+        planned_seconds=measurement.seconds,
+        warnings=decision.warnings,
+        rows=raw.failures,
+        files=[(given.report, decision_page.render)],
+    )
+    run, so_far = measurement.run, measurement.results
+    return conclude("quorum", run, decision.show, given.output, exit_code, so_far, outputs)
 
 
-def _save(
-    file: str | None, render: Callable[[dict[str, Any]], str], results: dict[str, Any]
-) -> int:
-    """Write the results to the file, if there are both. Returns an exit code."""
-    try:
-        if file is not None and results["results"]:
-            Path(file).write_text(render(results), "utf-8")
-    except OSError as error:
-        sys.stderr.write(f"bench quorum: {file}: {error.strerror}\n")
-        return 1
-    return 0
-
-
-def _failure_settings(given: argparse.Namespace, grid: Grid) -> Settings | None:
-    """Return the settings for `--failures`, or None without that flag. Raises ValueError."""
-    if not given.failures:
-        if given.report or given.election_timeout:
-            raise ValueError("--report and --election-timeout need --failures")
-        return None
+def _check_failures(given: argparse.Namespace, grid: Grid) -> None:
+    """Refuse the flags that do not fit `--failures`. Raises ValueError."""
     for what, is_given in {
-        "--sites or --latency; `raftkv plan` compares placements": given.sites
-        or grid.wires != NO_WIRES,
         "--endpoints, since it has to kill members; use --hosts": given.endpoints,
         "--svg; use --report": given.svg,
         "--kill-leader, which it includes": given.kill_leader,
@@ -320,35 +286,25 @@ def _failure_settings(given: argparse.Namespace, grid: Grid) -> Settings | None:
             raise ValueError(f"--failures cannot be combined with {what}")
     if max(grid.sizes) > MEMBERS_MAX:
         raise ValueError(f"--sizes: at most {MEMBERS_MAX} members with --failures")
-    settings = Settings(
-        sizes=grid.sizes,
-        stores=grid.stores,
-        rounds=grid.rounds,
-        load=attrs.evolve(grid.load, value_bytes=grid.value_sizes[0]),
-        clients=max(grid.clients),
-        election_seconds=given.election_timeout or 1.0,
-        directory=grid.directory,
-        hosts=grid.hosts,
-        extra_seconds=grid.extra_seconds,
-    )
-    return attrs.evolve(settings, rate=grid.rates[0]) if grid.rates else settings
 
 
 def _hosts(given: argparse.Namespace) -> list[Host]:
     if given.hosts is None:
-        if given.remote_raftkv or given.remote_dir:
-            raise ValueError("--remote-raftkv and --remote-dir need --hosts")
+        if given.remote_raftkv or given.remote_etcd or given.remote_dir:
+            raise ValueError("--remote-raftkv, --remote-etcd and --remote-dir need --hosts")
         return []
     if given.dir:
         raise ValueError("--dir is a directory on this machine: with --hosts, use --remote-dir")
     directory = given.remote_dir or PERSISTENT_TEMPORARY
-    return parse_hosts(given.hosts, given.remote_raftkv or "raftkv", directory)
+    return parse_hosts(
+        given.hosts, given.remote_raftkv or "raftkv", directory, given.remote_etcd or "etcd"
+    )
 
 
 def _sizes(given: argparse.Namespace, hosts: Sequence[Host]) -> list[int]:
     """Return the sizes on the command line, or else the default sizes that fit the hosts."""
     if given.has_fixed_sizes:
-        return numbers(given.sizes)
+        return list(dict.fromkeys(numbers(given.sizes)))
     sizes = [3, 5, 7] if given.failures else numbers(given.sizes)
     return [size for size in sizes if size <= len(hosts)] or sizes
 
@@ -364,15 +320,14 @@ def _grid(given: argparse.Namespace) -> Grid:
     value_sizes = numbers(str(load.value_bytes))
     if max(reads) > 100 or max(value_sizes) > VALUE_BYTES_MAX or not 0 <= load.watchers <= 500:
         raise ValueError("at most 100 for --reads, 1048576 for --value-bytes, 500 for --watchers")
-    speaks_grpc = given.compare or (given.endpoints and given.protocol != "raftkv")
+    if given.target == "all" and given.protocol == "raftkv":
+        raise ValueError("--target all needs --protocol etcd: native clients always use the leader")
+    speaks_grpc = given.compare or given.protocol == "etcd" or given.target == "all"
+    speaks_grpc = speaks_grpc or (given.endpoints and given.protocol == "auto")
     if speaks_grpc and max(value_sizes) > GRPC_VALUE_BYTES_MAX:
         raise ValueError(f"--value-bytes: at most {GRPC_VALUE_BYTES_MAX} with etcd's protocol")
     if not 0 < given.connections <= 500 and given.rates:
         raise ValueError("--rates takes 1 to 500 --connections")
-    voters = [{site: count or 1 for site, count in each.items()} for each in given.sites or ()]
-    if not voters and (given.leader or given.learners or given.slow_disk or given.client_site):
-        raise ValueError("--leader, --learners, --slow-disk and --client-site need --sites")
-    clients = [given.client_site] if given.client_site else []
     hosts = _hosts(given)
     return Grid(
         _sizes(given, hosts),
@@ -383,6 +338,7 @@ def _grid(given: argparse.Namespace) -> Grid:
             connections=given.connections,
             kill_leader=given.kill_leader,
             watchers=load.watchers,
+            everywhere=given.target == "all",
         ),
         stores=("raftkv", given.compare) if given.compare else ("raftkv",),
         rounds=given.rounds,
@@ -392,13 +348,31 @@ def _grid(given: argparse.Namespace) -> Grid:
         rates=AUTO_RATES if given.rates == "auto" else numbers(given.rates) if given.rates else (),
         reads=[percent / 100 for percent in reads],
         value_sizes=value_sizes,
-        placements=placements_of(given, voters, clients) if voters else (),
+        placements=_placements(given),
         leader_site=given.leader,
         client_site=given.client_site,
         remote=_remote(given),
         extra_seconds=_extra_seconds(given),
         hosts=hosts,
+        protocol=given.protocol,
+        election_seconds=given.election_timeout or 1.0,
     )
+
+
+def _placements(given: argparse.Namespace) -> list[Placement]:
+    """Place the members of each `--sites`. Raises ValueError."""
+    if not given.sites:
+        if given.leader or given.learners or given.slow_disk or given.client_site:
+            raise ValueError("--leader, --learners, --slow-disk and --client-site need --sites")
+        return []
+    voters = []
+    for sites in given.sites:
+        if given.has_fixed_sizes and not any(sites.values()):
+            voters += [spread(size, list(sites), given) for size in numbers(given.sizes)]
+        else:
+            voters.append({site: count or 1 for site, count in sites.items()})
+    found = placements_of(given, voters, [given.client_site] if given.client_site else [])
+    return list({str(placement): placement for placement in found}.values())
 
 
 def _extra_seconds(given: argparse.Namespace) -> float:
@@ -412,6 +386,8 @@ def _remote(given: argparse.Namespace) -> Remote | None:
     files = (given.tls_ca, given.tls_cert, given.tls_key)
     if given.endpoints is None and (given.user or given.password):
         raise ValueError("--user and --password need --endpoints")
+    if given.endpoints and given.election_timeout:
+        raise ValueError("--election-timeout cannot change the members behind --endpoints")
     if given.endpoints is None and not any(files):
         return None
     if (
@@ -428,50 +404,15 @@ def _remote(given: argparse.Namespace) -> Remote | None:
         raise ValueError(
             f"cannot load the TLS files {', '.join(files)}: {error.strerror}"
         ) from None
-    return Remote(endpoints_of(given.endpoints), given.protocol, tls, *credentials_of(given))
+    protocol = "etcd" if given.target == "all" else given.protocol
+    endpoints, targets_leader = endpoints_of(given.endpoints), given.target == "leader"
+    return Remote(endpoints, protocol, tls, *credentials_of(given), targets_leader)
 
 
 def run_quorum(grid: Grid) -> list[dict[str, Any]]:
     """Measure every cell. Returns the `figures` of each. Raises BenchFailed, OSError."""
     results: list[dict[str, Any]] = trio.run(measure, grid)["results"]
     return results
-
-
-def show(results: dict[str, Any]) -> str:
-    rows = [dict(row) for row in results["results"]]
-    hidden = {"clients" if rows[0]["rate"] else "rate"}
-    hidden |= {f for f in ("reads_percent", "value_bytes") if len({row[f] for row in rows}) == 1}
-    hidden |= {"members", "cpu_us", "memory_mb"} if "endpoints" in results else set()
-    for row in rows:
-        for field in COLUMNS.values():
-            if f"{field}_by_round" in row:
-                row[field] = with_spread(row[field], row[f"{field}_by_round"])
-    mixed = any(row["reads_percent"] for row in rows)
-    columns = {
-        heading.replace("PUT", "REQUEST") if mixed else heading: field
-        for heading, field in COLUMNS.items()
-        if field not in hidden and any(field in row for row in rows)
-    }
-    notes = ["± is the distance to the furthest round"]
-    if len(rows[0]["per_second_by_round"]) < 2:
-        notes = ["one round, so the spread is unknown"]
-    if "versus_previous" in columns.values() or "versus_store" in columns.values():
-        notes.append(f"VS compares {'the median latency' if rows[0]['rate'] else 'throughput'}")
-    loads = {_name(row, columns): row for row in results["results"]}
-    head = f"# {conditions(results)}\n# {'; '.join(notes)}\n"
-    head += caveats.paragraph(" ".join(caveats.measured(results, loads)), "# ")
-    warnings = caveats.warning_paragraphs(caveats.warnings(results, loads))
-    body = "\n".join([head + table(columns, rows), *warnings])
-    return body + conclusion(results.get("sizes", ()))
-
-
-def _name(row: dict[str, Any], columns: dict[str, str]) -> str:
-    """Name a row for a warning."""
-    load = f"{row['rate']:,}/s" if row["rate"] else count(row["clients"], "client")
-    for field, unit in (("reads_percent", "% reads"), ("value_bytes", " bytes")):
-        load += f", {row[field]}{unit}" if field in columns.values() else ""
-    cluster = row.get("placement") or count(row["members"], f"{row['store']} member")
-    return f"{cluster} ({load})"
 
 
 def main() -> int:

@@ -23,7 +23,7 @@ from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import POSITIVE, run_queue
-from raftkv.bench.command import add_output, conclude, numbers, table
+from raftkv.bench.command import Outputs, add_output, conclude, numbers, table
 from raftkv.bench.load.sources import key_of
 from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.stores.filling import fill
@@ -90,7 +90,9 @@ def run(arguments: argparse.Namespace) -> int:
     except ValueError as error:
         sys.stderr.write(f"bench start: {error}\n")
         return 2
-    return conclude("start", functools.partial(measure, starts), show, arguments.output)
+    return conclude(
+        "start", functools.partial(measure, starts), show, arguments.output, outputs=Outputs()
+    )
 
 
 async def measure(starts: Starts) -> dict[str, Any]:

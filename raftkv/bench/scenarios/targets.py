@@ -19,8 +19,9 @@ from typing import Any, Final
 import attrs
 
 from raftkv.base.cli.parser import seconds as time_argument
+from raftkv.base.version import VERSION
 from raftkv.bench.cells import POSITIVE, LoadOptions, run_queue
-from raftkv.bench.command import TOLD, add_output, conclude, table
+from raftkv.bench.command import TOLD, Outputs, add_output, conclude, table
 from raftkv.bench.scenarios import catchup, failover, gets, quorum, start, watch
 
 __all__ = ["PARTS", "Effort", "Row", "add_arguments", "measure", "run"]
@@ -62,7 +63,13 @@ async def puts(effort: Effort) -> list[Row]:
     """Writes, on three and on five members."""
     options = LoadOptions(seconds=effort.seconds)
     grid = quorum.Grid(
-        [3, 5], [1, 64, 256], options, STORES, effort.rounds, directory=effort.directory
+        [3, 5],
+        [1, 64, 256],
+        options,
+        STORES,
+        effort.rounds,
+        directory=effort.directory,
+        protocol="raftkv",
     )
     told = await quorum.measure(grid)
     cells = {(each["store"], each["members"], each["clients"]): each for each in told["results"]}
@@ -98,7 +105,7 @@ def _loss(cells: dict[tuple[str, int, int], dict[str, Any]], store: str, clients
 async def reads(effort: Effort) -> list[Row]:
     options = LoadOptions(op="get", seconds=effort.seconds, keys=min(effort.keys, 10_000))
     told = await gets.measure(
-        gets.Reads([3], [64], options, STORES, effort.rounds, effort.directory)
+        gets.Reads([3], [64], options, STORES, effort.rounds, effort.directory, "raftkv")
     )
     ours, theirs = told["results"]
     ratio = ours["per_second"] / theirs["per_second"]
@@ -166,7 +173,8 @@ async def catch_up(effort: Effort) -> list[Row]:
 
 async def failovers(effort: Effort) -> list[Row]:
     gaps = failover.summary(await failover.measure(3, effort.kills, effort.directory))
-    measured = f"{gaps['median_ms']} ms (p90 {gaps['p90_ms']}, longest {gaps['max_ms']})"
+    p90 = f"p90 {gaps['p90_ms']}, " if gaps["p90_ms"] else ""
+    measured = f"{gaps['median_ms']} ms ({p90}longest {gaps['max_ms']})"
     promise = f"failover, median of {effort.kills} kills"
     return [Row(promise, "< 1 s", measured, gaps["median_ms"] < 1000)]
 
@@ -208,14 +216,19 @@ def run(arguments: argparse.Namespace) -> int:
         sys.stderr.write(f"bench promises: {error}\n")
         return 2
     return conclude(
-        "promises", functools.partial(measure, effort, parts), show, arguments.output, verdict
+        "promises",
+        functools.partial(measure, effort, parts),
+        show,
+        arguments.output,
+        verdict,
+        outputs=Outputs(),
     )
 
 
 async def measure(effort: Effort, parts: list[str]) -> dict[str, Any]:
     before = run_queue()
     rows = [attrs.asdict(row) for part in parts for row in await _part(part, effort)]
-    return {"run_queue": [before, run_queue()], "results": rows}
+    return {"protocol": "raftkv", "run_queue": [before, run_queue()], "results": rows}
 
 
 async def _part(part: str, effort: Effort) -> list[Row]:
@@ -236,6 +249,7 @@ def show(results: dict[str, Any]) -> str:
     return (
         f"# {machine['cpus']} CPUs, {machine['system']}, Python {machine['python']}, "
         f"etcd {machine['etcd']}; load average {before} before, {after} after\n"
+        f"# raftkv {VERSION} over its native protocol, and etcd over its gRPC API\n"
     ) + table(COLUMNS, rows)
 
 

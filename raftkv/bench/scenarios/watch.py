@@ -24,7 +24,7 @@ from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.linux.host import OsHost
 from raftkv.bench.cells import run_queue
 from raftkv.bench.children import Child, open_child
-from raftkv.bench.command import add_output, conclude, table
+from raftkv.bench.command import Outputs, add_output, conclude, table
 from raftkv.bench.latency import merged, quantiles_ms
 from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.stores.table import leader_of, open_store
@@ -102,7 +102,9 @@ def run(arguments: argparse.Namespace) -> int:
         arguments.at_leader,
         arguments.dir,
     )
-    return conclude("watch", functools.partial(measure, crowd), show, arguments.output)
+    return conclude(
+        "watch", functools.partial(measure, crowd), show, arguments.output, outputs=Outputs()
+    )
 
 
 async def measure(crowd: Crowd) -> dict[str, Any]:

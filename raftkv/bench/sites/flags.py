@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
@@ -88,6 +89,17 @@ def placements_of(
     if not found:
         raise ValueError(f"--leader: no voter is in {given.leader}")
     return found
+
+
+def spread(size: int, sites: Sequence[str], given: argparse.Namespace) -> dict[str, int]:
+    """Deal members out to the sites, starting with those nearest the leader. Raises ValueError."""
+    if size > MEMBERS_MAX:
+        raise ValueError(f"--sizes: at most {MEMBERS_MAX} members with --sites")
+    leader = given.leader if given.leader in sites else sites[0]
+    between = _round_trips(given.round_trips).between
+    nearest = sorted(sites, key=lambda site: (site != leader, between(leader, site)))
+    dealt = Counter(nearest[number % len(sites)] for number in range(size))
+    return {site: dealt[site] for site in sites if dealt[site]}
 
 
 def _round_trips(file: str | None) -> RoundTrips:

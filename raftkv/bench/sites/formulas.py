@@ -162,13 +162,15 @@ def keeps_leader(
     return is_in_time(conditions, latency(placement, conditions, leader, site, voters).commit)
 
 
-def outage(placement: Placement, conditions: Conditions, leader: Member) -> float | None:
+def outage(
+    placement: Placement, conditions: Conditions, leader: Member, lost_site: str = ""
+) -> float | None:
     """Estimate the time from a leader freeze to the next commit; None without a quorum.
 
     The first follower campaigns about one election timeout after the freeze. It then needs a round
     trip for pre-votes, and a round trip with a sync for votes, its first entry and the write.
     """
-    others = [voter for voter in placement.voters if voter != leader]
+    others = [voter for voter in placement.voters if voter != leader and voter.site != lost_site]
     if len(others) < placement.quorum:
         return None
     detection = ELECTION_TICKS * heartbeat(placement, conditions)

@@ -12,7 +12,7 @@ import trio
 from raftkv.base.grpc.channel import Channel, open_channel, tcp
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError, Method
-from raftkv.base.host import parse_address
+from raftkv.base.host import Address, Tls, parse_address
 from raftkv.base.linux.host import TcpNet
 from raftkv.bench.load.observing import PUT, status_of
 from raftkv.bench.processes import Running
@@ -35,6 +35,8 @@ class MemberStatus(NamedTuple):
     term: int
     is_connected: bool = True
     """Whether the member has a connection to every other member. etcd's API does not say."""
+    version: str = ""
+    """The release that the member reports."""
 
 
 class Stored(NamedTuple):
@@ -73,7 +75,8 @@ class _Native:
         status = await self._kv.status(self._kv.endpoints[member])
         unconnected = {*status["members"]} - {status["id"], *status["peers_connected"]}
         is_leader = status["role"] == "leader"
-        return MemberStatus(is_leader, status["revision"], status["term"], not unconnected)
+        release = status.get("release", "")
+        return MemberStatus(is_leader, status["revision"], status["term"], not unconnected, release)
 
 
 class _Grpc:
@@ -97,7 +100,9 @@ class _Grpc:
     async def status(self, member: int) -> MemberStatus:
         status = await status_of(self._channels[member])
         is_leader = status.leader == status.header.member_id
-        return MemberStatus(is_leader, status.header.revision, status.raftTerm)
+        return MemberStatus(
+            is_leader, status.header.revision, status.raftTerm, True, status.version
+        )
 
 
 @contextlib.asynccontextmanager
@@ -105,10 +110,19 @@ async def open_cluster_client(running: Running) -> AsyncIterator[Client]:
     """Open a client that speaks the protocol of these members, and takes the load's routes."""
     addresses = [parse_address(each) for each in running.routes or running.endpoints]
     tls = running.contexts()
+    if running.store == "raftkv":
+        async with connect(*addresses, tls=tls) as kv:
+            yield _Native(kv)
+    else:
+        async with open_channels(addresses, tls) as channels:
+            yield _Grpc(channels)
+
+
+@contextlib.asynccontextmanager
+async def open_channels(
+    addresses: Sequence[Address], tls: Tls | None
+) -> AsyncIterator[list[Channel]]:
+    """Open a gRPC channel to each address."""
     async with contextlib.AsyncExitStack() as stack:
-        enter = stack.enter_async_context
-        if running.store == "raftkv":
-            yield _Native(await enter(connect(*addresses, tls=tls)))
-        else:
-            dials = [tcp(TcpNet(), at, tls and tls.client) for at in addresses]
-            yield _Grpc([await enter(open_channel(dial)) for dial in dials])
+        dials = [tcp(TcpNet(), address, tls and tls.client) for address in addresses]
+        yield [await stack.enter_async_context(open_channel(dial)) for dial in dials]

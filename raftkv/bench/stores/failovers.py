@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import itertools
 import random
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final, NamedTuple
 
 import attrs
@@ -54,6 +54,19 @@ async def frozen(running: Running, member: int) -> AsyncIterator[None]:
     await running.act(member, "thaw")
 
 
+def all_frozen(members: Sequence[int]) -> Fault:
+    """Return a fault that freezes these members, whichever member leads."""
+
+    @contextlib.asynccontextmanager
+    async def fault(running: Running, _leader: int) -> AsyncIterator[None]:
+        async with contextlib.AsyncExitStack() as stack:
+            for member in members:
+                await stack.enter_async_context(frozen(running, member))
+            yield
+
+    return fault
+
+
 @attrs.define
 class Failovers:
     """Runs failovers on one cluster, and records every acknowledged write."""
@@ -76,6 +89,28 @@ class Failovers:
             await trio.sleep(RECONNECT_SECONDS)
             return seconds
         raise BenchFailed(f"{self._running.store} did not recover within {timeout:g} s of a fault")
+
+    async def confirm_outage(self, members: Sequence[int]) -> None:
+        """Freeze so many members that no quorum is left, and check that writes stop.
+
+        Raises BenchFailed if one is acknowledged all the same.
+        """
+        acknowledged = len(self.acknowledged)
+        async with all_frozen(members)(self._running, 0):
+            with trio.move_on_after(2 * self._election_seconds):
+                async with trio.open_nursery() as nursery:
+                    for _ in self._running.endpoints:
+                        nursery.start_soon(retry, self._running, self._put)
+        if len(self.acknowledged) > acknowledged:
+            raise BenchFailed(f"{self._running.store} ACKNOWLEDGED a write without a quorum")
+        await self.settle()
+
+    async def settle(self) -> None:
+        """Wait until all members are back and up to date. Raises BenchFailed."""
+        with trio.move_on_after(TIMEOUT_SECONDS):
+            await settled_leader(self._running, self._client)
+            return
+        raise BenchFailed(f"{self._running.store} did not recover within {TIMEOUT_SECONDS:g} s")
 
     async def audit(self) -> Audit:
         """Read all writes back from every member. Raises BenchFailed.

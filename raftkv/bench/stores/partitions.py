@@ -9,9 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import os
 from collections.abc import AsyncIterator, Iterator, Sequence
-from pathlib import Path
 
 import attrs
 import trio
@@ -19,9 +17,8 @@ import trio
 from raftkv.base.host import parse_address
 from raftkv.base.nursery import open_background
 from raftkv.base.streams import GONE
-
-Ports = tuple[int, int]
-"""The source and destination port of a connection."""
+from raftkv.bench.stores.links import NO_WIRES, Wires
+from raftkv.bench.stores.sockets import Ports, owners, ports_of
 
 
 @attrs.define
@@ -29,26 +26,27 @@ class _Partition:
     member: int
     pid: int
     healed: trio.Event = attrs.field(factory=trio.Event)
-    _is_source: dict[Ports, bool] = attrs.field(factory=dict)
+    _owners: dict[Ports, int | None] = attrs.field(factory=dict)
 
     def blocks(self, target: int, ports: Ports) -> bool:
-        if ports not in self._is_source:
-            self._is_source |= _connections(self.pid)
-        return target == self.member or self._is_source.get(ports, False)
+        if ports not in self._owners:
+            self._owners |= owners([self.pid])
+        return target == self.member or self._owners.get(ports) is not None
 
 
 class PartitionableLinks:
     """Relays the traffic between members, and holds it back during a partition, as TCP would."""
 
-    def __init__(self) -> None:
+    def __init__(self, wires: Wires = NO_WIRES) -> None:
+        self._wires = wires
         self._partition: _Partition | None = None
 
     @contextlib.asynccontextmanager
     async def open(self, listens: Sequence[str]) -> AsyncIterator[list[str]]:
         """Yield the addresses at which members reach each other, for their listening addresses."""
-        async with open_background() as nursery:
+        async with self._wires.open(listens) as delayed, open_background() as nursery:
             addresses = []
-            for member, listen in enumerate(listens):
+            for member, listen in enumerate(delayed):
                 listeners = await trio.open_tcp_listeners(0, host="127.0.0.1")
                 relay = functools.partial(self._relay, member, listen)
                 await nursery.start(trio.serve_listeners, relay, listeners)
@@ -75,7 +73,7 @@ class PartitionableLinks:
             nursery.cancel_scope.cancel()
 
         with contextlib.suppress(OSError):
-            ports = near.socket.getpeername()[1], near.socket.getsockname()[1]
+            ports = ports_of(near)
             far = await trio.open_tcp_stream(*parse_address(listen))
             async with far, trio.open_nursery() as nursery:
                 nursery.start_soon(copy, near, far)
@@ -84,15 +82,3 @@ class PartitionableLinks:
     async def _wait_connected(self, target: int, ports: Ports) -> None:
         while self._partition and self._partition.blocks(target, ports):
             await self._partition.healed.wait()
-
-
-def _connections(pid: int) -> dict[Ports, bool]:
-    """List all TCP connections, each with whether it belongs to this process."""
-    files = set()
-    for link in Path(f"/proc/{pid}/fd").iterdir():
-        with contextlib.suppress(OSError):
-            files.add(os.readlink(link))
-    rows = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:])
-    return {
-        (int(row[1][-4:], 16), int(row[2][-4:], 16)): f"socket:[{row[9]}]" in files for row in rows
-    }

@@ -59,7 +59,7 @@ def timeout_options(store: str, election_seconds: float) -> list[str]:
 
 async def leader_of(running: Running) -> int:
     """Wait for a leader. Returns its number (from 0)."""
-    if running.store == "etcd" and not running.processes:
+    if running.store == "etcd" and not running.is_ours:
         return 0  # Any member of etcd passes requests on.
     _, leader_of = STORES[running.store]
     running.check()

@@ -20,10 +20,12 @@ from raftkv.bench.latency import histogram, worst_ms
 from raftkv.bench.load import closed_loop
 from raftkv.bench.processes import BenchFailed, Running
 from raftkv.bench.report import decision, decision_page
-from raftkv.bench.report.rounds import Round
+from raftkv.bench.report.advice import advice
+from raftkv.bench.report.rounds import DEGRADED, STATES, Round
 from raftkv.bench.report.spread import with_spread
-from raftkv.bench.scenarios import failures, quorum
-from raftkv.bench.scenarios.failures import FailureMeasurement, Settings
+from raftkv.bench.scenarios import launcher, quorum
+from raftkv.bench.scenarios.failures import FailureMeasurement
+from raftkv.bench.scenarios.grid import Grid
 from raftkv.bench.scenarios.outages import exit_code
 from raftkv.bench.stores.clients import MemberStatus, Stored
 from raftkv.bench.stores.failovers import Failovers
@@ -39,7 +41,7 @@ MACHINE = {"machine": {"cpus": 2, "system": "Linux"}}
 
 def cell(size=3, ms=2.0, clients=256, repeated=0, **more):
     cpu_us = [20 + size]
-    measured = 20_000, histogram([ms / 1000]), cpu_us, [1], 0, repeated, None
+    measured = 20_000, histogram([ms / 1000] * 300), cpu_us, [1], 0, repeated, None
     return Cell("raftkv", size, clients, OPTIONS, *measured, **more)
 
 
@@ -47,22 +49,22 @@ async def run_failures(monkeypatch, make, machines=None, **settings):
     """Return the results for cells from `make(size, state)`, and the extra loads that were run."""
     extra = []
 
-    async def inspect(*_):
+    async def inspect(*_, **__):
         return machines or Machines()
 
     async def measure(self, store, size, step, only):
         await trio.sleep(6)
         if only is None:
-            loads = {state: make(size, state) for state in decision.STATES}
-            return Round(loads, loads, {"frozen": [1.0], "killed": [0.1]}, 100)
+            loads = {state: make(size, state) for state in STATES}
+            return Round(loads, loads, {"leader_frozen": [1.0], "leader_killed": [0.1]}, 100)
         extra.append((size, only.state))
         loads = {only.state: make(size, only.state)}
         return Round(*((loads, {}) if only.is_latency else ({}, loads)), is_extra=True)
 
-    monkeypatch.setattr(failures, "inspect_testbed", inspect)
+    monkeypatch.setattr(launcher, "inspect_testbed", inspect)
     monkeypatch.setattr(FailureMeasurement, "_measure", measure)
-    settings = {"sizes": [3, 5, 7], "load": OPTIONS} | settings
-    return await FailureMeasurement(Settings(**settings)).run() | MACHINE, extra
+    settings = {"sizes": [3, 5, 7], "clients": [256], "rounds": 3, "load": OPTIONS} | settings
+    return await FailureMeasurement(Grid(**settings)).run() | MACHINE, extra
 
 
 def words(results):
@@ -89,7 +91,7 @@ async def test_extra_rounds_settle_what_five_members_buy(monkeypatch, autojump_c
     five = itertools.cycle([3.4, 40, 3.0, 3.8, 3.2])
     results, extra = await run_failures(monkeypatch, make, extra_seconds=90)
     assert "cuts the p50 latency with one follower down and another slow" in results["advice"][0]
-    assert Counter(extra) == {(3, decision.DEGRADED): 2, (5, decision.DEGRADED): 2}
+    assert Counter(extra) == {(3, DEGRADED): 2, (5, DEGRADED): 2}
     assert [(r["rounds"], r["extra_rounds"]) for r in results["results"]] == [
         (3, 2),
         (3, 2),
@@ -125,7 +127,11 @@ async def test_hosts_are_described_and_aliases_are_one_machine(monkeypatch, auto
     machines = Machines(disks, {"a": "1", "b": "2", "c": "1"}, {("a", "b"): 280.0})
     hosts = parse_hosts("a,b,c", "raftkv", "/d")
     results, _ = await run_failures(
-        monkeypatch, lambda *_: cell(leader="b", round_trip_ms=7), machines, sizes=[3], hosts=hosts
+        monkeypatch,
+        lambda *_: cell(ms=9, leader="b", round_trip_ms=7),
+        machines,
+        sizes=[3],
+        hosts=hosts,
     )
     assert results["isolation"] == "shared-hosts"
     for expected in (
@@ -144,7 +150,7 @@ def test_results_of_release_1_3_still_render():
     results = json.loads((Path(__file__).parent / "failures-1.3.json").read_text())
     assert "Going from 3 to 5 members" in decision.show(results)
     assert "Warning" not in decision.show(results) + decision_page.render(results)
-    assert (exit_code(results), decision.advice(results["results"])[0][:5]) == (0, "Going")
+    assert (exit_code(results), advice(results["results"])[0][:5]) == (0, "Going")
 
 
 def test_a_load_generator_that_limits_the_throughput_is_named():
@@ -201,7 +207,7 @@ async def test_a_duplicated_write_fails_the_run(monkeypatch, autojump_clock):
     results, _ = await run_failures(monkeypatch, lambda *_: cell(), sizes=[3], rounds=1)
     results["results"][0]["duplicated"] = 1
     assert (exit_code(results), "banner fail" in decision_page.render(results)) == (1, True)
-    assert "DUPLICATED 1 write" in decision.advice(results["results"])[0]
+    assert "DUPLICATED 1 write" in advice(results["results"])[0]
 
 
 @pytest.mark.slow

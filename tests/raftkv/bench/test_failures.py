@@ -15,8 +15,10 @@ from raftkv.bench.hosts.ssh import open_session, parse_hosts
 from raftkv.bench.latency import histogram
 from raftkv.bench.processes import BenchFailed
 from raftkv.bench.report import decision, decision_page
-from raftkv.bench.report.rounds import Round, combine
-from raftkv.bench.scenarios.failures import FailureMeasurement, Settings
+from raftkv.bench.report.advice import advice
+from raftkv.bench.report.rounds import STATES, Round, combine
+from raftkv.bench.scenarios.failures import FailureMeasurement
+from raftkv.bench.scenarios.grid import Grid
 from raftkv.bench.scenarios.outages import exit_code
 from raftkv.bench.stores.clients import FAILED, open_cluster_client
 from raftkv.bench.stores.failovers import Failovers, frozen
@@ -33,16 +35,16 @@ def made_up(sizes, speeds=(0.99, 1, 1.01), lost=0):
 
     def one_round(size, speed):
         cells = {}
-        for state in decision.STATES if size > 2 else ["healthy"]:
+        for state in STATES if size > 2 else ["healthy"]:
             seconds = 0.02 if (size, state) == (3, "one_down_one_slow") else 0.002
             figures = 9000, histogram([seconds / speed]), [5, (25 + 5 * size) / speed], [], 0, 0
             cells[state] = Cell("raftkv", size, 1, OPTIONS, *figures, None)
-        return Round(cells, cells, {"frozen": [1.0, 1.4]} if size > 2 else {}, 100, lost)
+        return Round(cells, cells, {"leader_frozen": [1.0, 1.4]} if size > 2 else {}, 100, lost)
 
     rows = [combine([one_round(n, s) for s in speeds], with_estimate=True) for n in sizes]
-    return FailureMeasurement(Settings(sizes=sizes, load=OPTIONS)).results() | {
+    return FailureMeasurement(Grid(sizes, [256], OPTIONS)).results() | {
         "results": rows,
-        "advice": decision.advice(rows),
+        "advice": advice(rows),
         "machine": {"cpus": 2, "system": "Linux"},
     }
 
@@ -75,13 +77,15 @@ def test_a_lost_write_fails_the_run_and_leads_the_report():
 @pytest.mark.parametrize(
     ("flags", "problem"),
     [
-        ("--election-timeout 1s", "need --failures"),
-        ("--failures --latency wan", "raftkv plan"),
+        ("--election-timeout 1s --endpoints 127.0.0.1:1", "cannot change the members"),
+        ("--target all --protocol raftkv", "needs --protocol etcd"),
+        ("--sites london=3 --slow-disk london=5ms --compare etcd", "raftkv only"),
+        ("--sites london,tokyo --sizes 99", "at most 15"),
         ("--failures --rates 10,20", "several --rates"),
         ("--failures --sizes 99", "at most 15"),
         ("--remote-dir /data", "need --hosts"),
         ("--hosts a,b,c --sizes 5", "lists only 3"),
-        ("--hosts a,b,c --compare etcd", "cannot be combined"),
+        ("--hosts a,b,c --latency wan", "cannot be combined"),
     ],
 )
 def test_flags_that_do_not_fit_are_refused(flags, problem, capsys, monkeypatch, tmp_path):
@@ -193,6 +197,7 @@ def test_both_stores_are_measured_in_every_state(tmp_path, capsys):
     assert main([*flags.split(), "--dir", str(tmp_path), "--report", str(report)]) == 0
     rows = json.loads(capsys.readouterr().out)["results"]
     assert [(row["store"], row["lost"]) for row in rows] == [("raftkv", 0), ("etcd", 0)]
-    assert all(row[state]["per_second"] for row in rows for state in decision.STATES)
+    assert [row["protocol"] for row in rows] == ["etcd", "etcd"]
+    assert all(row[state]["per_second"] for row in rows for state in STATES)
     assert all(row["acknowledged"] and row["leader_frozen"]["gaps_ms"] for row in rows)
     assert ("etcd, 3 members" in report.read_text(), [*tmp_path.iterdir()]) == (True, [report])

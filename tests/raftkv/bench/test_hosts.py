@@ -8,7 +8,10 @@ import subprocess
 
 import pytest
 
+from raftkv.base.version import VERSION
 from raftkv.bench.hosts.certificates import issue
+from raftkv.bench.stores.etcd import find_etcd, version
+from tests.raftkv.bench.busy import without_busy_warning
 from tests.raftkv.bench.ssh_hosts import RAFTKV, Hosts
 from tests.waiting import eventually
 
@@ -47,6 +50,23 @@ def test_the_decision_table_is_measured_on_the_hosts(hosts):
     assert hosts.leftovers() == []
 
 
+@pytest.mark.campaign
+@pytest.mark.tool("etcd")
+def test_etcd_on_the_hosts_gets_the_same_failures_and_protocol(hosts):
+    flags = "--failures --compare etcd --target all --rounds 1 --seconds 1 --clients 6 --rate 30"
+    bench = hosts.bench(*flags.split(), "--remote-etcd", find_etcd(), "-o", "json")
+    output, errors = bench.communicate(timeout=400)
+    assert bench.returncode == 0, errors
+    found = json.loads(output)
+    assert [(row["store"], row["version"], row["protocol"]) for row in found["results"]] == [
+        ("raftkv", VERSION, "etcd"),
+        ("etcd", version(), "etcd"),
+    ]
+    assert all(row["acknowledged"] and row["healthy"]["leader_bytes"] for row in found["results"])
+    assert list(found["host_disturbances"]) == ["a", "b", "c"]
+    assert hosts.leftovers() == []
+
+
 @pytest.mark.parametrize(
     "how", ["SIGKILL", *(pytest.param(x, marks=pytest.mark.campaign) for x in ("Ctrl-C", "link"))]
 )
@@ -59,10 +79,11 @@ def test_nothing_is_left_even_of_frozen_members(hosts, how):
         bench.kill()
     elif how == "Ctrl-C":
         os.killpg(bench.pid, signal.SIGINT)
-        assert (bench.communicate(timeout=60), bench.returncode) == (("", ""), 130)
+        output, errors = bench.communicate(timeout=60)
+        assert (output, without_busy_warning(errors), bench.returncode) == ("", "", 130)
     else:
         hosts.ip("user", "link set to-b nomaster")
-        errors = bench.communicate(timeout=90)[1]
+        errors = without_busy_warning(bench.communicate(timeout=90)[1])
         assert errors.startswith("bench quorum: host b: "), errors
     eventually(lambda: not hosts.leftovers(), explain=hosts.leftovers)
 
@@ -116,11 +137,12 @@ def test_a_host_that_cannot_be_used_is_named(hosts):
         (["--hosts", "a,192.0.2.100"], "host 192.0.2.100: ssh: connect to host"),
         (["--remote-raftkv", "/nowhere/raftkv"], "host b: cannot run /nowhere/raftkv"),
         (["--remote-raftkv", old], "host b: it has raftkv 0.9.0"),
+        (["--compare", "etcd", "--remote-etcd", "/nowhere"], "host b: cannot run /nowhere;"),
         (["--remote-dir", "/nowhere"], "host b: --remote-dir /nowhere: No such file"),
         (["--hosts", "b=192.0.2.2/192.0.2.1"], "host b: cannot listen at 192.0.2.1"),
         (["--hosts", "b=192.0.2.1"], "host b: this machine cannot reach 192.0.2.1:"),
     ):
         bench = hosts.bench("--hosts", "b", *flags)
-        (line,) = bench.communicate(timeout=90)[1].splitlines()
+        (line,) = without_busy_warning(bench.communicate(timeout=90)[1]).splitlines()
         assert (bench.returncode, problem in line) == (1, True), line
     eventually(lambda: not hosts.leftovers(), explain=hosts.leftovers)

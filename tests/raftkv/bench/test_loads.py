@@ -123,7 +123,7 @@ def test_what_was_measured_before_a_failure_is_printed_and_drawn(monkeypatch, tm
         "--rates fast",
         "--seconds 5x",
         "--leader london",
-        "--sites london=3 --compare etcd",
+        "--sites london=3 --learners tokyo --compare etcd",
         "--endpoints nowhere",
         "--endpoints https://127.0.0.1:1",
         "--endpoints 127.0.0.1:1 --kill-leader",

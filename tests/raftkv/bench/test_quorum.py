@@ -22,6 +22,7 @@ from raftkv.bench.stores.links import Wires, parse_latency
 from raftkv.bench.stores.table import open_store
 from raftkv.client import open_client
 from tests.needs import require_tool
+from tests.raftkv.bench.busy import without_busy_warning
 from tests.waiting import eventually
 
 COMMAND = [sys.executable, "-m", "raftkv.cli", "bench"]
@@ -52,7 +53,7 @@ def test_nothing_is_left_when_it_is_ended(how: signal.Signals, tmp_path: Path) -
     finally:
         process.send_signal(how)
         code = process.wait(30)
-    complaint = process.stderr.read()
+    complaint = without_busy_warning(process.stderr.read())
     process.stderr.close()
     eventually(lambda: not members_below(tmp_path))  # after SIGKILL they end later than it
     if how != signal.SIGKILL:
@@ -153,6 +154,7 @@ def test_beside_etcd(tmp_path: Path) -> None:
     assert (ours["store"], theirs["store"]) == stores
     assert theirs["requests"] > 0
     assert ours["ratio"] > 0
+    assert (ours["protocol"], theirs["protocol"]) == ("etcd", "etcd")
 
 
 @pytest.mark.long

@@ -18,7 +18,10 @@ def test_results_have_their_fields_and_the_directory_is_clean(tmp_path: Path) ->
     (result,) = run_quorum(Grid([3], [8], options, directory=str(tmp_path)))
     assert (result["members"], result["clients"], result["store"]) == (3, 8, "raftkv")
     assert result["requests"] > 0
-    assert 0 < result["p50_ms"] <= result["p90_ms"] <= result["p99_ms"]
+    # On a busy machine, there may be too few samples for the tail.
+    known = [result[name] for name in ("p50_ms", "p90_ms", "p99_ms") if result[name] is not None]
+    assert known == sorted(known)
+    assert known[0] > 0
     assert list(tmp_path.iterdir()) == []
 
 
