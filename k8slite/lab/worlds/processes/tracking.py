@@ -45,8 +45,8 @@ DISCOVERY_SECONDS: Final = 30.0
 """How often the garbage collector of kube-controller-manager looks for new kinds."""
 COLLECTOR: Final = "garbage-collector-controller"
 UNOBSERVED: Final = (
-    "the API servers did not record who changed what, so the cleanup kept more than usual. If an "
-    "older k8slite started the cluster, restart it with `k8slite stop` and `k8slite start`"
+    "the cleanup kept more than usual, because the API servers did not record who changed what. "
+    "That happens with --upstream and an audit policy of your own, or if their disk is full"
 )
 
 

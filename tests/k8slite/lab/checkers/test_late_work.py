@@ -149,6 +149,8 @@ def test_work_after_a_release_is_late_before_any_successor_starts():
         (fault("skew", start=30), "stopsLate"),
         (fault("slow-disk", "raftkv-1"), "stopsLate"),
         (fault("fail-dns"), "stopsLate"),
+        (fault("maintenance"), "stopsLate"),
+        ([FaultTraits.of(10.1, 2, Trait.DISTORTS_TIMERS), *fault("maintenance")], "stopsLate"),
         ([*fault("skew"), *work(A, 25, 32)], "stopsLate"),
         ([*fault("delay"), *work(A, 25, 32)], "stopsLate"),
         ([*fault("delay"), *lines(A, 20, 25)], "stopsLate"),
