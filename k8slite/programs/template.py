@@ -5,8 +5,6 @@ from __future__ import annotations
 import importlib
 from typing import Final
 
-from k8slite.api import schema
-from k8slite.cluster.forked.components import MODULES
 from k8slite.cluster.processes import template
 from k8slite.cluster.processes.zygote import prepare_sharing
 from k8slite.programs import supervisor, zygote
@@ -39,6 +37,9 @@ OTHER_MODULES: Final = (
 
 
 def _load() -> None:
+    from k8slite.api import schema
+    from k8slite.cluster.forked.components import MODULES
+
     for role in MODULES:
         if role not in RARE_ROLES:
             zygote._load(role)

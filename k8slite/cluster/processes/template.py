@@ -54,8 +54,7 @@ _templates: list[socket.socket] = []
 def open_template() -> Iterator[None]:
     """Start clusters from one template during the block, also in processes forked within it.
 
-    Nested blocks share the template. It is for temporary clusters: without root, they all run in
-    one systemd scope, which ends at logout.
+    Nested blocks share the template, which imports the code when the first cluster starts.
     """
     with contextlib.ExitStack() as stack:
         if not _templates:
@@ -63,6 +62,20 @@ def open_template() -> Iterator[None]:
                 _templates.append(stack.enter_context(_running_template()))
                 stack.callback(_templates.clear)
         yield
+
+
+@contextlib.contextmanager
+def without_template() -> Iterator[None]:
+    """Start clusters as new programs during the block, because they will outlive the command.
+
+    Without root, forked clusters run in the template's systemd scope, which a logout can end.
+    """
+    hidden = _templates.copy()
+    _templates.clear()
+    try:
+        yield
+    finally:
+        _templates.extend(hidden)
 
 
 @contextlib.contextmanager
@@ -139,6 +152,8 @@ def serve(load: Callable[[], None], supervise: Supervise) -> None:
     sock = socket.socket(fileno=os.dup(0))
     with open(os.devnull) as null:
         os.dup2(null.fileno(), 0)
+    if not sock.recv(1, socket.MSG_PEEK):  # some pools never start a cluster
+        return
     pinned_code.pin(pinned_code.scan(), "run this command again")
     load()
     signal.signal(signal.SIGCHLD, _reap)

@@ -111,9 +111,11 @@ class Zygote:
         """Import the modules of a role. Later roles share them."""
         if role in self._prepared:
             return
+        modules = len(sys.modules)
         self._load(role)
         self._prepared.add(role)
-        prepare_sharing()
+        if len(sys.modules) > modules:  # a template may have imported and prepared them all
+            prepare_sharing()
 
     def _fork(self, request: dict[str, Any], fds: list[int]) -> int:
         parent = os.getpid()

@@ -7,6 +7,8 @@ the function that performs a job, and decides when another job may start:
         for job, result in pool.run(jobs, Admission(limit=4)):
             ...
 
+The workers' clusters are forked from one template, so they import nothing and share memory.
+
 A tool that plans each job from earlier results calls `start`, `poll` and `take` instead of `run`.
 
 Ctrl-C, SIGTERM and SIGHUP reach only this process. The pool then interrupts each worker once, and
@@ -27,6 +29,7 @@ from typing import Final, Generic, Self, TypeVar
 
 import attrs
 
+from k8slite.cluster.processes.template import open_template
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.forking import fork_worker, interrupt
 from k8slite.lab.base.termination import terminating_like_ctrl_c
@@ -88,6 +91,7 @@ class Pool(Generic[J, R]):
     _processes: dict[Connection, BaseProcess] = attrs.field(factory=dict, init=False)
     _dismissed: list[BaseProcess] = attrs.field(factory=list, init=False)
     _tasks: list[_Task[J, R]] = attrs.field(factory=list, init=False)
+    _template: contextlib.ExitStack = attrs.field(factory=contextlib.ExitStack, init=False)
     _signals: contextlib.ExitStack = attrs.field(factory=contextlib.ExitStack, init=False)
 
     def __enter__(self) -> Self:
@@ -146,6 +150,8 @@ class Pool(Generic[J, R]):
             with contextlib.suppress(OSError):  # `poll` finds out that it has died
                 worker.send(job)
         else:
+            if not self.is_simulated:
+                self._template.enter_context(open_template())
             worker = fork_worker(partial(self._serve, job), self._processes)
         self._tasks.append(_Task(job, worker))
 
@@ -208,6 +214,7 @@ class Pool(Generic[J, R]):
             self.dismiss(worker)
         while self._dismissed:
             self._dismissed.pop().join()
+        self._template.close()
         if self._own_series:
             close_with_progress(self._own_series)
 

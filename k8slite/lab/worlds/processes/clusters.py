@@ -19,6 +19,7 @@ from k8slite.cluster.lock import holder
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.options.files import with_paths_from
 from k8slite.cluster.options.reading import is_realistic, is_upstream, new_spec, parse_options
+from k8slite.cluster.processes.template import without_template
 from k8slite.cluster.running_code import why_outdated
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
 from k8slite.grammar.fields import Invalid, unknown
@@ -162,7 +163,8 @@ def open_new_cluster(
 
     try:
         with deleted_if_killed(spec.name, layout), contextlib.ExitStack() as deletion:
-            started = start.start(spec.name, layout, spec)
+            with without_template() if keep else contextlib.nullcontext():
+                started = start.start(spec.name, layout, spec)
             deletion.callback(_delete, started)
             if audits_pods:
                 with contextlib.suppress(OSError):

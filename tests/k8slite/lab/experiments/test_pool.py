@@ -7,9 +7,12 @@ import subprocess
 import sys
 import time
 from contextlib import closing
+from pathlib import Path
 
 import pytest
 
+from k8slite.cluster.launcher import stop
+from k8slite.cluster.lock import holder
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.experiments import capacity
 from k8slite.lab.experiments.capacity import Admission
@@ -18,7 +21,9 @@ from k8slite.lab.experiments.pool import Pool, WorkerFailed
 from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.experiments.simulating import in_parallel
 from k8slite.lab.journal.verdict import Result, overall
+from k8slite.lab.scenario.values import WantedCluster
 from k8slite.lab.tools.explorer.campaign import default_jobs
+from k8slite.lab.worlds.processes import clusters
 from k8slite.lab.worlds.processes.series import Series
 from tests.waiting import eventually
 
@@ -193,3 +198,26 @@ def test_the_released_pools_still_run_their_jobs():
     assert list(workers.in_parallel(abs, [-1, -2])) == [1, 2]
     with closing(Workers(perform, 1, 2, width=2, narrowed=0.0)) as released:
         assert (one(released)[0].result, released.width) == (Result.PASS, 2)
+
+
+@pytest.mark.long
+@pytest.mark.machine
+def test_clusters_share_a_template_that_ends_with_the_pool_unless_they_are_kept(
+    tmp_path, monkeypatch
+):
+    monkeypatch.setenv("K8SLITE_HOME", str(tmp_path))
+
+    def parent_of_supervisor(keep, _):
+        spec = clusters.plan_cluster(WantedCluster(api_only=True, store="memory"))
+        with clusters.open_new_cluster(spec, keep, say) as layout:
+            stat = Path(f"/proc/{holder(layout.lock)}/stat").read_text()
+        if keep:
+            stop.delete(spec.name, layout)
+        parent = int(stat.rpartition(")")[2].split()[1])
+        return "worker" if parent == os.getpid() else parent
+
+    with Pool(parent_of_supervisor) as pool:
+        first, second, kept = (pid for _, pid in pool.run([False, False, True], Admission(1)))
+        assert (second, kept) == (first, "worker")
+        assert Path(f"/proc/{first}/cmdline").read_text().startswith("k8slite: template")
+    assert not Path(f"/proc/{first}").exists()

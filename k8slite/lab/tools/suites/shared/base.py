@@ -13,6 +13,7 @@ import attrs
 
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.processes.template import open_template
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.termination import terminating_like_ctrl_c
 from k8slite.lab.experiments.capacity import Admission, clusters_max
@@ -74,6 +75,7 @@ class BaseSuite(SuiteFlags, ABC):
         with (
             terminating_like_ctrl_c(),
             clusters.open_images() as images,
+            open_template() if images else contextlib.nullcontext(),  # for the first cluster too
             contextlib.ExitStack() as first_cluster,
         ):
             admission = self._admission()  # before the first cluster takes its share of memory
