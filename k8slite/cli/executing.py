@@ -7,9 +7,19 @@ import os
 import signal
 import sys
 from collections.abc import Sequence
-from typing import NoReturn
+from typing import Any, NoReturn
 
-from k8slite.cli.output import CommandFailed
+from k8slite.cli.output import CommandFailed, Parser
+
+
+class ProgramParser(Parser):
+    """Passes a program's arguments on unchanged: argparse would drop a `--` among them."""
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        end = args.index("--") + 2 if "--" in args else len(args)
+        parsed, unknown = super().parse_known_args(args[:end], namespace)
+        getattr(parsed, "program", unknown).extend(args[end:])
+        return parsed, unknown
 
 
 def add_program(parser: argparse.ArgumentParser) -> None:

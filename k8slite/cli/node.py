@@ -8,7 +8,7 @@ import subprocess
 from typing import Any, Final
 
 from k8slite.cli.common import add_command, add_name, ask, running
-from k8slite.cli.executing import add_program, enter_network, execute
+from k8slite.cli.executing import ProgramParser, add_program, enter_network, execute
 from k8slite.cli.output import CommandFailed
 from k8slite.cluster.spec import ClusterSpec
 
@@ -39,7 +39,7 @@ def add_commands(commands: Any) -> None:
         help="show a node's Service rules, or run a command in its network",
         description="Look inside a node's network.",
     )
-    actions = parser.add_subparsers(metavar="ACTION", required=True)
+    actions = parser.add_subparsers(metavar="ACTION", required=True, parser_class=ProgramParser)
     rules = add_command(actions, "rules", "print iptables, nftables or IPVS rules", _rules, RULES)
     run = add_command(actions, "exec", "run a command in the network namespace", _exec, EXEC)
     for action in (rules, run):

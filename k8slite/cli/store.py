@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from k8slite.cli.common import add_command, add_name, ask, running
-from k8slite.cli.executing import add_program, enter_network, execute
+from k8slite.cli.executing import ProgramParser, add_program, enter_network, execute
 from k8slite.cli.output import CommandFailed, print_json
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, Component, Place, components
@@ -36,6 +36,8 @@ examples:
 """
 ETCDCTL_FILES: Final = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
 RAFTKV_FILES: Final = ("RAFTKV_TLS_CA", "RAFTKV_TLS_CERT", "RAFTKV_TLS_KEY")
+VARIABLES: Final = ("RAFTKV_ENDPOINTS", *RAFTKV_FILES, "ETCDCTL_ENDPOINTS", *ETCDCTL_FILES)
+"""Those that a cluster does not need are unset, as they may lead to another cluster's store."""
 CLIENT_FILES: Final = ("store-ca.crt", "store-client.crt", "store-client.key")
 
 
@@ -45,7 +47,7 @@ def add_commands(commands: Any) -> None:
         help="connect raftkv or etcdctl to the cluster's store",
         description="Look inside the store of a cluster's objects, with raftkv or etcdctl.",
     )
-    actions = parser.add_subparsers(metavar="ACTION", required=True)
+    actions = parser.add_subparsers(metavar="ACTION", required=True, parser_class=ProgramParser)
     env = add_command(actions, "env", "print the endpoints and certificates", _env, ENV)
     run = add_command(actions, "exec", "run raftkv or etcdctl against the store", _exec, EXEC)
     for action in (env, run):
@@ -74,8 +76,9 @@ def _env(arguments: argparse.Namespace) -> int:
     if arguments.output == "json":
         print_json(variables)
     else:
-        for name, value in variables.items():
-            print(f"export {name}={shlex.quote(value)}")
+        for name in VARIABLES:
+            value = variables.get(name)
+            print(f"export {name}={shlex.quote(value)}" if value else f"unset {name}")
     return 0
 
 
@@ -83,6 +86,8 @@ def _exec(arguments: argparse.Namespace) -> int:
     layout = running(arguments.name, any_version=True)
     spec, place = layout.read()
     members = _members(spec, arguments.member)
+    for name in VARIABLES:
+        os.environ.pop(name, None)
     os.environ.update(_variables(layout, spec, place, members))
     if spec.upstream:
         _enter_etcd_network(layout, spec, members)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from k8slite.cli.command import parser
 from k8slite.proxy.modes.ipvs.listing import list_servers
 from k8slite.proxy.modes.ipvs.plan import VirtualServer
 from k8slite.proxy.modes.ipvs.steps import Live
@@ -80,6 +81,13 @@ def test_raftkv_and_etcdctl_reach_every_member_also_after_a_restart(made):
     without_key = ("env", "-u", "ETCDCTL_CERT", "-u", "ETCDCTL_KEY", "etcdctl", "get", "greeting")
     assert made.run(*at_second, *without_key, "--command-timeout=1s")[0] != 0
     assert "there are raftkv-1" in made.run("store", "env", "--member", "raftkv-7")[1]
+
+
+@pytest.mark.parametrize("command", ["node exec node-1", "store exec"])
+def test_the_words_after_the_first_double_dash_belong_to_the_program(command):
+    program = ["kubectl", "exec", "--name", "web", "--", "ls", "--"]
+    parsed = parser("").parse_args([*command.split(), "--name", "ours", "--", *program])
+    assert (parsed.name, parsed.program) == ("ours", program)
 
 
 def test_virtual_servers_are_listed_in_the_format_of_ipvsadm_save():

@@ -88,7 +88,7 @@ def open_files(pid):
     return {os.path.realpath(fd) for fd in Path(f"/proc/{pid}/fd").iterdir()}
 
 
-@pytest.mark.parametrize("is_rootless", [False, True])
+@pytest.mark.parametrize("is_rootless", [pytest.param(False, marks=pytest.mark.campaign), True])
 def test_forked_clusters_are_independent_and_found_after_a_crash(home, is_rootless):
     prefix = as_user() if is_rootless else ()
     with (
