@@ -38,7 +38,7 @@ class Observation:
     new_ids: tuple[int, ...] = ()
     """The IDs of the members that have never started."""
     isolated: tuple[str, ...] = ()
-    """The members that a fault cuts off from all other hosts."""
+    """The control plane components that a fault cuts off from all other control planes."""
 
 
 class Observe(Request[Observation]):

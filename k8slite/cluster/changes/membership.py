@@ -43,12 +43,12 @@ def plan_membership(
     """Plan the next step towards the control planes with the `wanted` numbers, one at a time.
 
     `started` has the numbers of those that this command has started, which must become ready. If
-    `patient`, a removal waits for the end of a fault that has a time limit, instead of failing.
+    `patient`, the change waits for the end of a fault that has a time limit, instead of failing.
     """
     now = view.plane_numbers
     coming = sorted(set(wanted) - set(now))
     leaving = sorted(set(now) - set(wanted))
-    if step := _prepare(view):
+    if step := _prepare(view, patient=patient):
         return step
     for member in view.members:
         if member.was_removed and member.number in wanted and not member.is_down:
@@ -68,7 +68,7 @@ def plan_membership(
 
 def plan_replacement(view: View, number: int, *, started: Collection[int]) -> Step | None:
     """Plan the next step to replace a control plane with a new machine of the same name."""
-    if step := _prepare(view):
+    if step := _prepare(view, patient=number in started):
         return step
     if number in started:
         return _wait_until_ready(view, started)
@@ -83,14 +83,14 @@ def _set(view: View, words: str, numbers: list[int]) -> Step:
     return SetControlPlanes(words, tuple(sorted(numbers)))
 
 
-def _prepare(view: View) -> Step | None:
+def _prepare(view: View, *, patient: bool) -> Step | None:
     """Wait until the store can commit a change, or refuse if that needs the user's help."""
     if not view.members:
         return None
     if view.forcing:
         return Refuse(FORCE_INTERRUPTED)
     voters = view.likely_voters
-    gone = [member for member in voters if member.held or member.lost]
+    gone = [member for member in voters if _is_gone(member, patient=patient)]
     if gone and len(voters) - len(gone) <= len(voters) // 2:
         return Refuse(
             f"the store has no majority, so its members cannot change: {_reasons(view, gone)}. "
@@ -99,6 +99,11 @@ def _prepare(view: View) -> Step | None:
     if view.leader is None or view.leader.is_down:
         return Wait("waiting: the store has no leader")
     return remove_stranger(view)
+
+
+def _is_gone(process: Process, *, patient: bool) -> bool:
+    """Whether a component is down, and is not worth waiting for."""
+    return process.lost or process.held or (process.is_down and not patient)
 
 
 def _reasons(view: View, processes: Sequence[Process]) -> str:
@@ -136,7 +141,7 @@ def _require(
     late = [process for process in group if view.why_not_ready(process)]
     if len(group) - len(late) >= needed:
         return None
-    gone = [p for p in late if p.lost or p.held or (p.is_down and not patient)]
+    gone = [process for process in late if _is_gone(process, patient=patient)]
     if len(group) - len(gone) >= needed:
         return Wait(f"waiting to {doing}: {why} ({_reasons(view, late)})")
     return Refuse(f"cannot {doing}: {why} ({_reasons(view, gone)}). {_advice(gone[0])}")

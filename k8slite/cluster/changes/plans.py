@@ -115,7 +115,9 @@ def plan_repair(view: View, *, force: bool) -> Step | None:
         if force:
             return ForceQuorum(f"{why}; forcing a new quorum")
         return Refuse(f"{why}. {_advice(view)}")
-    if view.leader is None:
+    working = [member for member in view.likely_voters if not member.is_down]
+    # A leader needs an election timeout to notice that it has lost its majority.
+    if view.leader is None or 2 * len(working) <= len(view.likely_voters):
         return Wait("waiting: the store has no leader")
     if step := remove_stranger(view):
         return step

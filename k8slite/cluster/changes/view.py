@@ -36,7 +36,7 @@ class Process:
     damage: str = ""
     """Why a member of the store must be replaced."""
     isolated: bool = False
-    """Whether a fault cuts a member of the store off from all other hosts."""
+    """Whether a fault cuts it off from all other control planes."""
     is_new: bool = False
     """Whether a member of the store has never started, and so cannot be a voter."""
 

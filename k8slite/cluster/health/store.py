@@ -64,14 +64,17 @@ def judge_store(cluster: str, members: Mapping[str, Row], faults: Faults) -> Sto
         outage = f"the store refuses writes: it is larger than its quota of {leader['quota']} bytes"
 
     reasons = sentences(problems.items())
-    command = "k8slite repair" + ("" if cluster == "local" else f" --name {cluster}")
-    if len(lost) == len(members):
-        advice = "only a backup can help: `k8slite restore FILE`"
-    elif voters - len(lost) > voters // 2:
-        advice = f"replace it with `{command}`"
-    else:
-        advice = f"a majority is lost, so see `{command} --force-new-quorum`"
-    reasons[:0] = [f"{name} {loss}; {advice}" for name, loss in lost.items()]
+    flag = "" if cluster == "local" else f" --name {cluster}"
+
+    def advice_for(name: str) -> str:
+        if len(lost) == len(members):
+            return "only a backup can help: `k8slite restore FILE`"
+        if voters - len(lost) <= voters // 2:
+            return f"a majority is lost, so see `k8slite repair{flag} --force-new-quorum`"
+        is_held_down = members[name]["state"] in ("killed", "paused")
+        return f"replace it with `k8slite {f'replace {name}' if is_held_down else 'repair'}{flag}`"
+
+    reasons[:0] = [f"{name} {loss}; {advice_for(name)}" for name, loss in lost.items()]
     if leader and len(working) == len(members) < voters:
         reasons.append(f"the store has {voters} voters, but only {listed(working)} exist")
     return StoreHealth(outage, reasons, 0 if outage else may_fail, list(lost))
@@ -93,6 +96,11 @@ def _leader(members: Mapping[str, Row]) -> dict[str, Any]:
 def needs_repair(last_words: str) -> bool:
     """Whether the error with which a member has exited can only be mended by replacing it."""
     return last_words.partition(":")[0] in LOSSES
+
+
+def was_removed(last_words: str) -> bool:
+    """Whether a member has exited because it is no longer part of the store."""
+    return last_words.partition(":")[0] == "MemberRemoved"
 
 
 def _loss(row: Row) -> str:
@@ -144,9 +152,10 @@ def _reach(member: str, members: Collection[str], faults: Faults) -> int:
     return sum(not _is_cut(member, other, faults) for other in members)
 
 
-def is_isolated(member: str, faults: Faults) -> bool:
-    """Whether a fault cuts a member off from all other hosts."""
-    return any(f["host"] == member and f["loss"] >= 1 and not f["others"] for f in faults)
+def is_isolated(component: str, peers: Collection[str], faults: Faults) -> bool:
+    """Whether a fault that is aimed at a component cuts it off from all these peers."""
+    cuts = (fault for fault in faults if fault["host"] == component and fault["loss"] >= 1)
+    return any(not cut["others"] or (peers and set(peers) <= set(cut["others"])) for cut in cuts)
 
 
 def _is_cut(a: str, b: str, faults: Faults) -> bool:

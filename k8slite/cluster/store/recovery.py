@@ -40,6 +40,8 @@ class Survey:
     has_quorum: bool
     forcing: bool
     loss: str
+    term: int = 0
+    """The term of the last entry of the most advanced member."""
 
     @property
     def outage(self) -> str:
@@ -77,6 +79,7 @@ def survey(layout: Layout, spec: ClusterSpec, down: Collection[int] = ()) -> Sur
         has_quorum=compared.has_quorum,
         forcing=record.forcing,
         loss=compared.loss,
+        term=compared.best.term if compared.best else 0,
     )
 
 
@@ -115,6 +118,7 @@ def force_quorum(layout: Layout, spec: ClusterSpec, down: Collection[int] = ()) 
         "survivor": f"raftkv-{found.best}",
         "replaced": [f"raftkv-{number}" for number in others if number not in down],
         "down": [f"raftkv-{number}" for number in others if number in down],
+        "last_term": found.term,
         "last_revision": forced.old_revision,
         "new_revision": forced.revision,
         "loss": found.loss,

@@ -40,6 +40,7 @@ from k8slite.cluster.store import members
 from k8slite.cluster.supervision.making_network import place_in_network
 from k8slite.cluster.supervision.observing import rows_of
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
+from raftkv.base.reports import report
 
 __all__ = ["Requests", "remove_surplus"]
 
@@ -58,6 +59,8 @@ Change = (
 )
 
 ELECTED_ROLES: Final = ("scheduler", "controller-manager")
+REPORTED: Final = ("survivor", "last_term", "last_revision", "new_revision")
+"""What experiments need in order to tell which writes a forced quorum has lost."""
 LOOK_AGAIN_SECONDS: Final = 0.05
 
 
@@ -129,12 +132,18 @@ class Requests:
             record.ids,
             record.forcing,
             new_ids=tuple(id_ for id_ in record.ids if id_ not in record.started),
-            isolated=tuple(member.name for member in self._isolated()),
+            isolated=tuple(child.name for child in self._isolated(*CONTROL_ROLES)),
         )
 
-    def _isolated(self) -> list[SupervisedProcess]:
+    def _isolated(self, *roles: str) -> list[SupervisedProcess]:
+        """The components that a fault cuts off from all other control planes."""
         faults = self._supervisor.faults.listed()
-        return [member for member in self._of("raftkv") if is_isolated(member.name, faults)]
+        planes = self._of(*CONTROL_ROLES)
+
+        def peers_of(child: SupervisedProcess) -> list[str]:
+            return [p.name for p in planes if p.component.number != child.component.number]
+
+        return [c for c in self._of(*roles) if is_isolated(c.name, peers_of(c), faults)]
 
     def _of(self, *roles: str) -> list[SupervisedProcess]:
         return [
@@ -195,7 +204,7 @@ class Requests:
         """
         supervisor = self._supervisor
         store = self._of("raftkv")
-        isolated = self._isolated()
+        isolated = self._isolated("raftkv")
         dead = [child for child in store if child.paused or child.dead_until is not None]
         survivors = [child for child in store if child not in dead and child not in isolated]
         down = tuple(child.component.number for child in store if child not in survivors)
@@ -208,12 +217,13 @@ class Requests:
             supervisor.fenced.update(process.pid for process in paused if process)
             awake = [child for child in store if child not in dead]
             async with self._stopped([*awake, *running], graceful=False):
-                report = await supervisor.job(ForceQuorumWithout(down))
+                forced = await supervisor.job(ForceQuorumWithout(down))
+                report("quorumForced", **{field: forced[field] for field in REPORTED})
                 for child in dead:
                     child.became_ready = trio.Event()  # it is a new member, which has no data yet
                 if not isolated:  # healing their peers would end the isolation
                     await supervisor.faults.heal([child.name for child in survivors])
-        return report
+        return forced
 
     # --- a changed description ------------------------------------------------------------------
 

@@ -15,6 +15,7 @@ from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.memory import pss_bytes
 from k8slite.cluster.processes.protocol import Probe, QueryDns
 from k8slite.cluster.processes.supervised import STATUS_SECONDS, SupervisedProcess, how_ended
+from k8slite.cluster.spec import CONTROL_ROLES
 from k8slite.cluster.supervision.supervisor import Supervisor
 from raftkv.base.starvation import stretched
 
@@ -69,7 +70,14 @@ async def observe(supervisor: Supervisor, *, memory: bool = False) -> dict[str, 
 
 async def rows_of(supervisor: Supervisor) -> dict[str, dict[str, Any]]:
     """The state of each component, by name."""
-    rows = {name: _row(child, {}) for name, child in supervisor.children.items()}
+    # A removed control plane needs seconds to stop, during which it would seem to have crashed.
+    planes = supervisor.spec.plane_numbers
+    children = [
+        child
+        for child in supervisor.children.values()
+        if child.component.role not in CONTROL_ROLES or child.component.number in planes
+    ]
+    rows = {child.name: _row(child, {}) for child in children}
 
     async def add(child: SupervisedProcess) -> None:
         rows[child.name] = row = _row(child, await child.status())
@@ -77,7 +85,7 @@ async def rows_of(supervisor: Supervisor) -> dict[str, dict[str, Any]]:
             row["has_data"] = _has_files(supervisor.layout.data(child.name))
 
     async with trio.open_nursery() as nursery:
-        for child in supervisor.children.values():
+        for child in children:
             nursery.start_soon(add, child)
     return rows
 

@@ -11,7 +11,8 @@ from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from k8slite.lab.journal import Journal, Listing, LoadStarted, Op, WatchEvent
+from k8slite.lab.journal import Journal, LoadStarted, Op, WatchEvent
+from k8slite.lab.journal.forced_quorums import surviving_history
 
 __all__ = [
     "Changes", "Seen", "Sighting", "all_changes", "describe", "register_loads", "time_of",
@@ -81,14 +82,17 @@ class Changes:
 
     def __init__(self, journal: Journal, load: str) -> None:
         self.load = load
-        self.ops: Sequence[Op] = journal.ops.get(load, ())
-        self.listings = [each for each in journal.of(Listing) if each.load == load]
+        history = surviving_history(journal, load)
+        self.ops: Sequence[Op] = history.ops
+        self.listings = list(history.listings)
+        self.discarded = history.lost
+        """The acknowledged writes that a forced quorum has lost. They are not part of `ops`."""
         recovery = journal.phase("recovery")
         last = self.listings[-1] if self.listings else None
         self.final = last if last and recovery is not None and last.t >= recovery else None
         """The listing after the recovery. What follows it, such as cleaning up, is not judged."""
         limit = self.final.revision if self.final and self.final.revision else math.inf
-        self.events = [e for e in journal.of(WatchEvent) if e.load == load and e.revision <= limit]
+        self.events = [event for event in history.events if event.revision <= limit]
         self.writers = {op.value: op for op in self.ops if op.value is not None and op.is_write}
         self.at: dict[int, Sighting] = {}
         """One sighting for each revision; the acknowledged write itself if there is one."""

@@ -20,6 +20,7 @@ from k8slite.lab.checkers.control_plane.healthy import Healthy
 from k8slite.lab.checkers.control_plane.leaders import Leaders
 from k8slite.lab.checkers.control_plane.leases import Leases
 from k8slite.lab.checkers.control_plane.linearizable import Linearizable
+from k8slite.lab.checkers.control_plane.lost_writes import LostWrites
 from k8slite.lab.checkers.control_plane.watches import Watches
 from k8slite.lab.checkers.control_plane.writes import Writes
 from k8slite.lab.checkers.findings import Findings
@@ -80,6 +81,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         Errors,
         Restarts,
         Outage,
+        LostWrites,
         ObjectState,
         HttpProbe,
         CommandProbe,

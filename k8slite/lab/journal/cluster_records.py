@@ -137,4 +137,21 @@ class LogLine(NamedTuple):
     level: str = "info"
 
 
-ClusterRecord = ApiOutage | EventCount | JobRunning
+class QuorumForced(NamedTuple):
+    """The store had no majority, and was made to continue from the log of one survivor.
+
+    Revisions after `last_revision` are lost, and new writes get revisions after `new_revision`.
+    Terms and log indexes continue from the survivor's, so they may repeat.
+    """
+
+    t: float
+    survivor: str
+    last_term: int
+    last_revision: int
+    new_revision: int
+
+    def has_lost(self, revision: int) -> bool:
+        return self.last_revision < revision <= self.new_revision
+
+
+ClusterRecord = ApiOutage | EventCount | JobRunning | QuorumForced

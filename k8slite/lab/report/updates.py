@@ -10,6 +10,7 @@ from k8slite.lab import journal as records
 from k8slite.lab.checkers.excuses import real_late_work
 from k8slite.lab.journal import Journal, LogLine, Member, Record
 from k8slite.lab.journal.causes import up_to_date
+from k8slite.lab.journal.cluster_records import QuorumForced
 from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.journal.leadership.work import bursts_of, work_of
 from k8slite.lab.journal.service_records import ServiceEndpoints
@@ -27,6 +28,7 @@ DRAWN: Final[tuple[type[Record], ...]] = (
     records.FaultEnded,
     records.RoleChanged,
     records.FirstCommit,
+    QuorumForced,
     records.LeaseHeld,
     LeaseExpiry,
     records.AppState,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import tempfile
 from collections import Counter
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -28,6 +27,7 @@ from k8slite.lab.objects.propagation import delayed_propagation
 from k8slite.lab.objects.replacement import NotReplaceable, Replacer, delete_pods
 from k8slite.lab.objects.shared_claims import claim_shared_by_luck
 from k8slite.lab.objects.stalls import Stalled
+from k8slite.lab.runner.cluster_tasks import ClusterTasks, TaskError, has_fault_begun
 from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.scenario.steps import MAINTENANCE_STEP, Maintenance
 from k8slite.lab.targets import tasks
@@ -40,16 +40,9 @@ from raftkv.base.python import module_command
 OUTPUT_LINES_MAX: Final = 50
 OUTPUT_BYTES_MAX: Final = 64 * 1024
 QUOTED_LINES_MAX: Final = 5
-RETRY_SECONDS: Final = 1.0
-CONTROL_PLANES: Final = range(3, 6)
-"""The sizes between which a cluster is scaled. A smaller one would survive no fault."""
 
 
-class _Failed(Exception):
-    """A task has run, and has not succeeded."""
-
-
-class _LuckyRollout(_Failed):
+class _LuckyRollout(TaskError):
     """A rollout has finished, but only by chance."""
 
 
@@ -75,11 +68,12 @@ class Maintainer:
         task = app.task(step.task) if app else None
         seconds = step.timeout or (task.timeout if task else tasks.TASK_SECONDS)
         is_drain = step.task == tasks.DRAIN and task is None
+        is_of_cluster = app is None and step.task in tasks.CLUSTER_TASKS
         async with self._turn, self._world.open_api(2) as client:
             id_ = self._nemesis.spare_id()
             has_run = True
             has_finished = False
-            error = cause = ""
+            error = cause = seen = ""
             self._begun += 1
             try:
                 if is_drain:
@@ -92,8 +86,10 @@ class Maintainer:
                 pods, has_run, error = [], False, str(refusal)
             keys = [pod.key for pod in pods]
             written = {MAINTENANCE: MAINTENANCE_STEP.write(step)}
-            nodes = sorted({pod.node for pod in pods if is_drain})
-            text = f"{MAINTENANCE} {step.task} {', '.join(nodes)}".rstrip()
+            hosts = sorted({pod.node for pod in pods if is_drain})
+            if is_of_cluster and step.target:
+                hosts = [str(step.target)]
+            text = f"{MAINTENANCE} {step.task} {', '.join(hosts)}".rstrip()
             traits = Trait.MAY_END_CONTAINERS if task else Trait.NONE
             journal.write(FaultTraits.of(journal.now(), id_, traits))
             journal.write(
@@ -104,15 +100,19 @@ class Maintainer:
                     until = self._world.host.now() + seconds
                     async with delayed_propagation(client, step.propagation_delay, until):
                         with trio.fail_after(seconds):
-                            await self._carry_out(step, id_, app, pods, client)
-            except NotReplaceable as refusal:
+                            if is_of_cluster:
+                                cluster = ClusterTasks(self._world, self._nemesis, self._k8slite)
+                                seen = await cluster.perform(step.task, step.target)
+                            else:
+                                await self._carry_out(step, id_, app, pods, client)
+            except (NotReplaceable, CannotInject) as refusal:
                 has_run, error = False, str(refusal)
             except trio.TooSlowError:
                 error = f"it did not end within {duration_text(seconds)}"
             except Stalled as stall:
                 error = str(stall)
                 cause = Cause.BROKEN.value
-            except (_Failed, *REQUEST_ERRORS) as failure:
+            except (TaskError, *REQUEST_ERRORS) as failure:
                 error = str(failure)
                 has_finished = isinstance(failure, _LuckyRollout)
             finally:
@@ -123,11 +123,16 @@ class Maintainer:
                     journal.write(TaskFailed(journal.now(), id_, error))
                 has_run = False
                 error = f"no pod was replaced: {error or 'none was running'}"
-            journal.write(FaultEvidence(journal.now(), id_, error or "it succeeded", has_run, keys))
+            journal.write(
+                FaultEvidence(journal.now(), id_, error or seen or "it succeeded", has_run, keys)
+            )
         if not (has_run and error):
             return "", ""
         follows_task = self._begun > 1 and not (is_drain or step.must_finish)
-        is_disturbed = follows_task or await self._has_fault_begun()
+        is_disturbed = follows_task or await has_fault_begun(self._nemesis)
+        # These tasks are meant for a cluster in trouble, so a fault is no excuse.
+        if is_of_cluster and (step.target or step.task == tasks.FORCE_QUORUM):
+            is_disturbed = False
         # Pods that Kubernetes has replaced and that do not come back are the checkers' concern.
         if (must_succeed and not is_disturbed) or (step.must_finish and app is None):
             self.has_stuck_rollout = step.must_finish and not has_finished
@@ -160,11 +165,6 @@ class Maintainer:
             )
         return found
 
-    async def _has_fault_begun(self) -> bool:
-        if not self._nemesis.has_struck:
-            await self._nemesis.update()  # a command may have injected one since the last poll
-        return self._nemesis.has_struck
-
     async def _pods_for(self, step: Maintenance, app: App, client: Client) -> list[PodInfo]:
         """The pods that a task works on. Raises CannotInject."""
         pods = [p for p in await pods_of(app, client) if p.is_active]
@@ -196,7 +196,7 @@ class Maintainer:
         elif name == tasks.DELETE_PODS and app is None:
             await delete_pods(pods, client, note_loss)
         elif app is None:
-            await self._change_cluster(name)
+            raise AssertionError(f"{name} needs an application")
         elif (task := app.task(name)) and task.exec:
             self._check(await _execute(task, pods[0], client))
         elif task:
@@ -225,26 +225,11 @@ class Maintainer:
                     f"it finished only because the old and new pods all ran on {shared.node}"
                 )
 
-    async def _change_cluster(self, name: str) -> None:
-        status = await self._world.status()
-        cluster = ["--name", status["name"]]
-        if name == tasks.BACKUP:
-            with tempfile.TemporaryDirectory() as directory:
-                self._check(await self._k8slite("backup", f"{directory}/backup", *cluster))
-            return
-        count = sum(each["role"] == "apiserver" for each in status["components"].values())
-        for size in _sizes(name, count):
-            # A change that a fault has interrupted goes on when its command is repeated.
-            while True:
-                result = await self._k8slite("scale", "--control-planes", str(size), *cluster)
-                if not (result.code and await self._has_fault_begun()):
-                    break
-                self._log(result)
-                await trio.sleep(RETRY_SECONDS)
-            self._check(result)
-
-    async def _k8slite(self, *words: str) -> CommandResult:
-        return await self._world.run_command(tuple(module_command("k8slite.cli.main", *words)), ".")
+    async def _k8slite(self, *words: str) -> None:
+        """Run a command of k8slite on the cluster. Raises TaskError."""
+        name = (await self._world.status())["name"]
+        command = module_command("k8slite.cli.main", *words, "--name", name)
+        self._check(await self._world.run_command(tuple(command), "."))
 
     def _log(self, result: CommandResult) -> list[str]:
         lines = result.output.strip().splitlines()[-OUTPUT_LINES_MAX:]
@@ -253,21 +238,10 @@ class Maintainer:
         return lines
 
     def _check(self, result: CommandResult) -> None:
-        """Record a command's output. Raises _Failed if its exit code is not 0."""
+        """Record a command's output. Raises TaskError if its exit code is not 0."""
         output = " / ".join(self._log(result)[-QUOTED_LINES_MAX:])
         if result.code:
-            raise _Failed(f"exit code {result.code}: {output or 'it printed nothing'}")
-
-
-def _sizes(name: str, count: int) -> list[int]:
-    """The numbers of control planes through which a task takes a cluster of `count`."""
-    if name == tasks.ADD and count < CONTROL_PLANES[-1]:
-        return [count + 1]
-    if name == tasks.REMOVE and count > CONTROL_PLANES[0]:
-        return [count - 1]
-    if name == tasks.REMOVE or count == 1:
-        return [count + 1, count]
-    return [count - 1, count]
+            raise TaskError(f"exit code {result.code}: {output or 'it printed nothing'}")
 
 
 async def _execute(task: tasks.Task, pod: PodInfo, client: Client) -> CommandResult:

@@ -28,8 +28,9 @@ from k8slite.lab.scenario.steps import (
 )
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.apps import OF_LEADER, RESERVED, AppPods
-from k8slite.lab.targets.notation import Pods, parts_of
+from k8slite.lab.targets.notation import Named, Pods, Role, parts_of
 from k8slite.lab.targets.resolution import NoTarget, NotNow, Snapshot, resolve_target
+from k8slite.lab.targets.tasks import CLUSTER_TASKS, REMOVE, REPLACE
 from k8slite.lab.workloads.application.load import ApplicationLoad
 
 __all__ = ["check_references", "check_targets"]
@@ -99,7 +100,8 @@ def _check_apps(scenario: Scenario) -> None:
         if isinstance(step, Maintenance):
             targets = list(parts_of(step.target))
             with at(*path, "maintenance"):
-                step.app_among(scenario.apps)
+                if step.app_among(scenario.apps) is None and step.task in CLUSTER_TASKS:
+                    _check_control_planes(step)
         for target in targets:
             if isinstance(target, AppPods):
                 with at(*path):
@@ -119,6 +121,21 @@ def _check_apps(scenario: Scenario) -> None:
         if isinstance(entry, TwoLeaders | LeaderSurvives):
             with at("expect", index, entry.kind, "of"):
                 check(entry.of, True)
+
+
+def _check_control_planes(step: Maintenance) -> None:
+    """Check the target of a task that changes k8slite's own control plane."""
+    if step.target and step.task not in (REMOVE, REPLACE):
+        raise Invalid(f"{step.task} takes no target", "target")
+    for part in parts_of(step.target):
+        match part:
+            case Named(role="control-plane" | "raftkv"):
+                pass
+            case Role(role="control-plane" | "raftkv", which="leader" | "follower"):
+                pass
+            case _:
+                examples = "control-plane-1, raft-leader or raft-follower"
+                raise Invalid(f"must be a control plane, such as {examples}", "target")
 
 
 def _check_hit(name: str, earlier: Mapping[str, Inject]) -> None:

@@ -14,7 +14,10 @@ KUBERNETES_TASKS: Final = (ROLLING_RESTART, EVICT, RESCHEDULE)
 """What Kubernetes does to every application. Each of them replaces pods."""
 ADD, REMOVE, REPLACE = "add-control-plane", "remove-control-plane", "replace-control-plane"
 BACKUP: Final = "backup"
-CLUSTER_TASKS: Final = (ADD, REMOVE, REPLACE, BACKUP)
+ROUTINE_TASKS: Final = (ADD, REMOVE, REPLACE, BACKUP)
+"""The maintenance of a working control plane, which a search combines with faults."""
+FORCE_QUORUM: Final = "force-new-quorum"
+CLUSTER_TASKS: Final = (*ROUTINE_TASKS, FORCE_QUORUM)
 """The maintenance of k8slite's own control plane."""
 DRAIN: Final = "drain"
 """It works on a node, so it needs no application, and a search does not use it."""

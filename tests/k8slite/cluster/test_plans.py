@@ -86,6 +86,7 @@ def test_a_restart_does_not_start_a_member_that_a_fault_holds_down():
         (store(3, m2=LOST), steps.RemoveMember, steps.RemoveMember),
         (store(3, voters=[1, 3], m2=LOST), steps.ReplaceMember, steps.ReplaceMember),
         (store(3, leader=0, m2=LOST), steps.Wait, steps.Wait),
+        (store(3, m2=AWAY, m3={"isolated": True}), steps.Wait, steps.Wait),
         (store(3, m2=LOST, m3=LOST), steps.Refuse, steps.ForceQuorum),
         (store(3, m2={**LOST, **KILLED}), type(None), type(None)),
         (store(3, leader=0, m2=KILLED, m3=PAUSED), steps.Refuse, steps.ForceQuorum),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.journal import Checksum, Journal, Member, Readiness
+from k8slite.lab.journal.forced_quorums import epoch_at
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
 
 
@@ -24,13 +25,14 @@ class Checksums(Checker):
                 "the store has one member" if members else "the cluster does not use raftkv"
             )
         found: list[Violation] = []
-        by_revision: dict[int, Checksum] = {}
-        by_index: dict[int, Checksum] = {}
+        by_revision: dict[tuple[int, int], Checksum] = {}
+        by_index: dict[tuple[int, int], Checksum] = {}
         compared: dict[int, None] = {}
         for each in sums:
+            epoch = epoch_at(journal, each.t)
             same = (
-                by_revision.setdefault(each.revision, each),
-                by_index.setdefault(each.applied, each),
+                by_revision.setdefault((epoch, each.revision), each),
+                by_index.setdefault((epoch, each.applied), each),
             )
             if same[0].member != each.member:
                 compared[each.revision] = None

@@ -9,6 +9,7 @@ from typing import Final
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.journal import Journal, LeaseHeld, LeaseWrite
+from k8slite.lab.journal.forced_quorums import epoch_at, is_discarded
 from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation, seconds
@@ -26,7 +27,8 @@ class Leases(Checker):
     def check(self, journal: Journal) -> Check:
         holders: dict[str, list[LeaseHeld]] = {}
         for held in sorted(journal.of(LeaseHeld), key=lambda held: held.revision):
-            holders.setdefault(held.lease, []).append(held)
+            if not is_discarded(journal, held.revision):
+                holders.setdefault(held.lease, []).append(held)
         # `work/APP` checks the Leases of applications.
         of_apps = {key for work in journal.derived(work_of).values() for key in work.leases}
         found = [
@@ -48,6 +50,8 @@ class Leases(Checker):
 def _late_writes(journal: Journal, holders: dict[str, list[LeaseHeld]]) -> Iterator[Violation]:
     """Writes that were committed after their author's term had ended. Revisions decide."""
     for write in journal.of(LeaseWrite):
+        if is_discarded(journal, write.revision):
+            continue
         line = holders.get(write.lease, [])
         position = bisect_left(line, write.revision, key=lambda held: held.revision)
         held = line[position - 1] if position else None
@@ -66,7 +70,13 @@ def _late_writes(journal: Journal, holders: dict[str, list[LeaseHeld]]) -> Itera
 def early_takeovers(journal: Journal, leases: Collection[str]) -> Iterator[Violation]:
     """Find Leases that were taken over before they expired, ignoring any after a clock skew."""
     skewed = [span.start for span in journal.faults if span.has(Trait.SKEWS_CLOCK)]
+    epochs: dict[str, int] = {}
     for held in (held for held in journal.of(LeaseHeld) if held.lease in leases):
+        epoch = epoch_at(journal, held.t)
+        previous = epochs.get(held.lease, epoch)
+        epochs[held.lease] = epoch
+        if epoch != previous:
+            continue  # A forced quorum may have discarded the term that seems to be cut short.
         if held.early > EARLY_SECONDS and not any(start <= held.t for start in skewed):
             text = f"{held.holder} took {held.lease} {seconds(held.early)} before it expired"
             yield Violation(held.t, text)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from attrs import evolve
+
 from k8slite.lab.checkers.changes import (
     SPARED,
     Changes,
@@ -14,8 +16,15 @@ from k8slite.lab.checkers.changes import (
     time_of,
 )
 from k8slite.lab.checkers.checker import Checker
+from k8slite.lab.checkers.control_plane.lost_writes import (
+    LostWrites,
+    cost_of_forcing,
+    discarded_writes,
+    loss_violation,
+)
 from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.journal import Journal, Op
+from k8slite.lab.journal.cluster_records import QuorumForced
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
 
 
@@ -29,7 +38,10 @@ class Writes(Checker):
         if spared_control_plane(journal):
             return self.skip(SPARED)
         loads = journal.derived(all_changes)
-        acknowledged = sum(op.acknowledged for load in loads for op in load.ops)
+        discarded = discarded_writes(journal)
+        acknowledged = sum(
+            op.acknowledged for load in loads for op in journal.ops.get(load.load, ())
+        )
         lost = {op: (t, proof) for load in loads for op, t, proof in _lost(load)}
         doubt = ""
         if not acknowledged:
@@ -38,16 +50,23 @@ class Writes(Checker):
             doubt = "the keys were not read after the recovery"
         elif not any(op.acknowledged and op.revision for load in loads for op in load.ops):
             doubt = "the responses have no revisions, so lost writes cannot be detected"
-        return self.conclude(
-            "no write that k8slite acknowledged was lost",
-            (
-                Violation(t, f"an acknowledged write of {op.key} is lost", (describe(op), proof))
-                for op, (t, proof) in lost.items()
-            ),
-            [Measurement("acknowledged", acknowledged), Measurement("lost", len(lost), limit=0)],
-            doubt,
-            "on " + (foreign_programs(journal) or "k8slite's own store"),
-        )
+        found = [
+            Violation(t, f"an acknowledged write of {op.key} is lost", (describe(op), proof))
+            for op, (t, proof) in lost.items()
+        ]
+        claim = "no write that k8slite acknowledged was lost"
+        measured = [
+            Measurement("acknowledged", acknowledged),
+            Measurement("lost", len(lost), limit=0),
+        ]
+        if journal.of(QuorumForced):
+            claim = "no write that the survivor of the forced quorum had was lost"
+            measured.append(Measurement("lost by forcing a quorum", len(discarded)))
+        if discarded and not found and not any(LostWrites.entries(journal)):
+            found.append(loss_violation(journal, ": to allow that, expect `lostWrites`"))
+        where = "on " + (foreign_programs(journal) or "k8slite's own store")
+        check = self.conclude(claim, found, measured, doubt, where)
+        return check if found else evolve(check, caveat=cost_of_forcing(journal))
 
 
 def _lost(load: Changes) -> Iterator[tuple[Op, float, str]]:

@@ -20,6 +20,7 @@ from k8slite.lab.journal import (
     RoleChanged,
 )
 from k8slite.lab.journal.contents import MOMENT_SECONDS
+from k8slite.lab.journal.forced_quorums import epoch_at
 from k8slite.lab.journal.leadership.leaders import (
     first_write,
     leases_of,
@@ -74,8 +75,12 @@ def failovers(journal: Journal) -> list[Failover]:
 
 def _of_store(journal: Journal) -> Iterator[Failover]:
     roles = journal.of(RoleChanged)
-    winners = {each.term: each for each in reversed(roles) if each.role == "leader"}
-    commits = {each.term: each.t for each in reversed(journal.of(FirstCommit))}
+
+    def term_of(record: RoleChanged | FirstCommit) -> tuple[int, int]:
+        return epoch_at(journal, record.t), record.term
+
+    winners = {term_of(each): each for each in reversed(roles) if each.role == "leader"}
+    commits = {term_of(each): each.t for each in reversed(journal.of(FirstCommit))}
     terms = [winners[term] for term in sorted(winners)]
     if len(terms) < 2:
         return
@@ -95,7 +100,7 @@ def _of_store(journal: Journal) -> Iterator[Failover]:
         if cause is not None and position and writes[position - 1].sent > start:
             start = max(start, min(writes[position - 1].sent, began))
         noticed = min((each.t for each in campaigns if each.t >= start), default=start)
-        committed = commits.get(new.term)
+        committed = commits.get(term_of(new))
         following = terms[number + 2].t if number + 2 < len(terms) else math.inf
         yield Failover(
             role="raft",

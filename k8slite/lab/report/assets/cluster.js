@@ -29,7 +29,7 @@ export function quorumAt(run, time) {
   const voters = run.roles.sorted.filter(
     (track) =>
       track.at(time) &&
-      track.at(time).role !== "learner" &&
+      !["learner", "removed"].includes(track.at(time).role) &&
       run.samples.get(track.name)?.at(time)?.voter !== false,
   );
   if (!voters.length) return null;
@@ -68,7 +68,7 @@ class Snapshot {
     const states = tracks.sorted.map(
       (track) => track.at(this.time) && { name: track.name, ...track.at(this.time) },
     );
-    return states.filter((state) => state && state.state !== "gone");
+    return states.filter((state) => state && state.state !== "gone" && state.role !== "removed");
   }
 
   /** Return the attributes of an element that stands for a target. */

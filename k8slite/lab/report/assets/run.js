@@ -8,7 +8,7 @@ import { tell } from "./story.js";
 
 /** What a fault does to the processes that it aims at, which no sample can show in time. */
 const STOPS = { kill: "killed", "power-loss": "killed", "lose-disk": "killed", pause: "paused" };
-export const SILENT = new Set(["down", "killed", "paused"]);
+export const SILENT = new Set(["down", "killed", "paused", "removed"]);
 
 /** The states of one thing, in order of time. */
 export class Track {
@@ -155,6 +155,7 @@ export class Run {
       case "logLine":
         return this.podLines.of(record.source.split("/", 2).join("/")).states.push(record);
       case "readiness":
+        if (record.state === "gone" && this.roles.has(record.name)) this.#removeMember(record);
         return this[`${record.kind}s`].of(record.name).states.push(record);
       case "serviceEndpoints":
         return this.services.of(record.service).states.push({ pods: [], ...record });
@@ -180,9 +181,18 @@ export class Run {
     }
   }
 
+  #removeMember({ t, name }) {
+    this.stopped.delete(name);
+    this.reported.delete(name);
+    this.roles.get(name).states.push({ t, role: "removed", term: 0 });
+  }
+
   #setRole({ t, member, role, term = 0, type = null }) {
     const { states } = this.roles.of(member);
     const last = states.at(-1);
+    // A removed member may still report while it stops. Its successor is observed first.
+    if (last?.role === "removed" && this.components.get(member).states.at(-1).state === "gone")
+      return;
     const fault = this.stopped.get(member);
     if (fault?.end > t && type !== "roleChanged") role = STOPS[fault.kind];
     if (SILENT.has(role)) term = last?.term ?? 0;

@@ -22,6 +22,7 @@ export const isPause = ({ t, end, kind = "", error = null }) =>
 function readiness({ kind, name, state, reason }, run) {
   const before = run[`${kind}s`].get(name)?.states.at(-1);
   if (before ? before.state === state : state === "ready") return null;
+  if (kind === "component" && state === "gone") return { text: `${name} is removed` };
   const words = state === "unready" ? "not ready" : state;
   const subject = kind === "pod" ? `Pod ${name}` : name;
   return {
@@ -79,6 +80,10 @@ const SENTENCES = {
   faultEvidence: aboutFault(null, ({ text }, fault) => `${fault.text}: ${text}`),
   roleChanged: role,
   member: (record, run) => record.role === "leader" && role(record, run),
+  quorumForced: ({ survivor, last_revision }) => ({
+    tone: "warning",
+    text: `A new quorum continues from ${survivor}; writes after revision ${last_revision} are lost`,
+  }),
   firstCommit: ({ member, term }) => ({
     text: `${member} commits the first entry of term ${term}`,
   }),

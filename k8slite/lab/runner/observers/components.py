@@ -6,6 +6,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
 
+from k8slite.cluster.health.store import was_removed
+from k8slite.cluster.store.members import number_of
 from k8slite.lab.journal import (
     Checksum,
     Finding,
@@ -20,6 +22,7 @@ from k8slite.lab.journal import (
     Record,
     RoleChanged,
 )
+from k8slite.lab.journal.cluster_records import QuorumForced
 from k8slite.lab.journal.component_records import MembershipProposed, MomentEnded, MomentHeld
 from k8slite.lab.journal.service_records import ContainerStopping
 from k8slite.lab.journal.verdict import Cause
@@ -55,6 +58,8 @@ class Components:
         self._names: dict[int, str] = {}
         self._states: dict[str, Readiness] = {}
         self._members: dict[str, Member] = {}
+        self._voters: set[str] | None = None
+        """The voting members according to the latest leader, which also knows the dead ones."""
         self._crashed: set[str] = set()
         self._lines: Counter[tuple[str, int]] = Counter()
 
@@ -73,8 +78,14 @@ class Components:
         for name in [name for name in self._states if name not in rows]:
             del self._states[name]
             self._journal.write(Readiness(t, "component", name, "gone"))
+            if self._members.pop(name, None):
+                self._journal.write(Member(t, name, "down", voter=False))
         members = _members(status)
         self._names.update((each["id"], name) for name, each in members.items() if each)
+        leaders = [each for each in members.values() if each.get("role") == "leader"]
+        if leader := max(leaders, key=lambda each: each["term"], default=None):
+            ids = leader["members"]
+            self._voters = {self._names.get(id_, f"raftkv-{number_of(id_)}") for id_ in ids}
         for name, row in rows.items():
             self._saw_row(t, name, row)
         for name, each in members.items():
@@ -82,7 +93,9 @@ class Components:
 
     def _saw_row(self, t: float, name: str, row: Mapping[str, Any]) -> None:
         reason = row["state"] if row["state"] != "running" else ""
-        if not reason and not row["status"]:
+        if reason == "crashed" and was_removed(row["last_words"]):
+            reason = "removed from the store"
+        elif not reason and not row["status"]:
             reason = "not answering"
         elif not reason and row["role"] == "apiserver" and row["status"].get("ready") is False:
             reason = "not ready"
@@ -93,16 +106,18 @@ class Components:
 
     def _saw_member(self, t: float, name: str, status: Mapping[str, Any]) -> None:
         last = self._members.get(name)
-        member = Member(t, name, "down", voter=last is None or last.voter)
+        voter = self._voters is None or name in self._voters
+        member = Member(t, name, "down", voter=voter)
         if status:
             indexes = (status["raft_commit"], status["raft_applied"])
             self.committed = max(self.committed, status["raft_commit"])
-            voter = status["id"] not in status["learners"]
+            voter = voter and status["id"] not in status["learners"]
             member = Member(t, name, status["role"], status["term"], *indexes, voter)
         if last is None and status:  # its own report of this role came before we listened
             leader = self._names.get(status["leader"], "")
             self._journal.write(RoleChanged(t, name, member.role, member.term, leader))
-        if last is None or last[2:4] != member[2:4] or t - last.t >= MEMBER_SECONDS:
+        is_same = last is not None and (last[2:4], last.voter) == (member[2:4], member.voter)
+        if last is None or not is_same or t - last.t >= MEMBER_SECONDS:
             self._members[name] = member
             self._journal.write(member)
 
@@ -131,6 +146,9 @@ class Components:
                 write(RoleChanged(t, source, **{**fields, "leader": leader}))
             elif event in OF_MEMBERS:
                 write(OF_MEMBERS[event](t, source, **fields))
+            elif event == "quorumForced":
+                self.committed = 0  # The survivor's log may be shorter than the former leader's.
+                write(QuorumForced(t, **fields))
             elif event == "containerStopping":
                 write(ContainerStopping(t, **fields))
             elif event == "leaseSought":

@@ -103,7 +103,8 @@ def _still_true(records: Iterable[r.Record]) -> list[r.Record]:
             case r.AppState(app=name) | r.LoadStarted(load=name) | LeaseExpiry(lease=name):
                 last[type(record), name] = record
             case r.Readiness(state="gone"):
-                last.pop((record.kind, record.name), None)
+                for kind in (record.kind, r.Member, r.RoleChanged):
+                    last.pop((kind, record.name), None)
             case r.Readiness():
                 last[record.kind, record.name] = record
             case ServiceEndpoints():

@@ -16,7 +16,7 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.scenario.steps import Inject, Manifests, Run
 from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
-from k8slite.lab.targets.tasks import CLUSTER_TASKS, KUBERNETES_TASKS
+from k8slite.lab.targets.tasks import KUBERNETES_TASKS, ROUTINE_TASKS
 from k8slite.lab.tools.search.fault_kinds import CRASHES, DISK_KINDS, FAIR, IO_ERROR, KINDS, TRACE
 from k8slite.lab.tools.search.planned_fault import Stage
 from k8slite.lab.tools.search.schedule import PlannedFault
@@ -38,7 +38,7 @@ DATA_VOLUMES: Final = (
     "csi",
     "nfs",
 )
-ALSO_FAIR: Final = (IO_ERROR, *KUBERNETES_TASKS, *CLUSTER_TASKS)
+ALSO_FAIR: Final = (IO_ERROR, *KUBERNETES_TASKS, *ROUTINE_TASKS)
 """What `--faults fair` includes besides the faults at random times."""
 PLAIN_PROCESSES: Final = (
     "anything that needs containers: pods run as plain processes here and share the host's files "
@@ -79,7 +79,7 @@ def subject_of(
     refused, needs_disks = abilities.refused, abilities.needs_disks
     unused = (kind for kind in refused if not any(kind in group.kinds for group in groups))
     left_out = [f"{kind}: {refused[kind]}" for kind in unused]
-    offered = (IO_ERROR, *KUBERNETES_TASKS) if scenario.apps else CLUSTER_TASKS
+    offered = (IO_ERROR, *KUBERNETES_TASKS) if scenario.apps else ROUTINE_TASKS
     if unasked := [kind for kind in (*KINDS, *offered) if kind not in kinds]:
         left_out.append(f"{', '.join(unasked)}: not selected by --faults")
     if scenario.apps and not points:
@@ -176,7 +176,7 @@ class _Abilities:
         if reason := distribution_of(spec).why_not("it"):
             self.refused["maintenance"] = reason
             return group
-        tasks = tuple(each for each in CLUSTER_TASKS if each in asked)
+        tasks = tuple(each for each in ROUTINE_TASKS if each in asked)
         return attrs.evolve(group, routines=tasks) if group.name == "raft" else group
 
     def _allows(self, kind: str, group: Group, what: str) -> bool:

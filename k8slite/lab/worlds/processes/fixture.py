@@ -15,6 +15,7 @@ it.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final
@@ -37,6 +38,7 @@ from k8slite.lab.worlds.fixtures.cluster import Cluster
 from k8slite.lab.worlds.fixtures.operators import Operator
 from k8slite.lab.worlds.fixtures.options import plan_cluster
 from raftkv.base.duration import Duration
+from raftkv.base.python import module_command
 
 __all__ = ["ProcessCluster", "ServedCluster", "open_processes"]
 
@@ -203,7 +205,36 @@ class ServedCluster(Cluster, BasicFaultMethods):
 
 @attrs.frozen
 class ProcessCluster(ServedCluster, FaultMethods):
-    """A running cluster of real processes, with a method for each fault of `k8slite chaos`."""
+    """A running cluster of real processes, with a method for each fault of `k8slite chaos`.
+
+    The methods that change the cluster run k8slite's commands, and return when the change is
+    complete. They raise CommandError with the reason if it is refused.
+    """
+
+    def scale(self, *, control_planes: int | None = None, nodes: int | None = None) -> None:
+        """Add or remove control planes and nodes."""
+        sizes = {"--control-planes": control_planes, "--nodes": nodes}
+        self._change("scale", *(f"{flag}={n}" for flag, n in sizes.items() if n is not None))
+
+    def remove_control_plane(self, name: str) -> None:
+        """Remove a control plane, dead or alive: "control-plane-1", "raftkv-1" or "raft-leader"."""
+        self._change("remove", name)
+
+    def replace_control_plane(self, name: str) -> None:
+        """Replace a control plane, dead or alive, with a new machine of the same name."""
+        self._change("replace", name)
+
+    def repair(self, *, force_new_quorum: bool = False) -> dict[str, Any]:
+        """Repair the store, and return the report of `k8slite repair -o json`."""
+        return self._change("repair", *(["--force-new-quorum"] if force_new_quorum else []))
+
+    def _change(self, *words: str) -> dict[str, Any]:
+        command = module_command("k8slite.cli.main", *words, "--name", self.name, "-o", "json")
+        try:
+            report: dict[str, Any] = json.loads(self._run(command))
+        finally:  # Even a change that fails may have been made in part.
+            object.__setattr__(self, "spec", self.layout.read()[0])
+        return report
 
 
 class InvalidArgument(Invalid, Refused):

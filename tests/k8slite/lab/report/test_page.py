@@ -237,6 +237,24 @@ def test_the_report_opens_with_the_application_and_its_lost_writes(browser, show
     assert "db-0 and db-1 are leaders of db at the same time" in browser.text("#event-list")
 
 
+def test_a_removed_member_leaves_the_diagram_and_the_quorum(browser, show):
+    roles = zip(MEMBERS, ("follower", "leader", "follower"), strict=True)
+    show(
+        [
+            r.Run(),
+            *(r.Readiness(0, "component", member, "ready") for member in MEMBERS),
+            *(r.Member(0, member, role, 1) for member, role in roles),
+            r.Readiness(1, "component", "raftkv-1", "gone"),
+            r.RoleChanged(1.1, "raftkv-1", "pre-candidate", 1),
+            r.Phase(2, "steps"),
+            r.End(10),
+        ]
+    )
+    assert "2 of 2 in contact" in browser.text("#quorum")
+    assert "raftkv-1" not in browser.text("#cluster-view")
+    assert "raftkv-1 is removed" in browser.text("#event-list")
+
+
 def test_endpoints_have_a_row_and_an_expired_lease_has_no_star(browser, show):
     lease = [r.LeaseHeld(0.0, "default/lock", "gone", 1), LeaseExpiry(0.0, "default/lock", True)]
     show([*sample_records(), ServiceEndpoints(0.0, "default/web", 0), *lease])

@@ -1,0 +1,95 @@
+"""The shipped recovery drills reach their situation on real processes, and notice planted bugs."""
+
+import json
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+import k8slite
+from k8slite.lab.journal import FaultEvidence, read_journal
+from raftkv.base.python import module_command
+
+pytestmark = pytest.mark.machine
+
+
+def run(tmp_path, name, *bugs):
+    """Run a drill. Each bug is a file, a text in it, and what a copy of k8slite has instead."""
+    environment = {**os.environ, "K8SLITE_HOME": str(tmp_path / "home")}
+    if bugs:
+        source = Path(k8slite.__file__).parent
+        for package in ("k8slite", "raftkv", "netsim"):
+            shutil.copytree(source.parent / package, tmp_path / "code" / package)
+        environment["PYTHONPATH"] = str(tmp_path / "code")
+    for file, right, wrong in bugs:
+        path = tmp_path / "code" / "k8slite" / file
+        assert path.read_text().count(right) == 1
+        path.write_text(path.read_text().replace(right, wrong))
+    words = ("chaos", "run", name, "--report", str(tmp_path / "report"), "-o", "json")
+    done = subprocess.run(
+        module_command("k8slite.cli.main", *words), env=environment, capture_output=True, text=True
+    )
+    assert done.stdout, done.stderr
+    return done.returncode, json.loads(done.stdout)
+
+
+def evidence(tmp_path):
+    journal = read_journal(tmp_path / "report" / "journal.jsonl")
+    return "\n".join(each.text for each in journal.of(FaultEvidence))
+
+
+def check(verdict, name):
+    return next(each for each in verdict["checks"] if each["name"] == name)
+
+
+@pytest.mark.campaign
+def test_a_dead_control_plane_is_replaced(tmp_path):
+    code, verdict = run(tmp_path, "replace-control-plane")
+    assert code == 0, verdict["reason"]
+    assert "replaced control-plane-1, whose member was killed" in evidence(tmp_path)
+    assert "raftkv-1 (id 11)" in evidence(tmp_path)
+
+
+@pytest.mark.long
+def test_a_lost_quorum_is_recovered_at_a_counted_cost(tmp_path):
+    code, verdict = run(tmp_path, "recover-quorum")
+    assert code == 0, verdict["reason"]
+    assert "from raftkv-3" in check(verdict, "lostWrites")["text"]
+    assert "raftkv-1 (id 21), raftkv-2 (id 22), raftkv-3 (id 3)" in evidence(tmp_path)
+
+
+@pytest.mark.campaign
+def test_a_replacement_that_only_restarts_the_dead_machine_fails(tmp_path):
+    keeps_id = (
+        "cluster/supervision/changes.py",
+        "            if store:\n",
+        "            if False:\n",
+    )
+    keeps_vote = ("cluster/changes/membership.py", "if member else None", "if False else None")
+    code, verdict = run(tmp_path, "replace-control-plane", keeps_id, keeps_vote)
+    assert (code, "but the voters are raftkv-1 (id 1)" in verdict["reason"]) == (1, True), verdict
+
+
+@pytest.mark.campaign
+def test_a_forced_quorum_that_reports_more_than_it_has_fails(tmp_path):
+    bug = ("cluster/store/recovery.py", "forced.old_revision", "forced.old_revision + 10")
+    code, verdict = run(tmp_path, "recover-quorum", bug)
+    assert (code, check(verdict, "linearizable")["result"]) == (1, "fail"), verdict["reason"]
+
+
+@pytest.mark.campaign
+def test_a_forced_quorum_that_reads_dead_disks_fails(tmp_path):
+    bug = (
+        "cluster/store/recovery.py",
+        "found = survey(layout, spec, down)",
+        "found = survey(layout, spec)",
+    )
+    starts = (
+        "cluster/supervision/changes.py",
+        "heal([child.name for child in survivors])",
+        "heal([child.name for child in store])",
+    )
+    code, verdict = run(tmp_path, "recover-quorum", bug, starts)
+    assert (code, check(verdict, "object")["result"]) == (1, "fail"), verdict["reason"]
