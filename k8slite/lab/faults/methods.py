@@ -102,16 +102,23 @@ class BasicFaultMethods(abc.ABC):
         return self.inject(make_fault(kind, **values))
 
     def kill(
-        self, target: TargetLike, *, seconds: Time | None = "default", at: TriggerLike | None = None
+        self,
+        target: TargetLike,
+        *,
+        seconds: Time | None = "default",
+        at: TriggerLike | None = None,
+        container: str | None = None,
     ) -> ActiveFault:
         """Kill the target with SIGKILL.
 
         It stays down for `seconds`, or until it is healed if that is None. The default is long
         enough for a standby to take over. With `at`, such as {"before": "rename", "path": "*/db"},
         pods are killed when they reach that crash point. With a moment of the store, such as
-        "learner-catch-up", the target is killed while the leader is held there.
+        "learner-catch-up", the target is killed while the leader is held there. With `container`,
+        only that container of each pod is killed.
         """
-        return self._inject("kill", target=target, seconds=_dead_for(seconds), at=at)
+        dead = _dead_for(seconds)
+        return self._inject("kill", target=target, seconds=dead, at=at, container=container)
 
     def api_fault(self, perturbation: str, identity: str, **options: Any) -> ActiveFault:
         """Disturb the requests and watches of a user, or of a service account ("namespace/name").

@@ -18,6 +18,7 @@ from k8slite.lab.faults.effects import (
     Scripted,
 )
 from k8slite.lab.faults.kinds.network import NetworkFault
+from k8slite.lab.faults.kinds.processes import Kill
 from k8slite.lab.faults.mesh import ChaosMesh
 from k8slite.lab.faults.pod_faults import Bucket, Chance, PodEffect, PodFault, Pressure, Shaping
 from k8slite.lab.faults.pod_traits import Need, traits_of
@@ -106,7 +107,8 @@ def translate(
     if isinstance(effect, Killed) and effect.power and all(map(_is_node, fault.targets())):
         on_nodes = Pods(nodes=tuple(map(str, fault.targets())))
         return [attrs.evolve(base, pods=(on_nodes,), of_nodes=True)]
-    return [attrs.evolve(base, pods=_only_pods(fault.target))]
+    containers = (fault.container,) if isinstance(fault, Kill) and fault.container else ()
+    return [attrs.evolve(base, pods=_only_pods(fault.target), containers=containers)]
 
 
 def _pods_in(target: Target | None) -> tuple[Pods, ...]:

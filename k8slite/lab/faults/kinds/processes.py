@@ -6,7 +6,7 @@ from typing import Final
 
 import attrs
 
-from k8slite.grammar.fields import PERCENT, option
+from k8slite.grammar.fields import PERCENT, TEXT, Invalid, option
 from k8slite.lab.faults.effects import Killed, Paused, ShutDown
 from k8slite.lab.faults.kinds.calls import TriggeredFault
 from k8slite.lab.faults.kinds.disks import NO_VOLUMES
@@ -43,9 +43,22 @@ class Kill(TriggeredFault):
         order=1, family="crash", phrase="{be} killed", weight=4, crashes_at_points=True
     )
 
+    container: str = option(TEXT, "kill only this container of each pod, as an OOM kill does", "")
+
+    def __attrs_post_init__(self) -> None:
+        if self.container and self.at:
+            raise Invalid("cannot be combined with `at`", "container")
+        if self.container and not self.aims_at_pods:
+            raise Invalid(f"applies only to pods, not to {self.target}", "container")
+
     @property
     def effect(self) -> Killed | StoppedAtPoint:
         return StoppedAtPoint(self.crash_point, Killed()) if self.crash_point else Killed()
+
+    def why_not(self, platform: Platform) -> str:
+        if self.container and platform.world != "processes":
+            return "`container` needs real containers: leave it out, or run on a real cluster"
+        return super().why_not(platform)
 
     def default_seconds(self, takeover_seconds: float) -> float:
         return 0.0 if all(isinstance(each, Pods) for each in self.targets()) else takeover_seconds
