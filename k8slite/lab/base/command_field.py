@@ -1,11 +1,13 @@
-"""The scenario field type for user commands (pure)."""
+"""The scenario field types for user commands and their environment (pure)."""
 
 from __future__ import annotations
 
+import json
+import re
 import shlex
 from typing import Any, Final, TypeAlias
 
-from k8slite.grammar.fields import TEXT, Invalid, Type, list_of
+from k8slite.grammar.fields import TEXT, Invalid, Type, at, list_of, mapping
 
 __all__ = ["COMMAND", "NOT_SIMULATED", "Command", "arguments_of", "command_text"]
 
@@ -38,3 +40,20 @@ def arguments_of(command: Command) -> list[str]:
 def command_text(command: Command) -> str:
     """The command as one would type it."""
     return command.strip() if isinstance(command, str) else shlex.join(command)
+
+
+def _read_environment(value: Any) -> tuple[tuple[str, str], ...]:
+    pairs = []
+    for name, each in mapping(value).items():
+        with at(name):
+            if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", str(name)):
+                raise Invalid("a variable name may contain only letters, digits and underscores")
+            text = json.dumps(each) if isinstance(each, int | float) else TEXT.read(each)
+        pairs.append((str(name), text))
+    return tuple(pairs)
+
+
+_VALUE: Final = {"type": ["string", "number", "boolean"]}
+ENVIRONMENT: Final = Type(
+    _read_environment, {"type": ["object", "null"], "additionalProperties": _VALUE}, dict
+)

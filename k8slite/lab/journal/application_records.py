@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 
@@ -53,3 +53,64 @@ class LastError(NamedTuple):
     error: str
     routine: bool = False
     """Whether clients got this error before any fault too, as they may from a follower."""
+
+
+class DirectClient(NamedTuple):
+    """The client with this `process` uses only the database member in its own pod."""
+
+    t: float
+    load: str
+    process: str
+
+
+class MemberSettings(NamedTuple):
+    """The durability settings that a database member reported before the first fault."""
+
+    t: float
+    load: str
+    pod: str
+    engine: str
+    """`redis`, `postgresql`, `mysql` or `etcd`."""
+    settings: Mapping[str, str]
+    persistent: bool = False
+    """Whether the pod has a PersistentVolumeClaim."""
+
+
+class Replicated(NamedTuple):
+    """These values have now been read on two members, or with `everywhere` on all of them."""
+
+    t: float
+    load: str
+    values: Sequence[int]
+    everywhere: bool = False
+
+
+class MemberRead(NamedTuple):
+    """How a member's own data differed from the primary's, when the wait for it ended."""
+
+    t: float
+    load: str
+    pod: str
+    ready: bool
+    total: int = 0
+    """The number of writes that the primary has."""
+    missing: int = 0
+    extra: int = 0
+    unchanged: float = 0.0
+    """For how many seconds the member had made no progress."""
+    waited: float = 0.0
+    error: str = ""
+    """Why the member could not be read."""
+
+
+class IndirectClients(NamedTuple):
+    """All clients of a load connect to `host`, so that none stays with a pod that is cut off."""
+
+    t: float
+    load: str
+    host: str
+
+
+ApplicationRecord = (
+    LastError | DirectClient | MemberSettings | Replicated | MemberRead | IndirectClients
+)

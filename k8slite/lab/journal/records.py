@@ -13,10 +13,10 @@ from types import MappingProxyType
 from typing import Any, Final, Literal, NamedTuple
 
 from k8slite.lab.journal.application_records import (
+    ApplicationRecord,
     AppState,
     ClientStarted,
     HistoryDoubted,
-    LastError,
 )
 from k8slite.lab.journal.cluster_records import (
     ClusterRecord,
@@ -445,7 +445,7 @@ Record = (
     | Call
     | ClientStarted
     | HistoryDoubted
-    | LastError
+    | ApplicationRecord
     | AppState
     | Unsent
     | Listing

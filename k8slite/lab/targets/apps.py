@@ -17,12 +17,13 @@ from k8slite.grammar.fields import (
     Invalid,
     Type,
     at,
+    choice,
     list_of,
     matching,
     option,
     record,
 )
-from k8slite.lab.base.command_field import COMMAND, Command
+from k8slite.lab.base.command_field import COMMAND, ENVIRONMENT, Command
 from k8slite.lab.targets.pods import PodInfo, Pods, parse_pods
 from k8slite.lab.targets.tasks import Task
 
@@ -56,14 +57,15 @@ OTHER_SELECTIONS: Final = (
 application, and stands for the pods that it has hit. The last three stand for nodes."""
 RANKED: Final = "ranked"
 """The selection of all pods of an application: the leader first, and the others shuffled."""
-_WAYS: Final = ("exec", "label", "lease", "http")
+_WAYS: Final = ("exec", "label", "lease", "http", "database")
+_ENGINES: Final = ("redis", "postgresql", "mysql", "mariadb", "etcd")
 _PORT_AND_PATH: Final = matching(r"[0-9]{1,5}(/[!-~]*)?", "a port and a path, such as 8008/primary")
 _LEASE: Final = matching(r"([-a-z0-9]+/)?[-.a-z0-9]+", "NAME or NAMESPACE/NAME of a Lease")
 
 
 @attrs.frozen(kw_only=True)
 class LeaderRule:
-    """How to tell whether a pod leads: by one of exec, label, lease and http."""
+    """How to tell whether a pod leads: by one of exec, label, lease, http and database."""
 
     exec: Command = option(COMMAND, "a command that exits with 0 in a pod that leads", "")
     container: str = option(TEXT, "where the command runs (default: the first container)", "")
@@ -74,12 +76,18 @@ class LeaderRule:
     every: float = option(POSITIVE_DURATION, "how often each pod is asked (default: 500ms)", 0.5)
     logs: str = option(TEXT, "a regular expression for log lines that show the leader's work", "")
     busy: bool = option(BOOLEAN, "whether the leader always has work, so that idling fails", False)
+    database: str = option(choice(*_ENGINES), "ask this database server for its role", "")
+    env: tuple[tuple[str, str], ...] = option(
+        ENVIRONMENT, "for database: the built-in client's settings, such as its login", ()
+    )
 
     def __attrs_post_init__(self) -> None:
         if sum(bool(getattr(self, way)) for way in _WAYS) != 1:
             raise Invalid(f"give exactly one of {', '.join(_WAYS)}")
         if self.container and not self.exec:
             raise Invalid("applies only to exec", "container")
+        if self.env and not self.database:
+            raise Invalid("applies only to database", "env")
         if self.contains and not (self.exec or self.http):
             raise Invalid("applies only to exec and http", "contains")
         with at("label"):

@@ -220,6 +220,10 @@ def _before(
             fault = f"each `{text}`" if len(ended) > 1 else f"`{text}`"
             when = f"in the last {seconds(longest)}" if longest >= INSTANT_SECONDS else "just"
             phrase = f"it acknowledged {_share(count, lost)} {when} before {fault}"
+            first = ended[0][0]
+            earlier = sum(call.end < first.start for call in lost)
+            if earlier > 1 and not any(call.end < first.start for call in kept):
+                phrase = f"all {earlier:,} writes from before `{text}` are gone"
             yield _Tie(phrase, [span for span, _ in ended])
 
 

@@ -123,6 +123,10 @@ class HistoryChecker(Checker):
         """A copy of a load's record that names this checker and its options."""
         return load._replace(checker=self.kind, options=record(type(self)).write(self))
 
+    def check_journal(self, journal: Journal, load: LoadStarted, calls: Sequence[Call]) -> Check:
+        """Like `check_calls`. Override it if the judgement also depends on the run's faults."""
+        return self.check_calls(calls)
+
     def check_run(
         self, check: Check, journal: Journal, load: LoadStarted, calls: Sequence[Call]
     ) -> Check:
@@ -142,7 +146,9 @@ class HistoryChecker(Checker):
             return self.conclude("", doubt=doubt, cause=Cause.UNTESTED)
         if doubt := self.misfit(calls):
             return self.conclude("", doubt=doubt, cause=Cause.BAD_CLIENT)
-        check = self.check_calls(_placed(calls, journal, load) if load.app else calls)
+        check = self.check_journal(
+            journal, load, _placed(calls, journal, load) if load.app else calls
+        )
         if load.app and check.cause in (Cause.LOST, Cause.DIVERGED) and not journal.completed:
             doubt = "the run ended while it was still waiting for missing writes"
             return self.conclude("", doubt=doubt, cause=Cause.STILL_ARRIVING)

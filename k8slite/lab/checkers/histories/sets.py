@@ -7,17 +7,27 @@ from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+import attrs
+
+from k8slite.grammar.fields import POSITIVE_DURATION, option
+from k8slite.lab.checkers.histories.database_causes import with_loss_cause
+from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.checkers.histories.history import (
     EXAMPLES,
     HistoryChecker,
     Proof,
+    doubted,
     identity,
     proof,
     shown,
+    with_caveat,
 )
-from k8slite.lab.journal import Call, measures
-from k8slite.lab.journal.verdict import Cause, Check, Measurement
+from k8slite.lab.checkers.histories.losses import LOSS_LIMIT, Loss, LossLimit
+from k8slite.lab.checkers.histories.members import check_members, check_outage
+from k8slite.lab.journal import Call, Journal, LoadStarted, measures
+from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result
 
+RUN_LIMITS: Final = ("max_loss", "max_outage")
 SURPLUS_WORDS: Final = {
     "invented": "a read returned {}, which was never written before",
     "dirty": "dirty read: a read returned {}, although its add had failed",
@@ -101,10 +111,57 @@ class _Key:
                 yield "missing" if having else "lost", _Gap(add, lacking[0], having or seen)
 
 
+@attrs.frozen(kw_only=True)
 class SetHistory(HistoryChecker):
     kind = "setHistory"
     workload = "set"
     functions = ("add", "read")
+
+    max_loss: LossLimit | None = option(
+        LOSS_LIMIT,
+        "tolerate the loss of unreplicated writes: `bounded`, a number of writes, or a time",
+        None,
+    )
+    max_outage: float = option(
+        POSITIVE_DURATION, "the longest time without a write through the load's endpoint", 0.0
+    )
+
+    @classmethod
+    def options(cls) -> list[attrs.Attribute[Any]]:
+        """Leave out the limits, since they need a run's faults, which a history file lacks."""
+        return [field for field in super().options() if field.name not in RUN_LIMITS]
+
+    def check(self, journal: Journal) -> Iterator[Check]:
+        loads = {load.load: load for load in journal.of(LoadStarted)}
+        for check in super().check(journal):
+            run = DatabaseRun(journal, loads[check.name])
+            yield with_loss_cause(check, run)
+            if members := check_members(run):
+                yield members
+            if run.members:
+                yield check_outage(run, self.for_load(journal, run.load).max_outage)
+
+    def check_journal(self, journal: Journal, load: LoadStarted, calls: Sequence[Call]) -> Check:
+        check = self.check_calls(calls)
+        if self.max_loss is None:
+            return check
+        loss = Loss.found_by(check, DatabaseRun(journal, load))
+        measured = [*check.measurements, Measurement(measures.LOST_TIME, loss.seconds, "seconds")]
+        if check.cause is Cause.LOST and (objection := loss.objection(self.max_loss)):
+            check = attrs.evolve(check, text=f"{check.text}, {objection}")
+        elif check.cause is Cause.LOST:
+            check = self._check_calls(calls, tolerates_loss=True)  # for the other anomalies
+            if check.result is Result.PASS:
+                check = attrs.evolve(check, text=loss.text, caveat=loss.text)
+        if check.result is Result.PASS and (doubt := loss.doubt):
+            check = doubted(check, doubt, Cause.UNTESTED)
+        return attrs.evolve(check, measurements=measured)
+
+    def check_run(
+        self, check: Check, journal: Journal, load: LoadStarted, calls: Sequence[Call]
+    ) -> Check:
+        untested = DatabaseRun(journal, load).unreached_primary
+        return with_caveat(check, untested) if untested else check
 
     def wrong_value(self, call: Call) -> str:
         if call.f == "add":
@@ -114,6 +171,9 @@ class SetHistory(HistoryChecker):
         return ""
 
     def check_calls(self, calls: Sequence[Call]) -> Check:
+        return self._check_calls(calls, tolerates_loss=False)
+
+    def _check_calls(self, calls: Sequence[Call], *, tolerates_loss: bool) -> Check:
         grouped: dict[str, list[Call]] = {}
         for call in calls:
             grouped.setdefault(call.key, []).append(call)
@@ -127,7 +187,9 @@ class SetHistory(HistoryChecker):
             for each in reversed(key.surplus)
         }
         surplus = sorted(distinct.values(), key=lambda each: each.read.completed)
-        proofs = [_loss(lost, acknowledged)] if lost else [_divergence(missing)] if missing else []
+        is_loss = bool(lost) and not tolerates_loss
+        proofs = [_loss(lost, acknowledged)] if is_loss else []
+        proofs = proofs or ([_divergence(missing)] if missing else [])
         proofs = proofs or [_surplus(each) for each in surplus[:1]]
         unread = [name for name, key in keys.items() if key.acknowledged and not key.finals]
         counts = Counter(e.label for e in surplus)
@@ -147,7 +209,7 @@ class SetHistory(HistoryChecker):
             of_key = f" of key {unread[0]}" if unread[0] else ""
             doubt = f"no final read{of_key}: one must succeed after the last acknowledged add"
             cause = Cause.UNREAD
-        culprits = ((gap.add, label) for label, gap in gaps if label == "lost" or not lost)
+        culprits = ((gap.add, label) for label, gap in gaps if (label == "lost") == is_loss)
         claim = "no acknowledged write was lost"
         return self.conclude_from(claim, proofs, measured, doubt, culprits, cause)
 

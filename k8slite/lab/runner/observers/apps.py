@@ -8,7 +8,7 @@ import random
 import re
 import time
 from collections import deque
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -50,6 +50,7 @@ from k8slite.lab.targets.apps import RANKED, App, AppPods, LeaderRule
 from k8slite.lab.targets.notation import Target, parse_target
 from k8slite.lab.targets.pods import PodInfo, Pods
 from k8slite.lab.workloads import NotReady
+from k8slite.lab.workloads.application.status import Probe
 from k8slite.lab.world import CannotInject
 from raftkv.base.nursery import open_background
 from raftkv.base.starvation import stretched
@@ -131,6 +132,8 @@ class AppObserver:
         """The run's records of the types in `journal.work.RECORDS`, if somebody collects them."""
         self._judged = -math.inf, ""
         self._handover: HandoverObserver | None = None
+        self.new_probe: Callable[[], Probe] | None = None
+        """For a `database` rule, makes the probe that asks one pod for its role."""
 
     async def run(self, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         async with trio.open_nursery() as nursery:
@@ -173,7 +176,10 @@ class AppObserver:
     async def _keep_asking(self, member: _Member, rule: LeaderRule) -> None:
         inspector = self._work.inspector if self._work else None
         by_lease = None if self._leases is None else self._by_lease
-        questioner = Questioner(rule, self._client, inspector=inspector, by_lease=by_lease)
+        probe = self.new_probe() if self.new_probe else None
+        questioner = Questioner(
+            rule, self._client, inspector=inspector, by_lease=by_lease, probe=probe
+        )
         async with contextlib.aclosing(questioner):
             while member.pod.uid in self._members:
                 asked = self._journal.now()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import trio
@@ -15,10 +16,12 @@ from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.base.sighting import ANSWER_SECONDS, ENDED, LOOP, Sighting, excerpt
 from k8slite.lab.runner.observers.pods import containers_of
-from k8slite.lab.targets.apps import LeaderRule
+from k8slite.lab.targets.apps import App, LeaderRule
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import is_identity_of
-from k8slite.lab.world import PodInspector
+from k8slite.lab.workloads.application.status import Probe
+from k8slite.lab.workloads.clients import command_of
+from k8slite.lab.world import PodInspector, RunsClients, World, WorldError
 from raftkv.base.http.client import ConnectionLost, encode_request
 
 if TYPE_CHECKING:
@@ -50,7 +53,9 @@ class Questioner:
         *,
         inspector: PodInspector | None = None,
         by_lease: Callable[[PodInfo, Sighting], Answer] | None = None,
+        probe: Probe | None = None,
     ) -> None:
+        self._probe = probe
         self._rule = rule
         self._client = client
         self._inspector = inspector
@@ -81,6 +86,8 @@ class Questioner:
 
     async def _ask_running(self, pod: PodInfo, sighting: Sighting) -> Answer:
         rule = self._rule
+        if self._probe:
+            return await _by_role(self._probe, pod)
         if rule.label:
             return await self._by_label(pod)
         if rule.lease and self._by_lease:
@@ -132,6 +139,28 @@ class Questioner:
     async def aclose(self) -> None:
         if self._shell:
             await self._shell.aclose()
+        if self._probe:
+            await self._probe.aclose()
+
+
+async def open_role_probes(
+    app: App, world: World, nursery: trio.Nursery
+) -> Callable[[], Probe] | None:
+    """Return a maker of probes if the app has a `database` rule. Raises Invalid and WorldError."""
+    if not (app.leader and app.leader.database):
+        return None
+    if not isinstance(world, RunsClients):
+        raise WorldError("a `database` rule needs pods that really run, and this cluster has none")
+    launcher = await world.launcher(command_of(app.leader.database), "", ".")
+    return partial(Probe, launcher, dict(app.leader.env), nursery)
+
+
+async def _by_role(probe: Probe, pod: PodInfo) -> Answer:
+    answer = await probe.ask(pod)
+    if answer.outcome != "ok":
+        return Answer(False if answer.outcome == "fail" else None, answer.reason)
+    status = answer.value
+    return Answer(status.role == "primary", status.error or f"it is a {status.role}")
 
 
 async def _by_http(rule: LeaderRule, pod: PodInfo, client: Client) -> Answer:

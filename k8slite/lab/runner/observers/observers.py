@@ -35,6 +35,7 @@ from k8slite.lab.journal.leadership import work
 from k8slite.lab.runner.observers.application import ApplicationObserver
 from k8slite.lab.runner.observers.apps import AppObserver, nodes_target
 from k8slite.lab.runner.observers.components import Components, members_behind
+from k8slite.lab.runner.observers.leadership import open_role_probes
 from k8slite.lab.runner.observers.looking import why_impossible
 from k8slite.lab.runner.observers.objects import ObjectObserver
 from k8slite.lab.runner.observers.pods import PodObserver
@@ -160,6 +161,7 @@ class Observers:
             observer = AppObserver(
                 app, self._client, self._journal, self._pods, work=self._work, leases=leases
             )
+            observer.new_probe = await open_role_probes(app, self._world, self._nursery)
             if self._work_records is not None:
                 observer.work_records = self._work_records
             self.apps[app.name] = observer

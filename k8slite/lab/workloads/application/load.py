@@ -25,7 +25,7 @@ from k8slite.lab.objects.apps import are_all_made, pods_of
 from k8slite.lab.targets.apps import App
 from k8slite.lab.workloads import workload as w
 from k8slite.lab.workloads.application.options import CLIENT, ClientProgram
-from k8slite.lab.workloads.application.pool import BUFFERS, Client, Pool
+from k8slite.lab.workloads.application.pool import BUFFERS, ENVIRONMENT, Client, Pool
 from k8slite.lab.workloads.application.protocol import Answer, Operation
 from k8slite.lab.world import RunsClients, WorldError
 from raftkv.base.nursery import open_background
@@ -161,8 +161,7 @@ class ApplicationLoad(w.Workload):
         launcher = await world.launcher(client.arguments, client.image, context.directory)
         api = await stack.enter_async_context(context.world.open_api(2))
         environment = {
-            "PYTHONUNBUFFERED": "1",
-            **dict.fromkeys(("no_proxy", "NO_PROXY"), "*"),  # this machine's knows no pods
+            **ENVIRONMENT,
             **self.environment(),
             **dict(client.env),
             "K8SLITE_WORKLOAD": self.kind,
@@ -182,6 +181,7 @@ class ApplicationLoad(w.Workload):
         driver = self.driver()(self, app, pool, context, api)
         context.journal.listeners.append(driver.saw_record)
         stack.callback(context.journal.listeners.remove, driver.saw_record)
+        stack.push_async_callback(driver.clean_up)
         return driver
 
 
@@ -241,6 +241,9 @@ class Driver(w.LoadClient):
 
     async def read_final_state(self) -> None:
         """Read the data that has survived, once the system has recovered. Raises Failed."""
+
+    async def clean_up(self) -> None:
+        """Delete the load's data, if it should. This is also called after an interruption."""
 
     # What a workload uses
 

@@ -8,28 +8,11 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, at, choice, mapping, option, record
-from k8slite.lab.base.command_field import COMMAND, Command, arguments_of
+from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, choice, option, record
+from k8slite.lab.base.command_field import COMMAND, ENVIRONMENT, Command, arguments_of
 from k8slite.lab.workloads.clients import READY_MADE, command_of
 
 __all__ = ["CLIENT", "ClientProgram"]
-
-
-def _read_environment(value: Any) -> tuple[tuple[str, str], ...]:
-    pairs = []
-    for name, each in mapping(value).items():
-        with at(name):
-            if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", str(name)):
-                raise Invalid("a variable name may contain only letters, digits and underscores")
-            text = json.dumps(each) if isinstance(each, int | float) else TEXT.read(each)
-        pairs.append((str(name), text))
-    return tuple(pairs)
-
-
-_VALUE: Final = {"type": ["string", "number", "boolean"]}
-_ENVIRONMENT: Final = Type(
-    _read_environment, {"type": ["object", "null"], "additionalProperties": _VALUE}, dict
-)
 
 
 @attrs.frozen(kw_only=True)
@@ -45,7 +28,7 @@ class ClientProgram:
     )
     use: str = option(choice(*READY_MADE), "a ready-made client", "")
     env: tuple[tuple[str, str], ...] = option(
-        _ENVIRONMENT, "extra environment variables for the client", ()
+        ENVIRONMENT, "extra environment variables for the client", ()
     )
     reconnects: bool = option(
         BOOLEAN,

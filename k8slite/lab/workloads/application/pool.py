@@ -13,6 +13,7 @@ import attrs
 import trio
 
 from k8slite.lab.journal import Call, ClientStarted, HistoryDoubted, JournalWriter, Note
+from k8slite.lab.journal.application_records import DirectClient
 from k8slite.lab.journal.records import STDERR_HEADING
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.targets.pods import PodInfo
@@ -29,6 +30,10 @@ RESTART_SECONDS: Final = 0.5
 START_SECONDS_MAX: Final = 30.0
 NOTES_MAX: Final = 3
 OF_LOCKS: Final = ("acquire", "release")
+ENVIRONMENT: Final = {
+    "PYTHONUNBUFFERED": "1",
+    **dict.fromkeys(("no_proxy", "NO_PROXY"), "*"),  # this machine's proxy knows no pods
+}
 NO_POD: Final = "no pod of the application has a network"
 
 
@@ -57,6 +62,8 @@ class Client:
     """The standard error of its last program that has ended."""
     told_of: Sequence[PodNetwork] = attrs.field(default=(), kw_only=True)
     """The pods whose addresses its program has in its environment."""
+    is_direct: bool = attrs.field(default=False, kw_only=True)
+    """Whether it stays beside its pod, and uses only the database member there."""
 
     def complaint(self, load: str, what: object, hint: str) -> str:
         """The error message for a client that misbehaved, followed by its standard error."""
@@ -114,6 +121,16 @@ class Pool:
     _lines: itertools.count[int] = attrs.Factory(lambda: itertools.count(1))
     _processes: itertools.count[int] = attrs.Factory(itertools.count)
     _notes: int = 0
+    _direct: dict[str, Client] = attrs.field(factory=dict, init=False)
+
+    @property
+    def listed(self) -> Sequence[PodInfo]:
+        """The application's pods when they were last seen, with or without a network."""
+        return self._pods
+
+    def direct(self, pod: str) -> Client:
+        """Return the client that uses only this pod. It is not one of `clients`."""
+        return self._direct.setdefault(pod, Client(pod, is_direct=True))
 
     @property
     def pods(self) -> list[str]:
@@ -228,6 +245,7 @@ class Pool:
             "K8SLITE_NAMESPACE": namespace,
             "K8SLITE_POD_IPS": ",".join(each.ip for each in self._networks.values()),
             "K8SLITE_PROCESS": process,
+            **({"K8SLITE_DIRECT": "1"} if client.is_direct else {}),
         }
         client.started = trio.current_time()
         try:
@@ -241,6 +259,8 @@ class Pool:
     def _begin_process(self, client: Client, network: PodNetwork, process: str) -> None:
         client.network, client.process = network, process
         self.journal.write(ClientStarted(self.journal.now(), self.load, process, network.pod))
+        if client.is_direct:
+            self.journal.write(DirectClient(self.journal.now(), self.load, process))
 
     async def _ask(self, client: Client, operation: Operation, timeout: float) -> Answer:
         program, client.trouble = client.program, None
@@ -324,7 +344,7 @@ class Pool:
     async def aclose(self) -> None:
         with trio.CancelScope(shield=True):
             async with trio.open_nursery() as nursery:
-                for client in self.clients:
+                for client in (*self.clients, *self._direct.values()):
                     nursery.start_soon(self._stop, client)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
@@ -9,20 +10,29 @@ from typing import Any, Final
 import attrs
 import trio
 
+from k8slite.grammar.fields import BOOLEAN, Invalid, option
+from k8slite.lab.checkers.histories.history import HistoryChecker
+from k8slite.lab.checkers.histories.losses import LossLimit
 from k8slite.lab.checkers.histories.sets import SetHistory
 from k8slite.lab.journal import Phase, Record
+from k8slite.lab.journal.application_records import IndirectClients
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.workloads.application import protocol
 from k8slite.lab.workloads.application.convergence import Reading, State
-from k8slite.lab.workloads.application.load import Driver, for_each
+from k8slite.lab.workloads.application.load import Driver, for_each, option_of
+from k8slite.lab.workloads.application.members import Members
 from k8slite.lab.workloads.application.pool import Client, Reply
 from k8slite.lab.workloads.application.protocol import Answer, Operation
 from k8slite.lab.workloads.application.settling import SettlingDriver, SettlingLoad
+from k8slite.lab.workloads.clients import READY_MADE
+from k8slite.lab.workloads.workload import NotReady, NotSent
 from raftkv.base.starvation import stretched
 
 __all__ = ["SetLoad"]
 
 READ: Final = Operation("read", returns=protocol.elements)
+DROP: Final = Operation("drop")
+CLEAN_SECONDS: Final = 20.0
 READ_SECONDS: Final = 15.0
 """The time allowed for reading the whole set, which may take longer than adding to it."""
 SERVED_SECONDS: Final = 3.0
@@ -40,6 +50,32 @@ class SetLoad(SettlingLoad):
     writes = ("add",)
     checker = SetHistory
 
+    direct: bool = option(
+        BOOLEAN, "with a built-in client: also write to each member from beside its pod", False
+    )
+    max_loss: LossLimit | None = option_of(SetHistory, "max_loss")
+    max_outage: float = option_of(SetHistory, "max_outage")
+    clean_up: bool = option(
+        BOOLEAN, "with a built-in client: delete the load's key or table at the end", False
+    )
+
+    def __attrs_post_init__(self) -> None:
+        for key, is_set in (("direct", self.direct), ("cleanUp", self.clean_up)):
+            if is_set and not self.client.use:
+                raise Invalid("needs a built-in client, such as `client: redis`", key)
+        if self.max_loss and not self.direct:
+            raise Invalid("needs `direct: true`, to see which writes were replicated", "maxLoss")
+        if self.max_outage and not self.direct:
+            raise Invalid(
+                "needs `direct: true`: otherwise, use `writeGap` in `expect`", "maxOutage"
+            )
+
+    def history_checker(self) -> HistoryChecker:
+        checker = super().history_checker()
+        if not isinstance(checker, SetHistory):  # a subclass may name its own
+            return checker
+        return attrs.evolve(checker, max_loss=self.max_loss, max_outage=self.max_outage)
+
     def driver(self) -> type[Driver]:
         return _SetDriver
 
@@ -52,6 +88,7 @@ class _SetDriver(SettlingDriver):
     lose.
     """
 
+    load: SetLoad
     write = "add"
     steady_seconds = 3.0
 
@@ -67,6 +104,7 @@ class _SetDriver(SettlingDriver):
         self._healed = trio.Event()
         self._reading = trio.Lock()
         self._is_ending = False
+        self._members = Members(self.pool, Operation("read-member", returns=self._own_elements))
 
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
         """Read the set, and avoid an earlier run's elements, which would hide equal ones' loss."""
@@ -95,8 +133,47 @@ class _SetDriver(SettlingDriver):
         await super().prepare()
         for found in (await self._read_among_writes()).values():
             self.convergence.saw(found, trio.current_time())
+        client = self.load.client
+        journal = self.pool.journal
+        if self.load.direct:
+            await self._members.prepare(READY_MADE[client.use].engine, self.convergence.expected)
+        elif client.use and (host := dict(client.env).get("CLIENT_HOST")):
+            journal.write(IndirectClients(journal.now(), self.pool.load, host))
 
     async def observe(self) -> None:
+        async with trio.open_nursery() as nursery:
+            if self.load.direct:
+                nursery.start_soon(self._members.write_to_each, self._write_directly)
+            await self._read_after_healing()
+
+    async def _write_directly(self, client: Client) -> Answer:
+        return await self.write_and_track(client, self.new_write())
+
+    async def read_final_state(self) -> None:
+        await self._members.stop()
+        await super().read_final_state()
+        has_replicas = bool(self.load.client.use) and len(self.pool.listed) > 1
+        if has_replicas or self.load.direct:  # the load's own clients read only the primary
+            await self._members.compare(self._read_primary, self.limit)
+
+    async def _read_primary(self) -> set[int | str] | None:
+        for client in sorted(self.one_for_each_pod(), key=lambda client: not client.works):
+            if (answer := (await self._peek(client)).answer).outcome == "ok":
+                return set(answer.value)
+        return None
+
+    async def clean_up(self) -> None:
+        if not (self.load.clean_up and self.last_value):
+            return
+        with trio.move_on_after(CLEAN_SECONDS, shield=True), contextlib.suppress(NotSent, NotReady):
+            self.pool.is_strict = False
+            await self.pool.aclose()  # an interrupted client may still owe an answer
+            for client in sorted(self.pool.clients, key=lambda client: not client.works):
+                if (await self.pool.peek(client, DROP, READ_SECONDS)).answer.outcome == "ok":
+                    return
+        self.note(f"{self.pool.environment['K8SLITE_LOAD']} could not be deleted from {self.app}")
+
+    async def _read_after_healing(self) -> None:
         """Read once after the healing, so that a loss has stood for a while when the load ends."""
         await self._healed.wait()
         views: Mapping[str, set[int | str]] = {}

@@ -79,10 +79,20 @@ class SettlingDriver(Driver):
     async def call(self, client: Client, operation: Operation) -> tuple[Operation, Answer]:
         invoked = trio.current_time()
         _, answer = await super().call(client, operation)
+        self._track(client, operation, answer, invoked)
+        return operation, answer
+
+    async def write_and_track(self, client: Client, operation: Operation) -> Answer:
+        """Record a write of a direct client, whose refusals are no errors of the load."""
+        invoked = trio.current_time()
+        answer = await self.pool.call(client, operation)
+        self._track(client, operation, answer, invoked)
+        return answer
+
+    def _track(self, client: Client, operation: Operation, answer: Answer, invoked: float) -> None:
         if operation.f == self.write and answer.outcome != "fail":
             acknowledged = trio.current_time() if answer.outcome == "ok" else math.inf
             self.convergence.wrote(operation.value, client.pod, invoked, acknowledged)
-        return operation, answer
 
     async def write_markers(self) -> None:
         """Write through every pod if something is missing, to see whether new writes arrive."""

@@ -28,6 +28,11 @@ class ReadyMade:
     arguments: tuple[str, ...] = ()
 
     @property
+    def engine(self) -> str:
+        """The protocol that it speaks: `redis`, `postgresql`, `mysql` or `etcd`."""
+        return self.file.removesuffix("_client.py")
+
+    @property
     def path(self) -> Path:
         return Path(__file__).resolve().with_name(self.file)
 

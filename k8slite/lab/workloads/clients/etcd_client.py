@@ -14,6 +14,9 @@ from etcd3gw.client import Etcd3Client
 from etcd3gw.exceptions import Etcd3Exception
 
 ENV = os.environ
+DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
+PORT = ENV.get("CLIENT_PORT", "2379")
+MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", PORT)
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))
 LEASE = int(ENV.get("CLIENT_LEASE", 5))
 READS = ENV.get("CLIENT_READS", "linearizable")
@@ -54,10 +57,16 @@ def keys_below(name: str) -> dict[str, str]:
     return {"key": encode(f"{name}/"), "range_end": encode(f"{name}0")}
 
 
+def open_member() -> Etcd3Client:
+    return open_to(ENV["K8SLITE_POD_IP"], MEMBER_PORT)
+
+
 def connect() -> Etcd3Client:
-    host = ENV.get("CLIENT_HOST", ENV["K8SLITE_POD_IP"])
-    port = int(ENV.get("CLIENT_PORT", 2379))
-    etcd = Etcd3Client(host, port, timeout=TIMEOUT, api_path=None)
+    return open_member() if DIRECT else open_to(ENV.get("CLIENT_HOST", ENV["K8SLITE_POD_IP"]), PORT)
+
+
+def open_to(host: str, port: str) -> Etcd3Client:
+    etcd = Etcd3Client(host, int(port), timeout=TIMEOUT, api_path=None)
     etcd.session.trust_env = False  # the machine's proxy does not lead to pods
     etcd.get_url("")  # asks for the version, so a member that is down is noticed before a write
     if user := ENV.get("CLIENT_USER"):
@@ -145,6 +154,8 @@ def perform(etcd: Etcd3Client, operation: dict[str, Any]) -> dict[str, Any]:
             if not LEASES:
                 return NOT_HELD
             call(etcd, "/kv/lease/revoke", ID=LEASES.pop())
+        case "drop":
+            call(etcd, "/kv/deleterange", **keys_below(name))
         case "txn":
             result = transact(etcd, operation["value"])
         case f:
@@ -165,12 +176,51 @@ def is_refusal(error: BaseException) -> bool:
     return isinstance(error, NothingWritten) or any(f"etcdserver: {r}" in text for r in REFUSALS)
 
 
+def read_member(etcd: Etcd3Client) -> list[Any]:
+    keys = keys_below(f"{ENV['K8SLITE_LOAD']}/None")
+    return values(call(etcd, "/kv/range", **keys, serializable=True).get("kvs", []))
+
+
+def status_of(etcd: Etcd3Client) -> dict[str, Any]:
+    read_member(etcd)  # the status itself needs no login
+    status = call(etcd, "/maintenance/status")
+    is_leader = status.get("leader") == status["header"]["member_id"]
+    return {"role": "primary" if is_leader else "replica", "replicates": "leader" in status}
+
+
+def is_denial(error: BaseException) -> bool:
+    denials = ("authentication failed", "user name is empty", "permission denied")
+    return any(f"etcdserver: {words}" in describe(error) for words in denials)
+
+
+INSPECTIONS = {"status": status_of, "read-member": read_member}
+
+
+def inspect(connection: Any, f: str) -> tuple[Any, dict[str, Any]]:
+    """Ask the server in this pod, whatever its role. Returns the connection and the answer."""
+    began = time.monotonic()
+    try:
+        connection = connection or open_member()
+        return connection, {"type": "ok", "value": INSPECTIONS[f](connection)}
+    except (Etcd3Exception, OSError) as error:
+        if connection:
+            connection.session.close()
+        if f == "status" and is_denial(error):
+            return None, {"type": "ok", "value": {"role": "denied", "error": describe(error)}}
+        is_silent = time.monotonic() - began > TIMEOUT / 2  # a slow server may still be primary
+        return None, {"type": "info" if is_silent else "fail", "error": describe(error)}
+
+
 def main() -> None:
     if READS not in ("linearizable", "serializable"):
         sys.exit(f"CLIENT_READS is {READS!r}, but must be linearizable or serializable")
-    connection = None
+    connection = member = None
     for line in sys.stdin:
         operation = json.loads(line)
+        if operation["f"] in INSPECTIONS:
+            member, answer = inspect(member, operation["f"])
+            print(json.dumps(answer), flush=True)
+            continue
         sent = False
         try:
             connection = connection or connect()

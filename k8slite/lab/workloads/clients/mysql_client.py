@@ -18,7 +18,10 @@ from pymysql.constants import CLIENT
 
 ENV = os.environ
 PODS = dict.fromkeys([ENV["K8SLITE_POD_IP"], *ENV["K8SLITE_POD_IPS"].split(",")])
-HOSTS = ENV.get("CLIENT_HOST", ",".join(PODS)).split(",")
+DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
+HOSTS = [ENV["K8SLITE_POD_IP"]] if DIRECT else ENV.get("CLIENT_HOST", ",".join(PODS)).split(",")
+PORT = ENV.get("CLIENT_PORT", "3306")
+MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", PORT)
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))
 LEASE = int(ENV.get("CLIENT_LEASE", 5))
 DATABASE = "`" + ENV.get("CLIENT_DATABASE", "k8slite").replace("`", "``") + "`"
@@ -41,6 +44,14 @@ LEVEL = LEVELS.get(
 UNKNOWN_DATABASE, UNKNOWN_TABLE = 1049, 1146
 CONFLICTS = (1020, 1213)  # a row that has changed since the snapshot, a deadlock
 READ_ONLY = (1290, 1792, 1836)
+DENIALS = (1044, 1045, 1130, 1698)
+SYNTAX_ERROR, NO_PRIVILEGE = 1064, 1227
+SYSTEM_DATABASES = ("information_schema", "mysql", "performance_schema", "sys", "lost+found")
+VARIABLES = (
+    "read_only", "hostname", "wsrep_on", "group_replication_group_name", "sync_binlog",
+    "innodb_flush_log_at_trx_commit", "rpl_semi_sync_master_enabled",
+    "rpl_semi_sync_source_enabled",
+)  # fmt: skip
 
 CREATE = f"""CREATE TABLE IF NOT EXISTS {TABLE} (id bigint AUTO_INCREMENT PRIMARY KEY,
     value text, owner text, expires datetime(6)) ENGINE = InnoDB"""
@@ -65,10 +76,10 @@ STATEMENTS = {
 }
 
 
-def open_to(host: str) -> Any:
+def open_to(host: str, port: str) -> Any:
     return pymysql.connect(
         host=host,
-        port=int(ENV.get("CLIENT_PORT", 3306)),
+        port=int(port),
         user=ENV.get("CLIENT_USER", "root"),
         password=os.fsencode(ENV.get("CLIENT_PASSWORD", "")),  # text would be sent as Latin-1
         client_flag=CLIENT.FOUND_ROWS,  # a row counts also if it has the new value already
@@ -99,13 +110,32 @@ def prepare(cursor: Any) -> None:
         cursor.execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {LEVEL}")
 
 
+def source_of(cursor: Any) -> dict[str, Any]:
+    """The server's replica status. Empty if it has no source, or the user may not ask."""
+    for word in ("REPLICA", "SLAVE"):
+        try:
+            cursor.execute(f"SHOW {word} STATUS")
+        except pymysql.MySQLError as error:
+            if error.args[0] not in (SYNTAX_ERROR, NO_PRIVILEGE):
+                raise
+        else:
+            names = [column[0] for column in cursor.description or ()]
+            return dict(zip(names, cursor.fetchone() or (), strict=False))
+    return {}
+
+
+def is_writable(cursor: Any) -> bool:
+    cursor.execute("SELECT @@read_only")
+    # Many charts leave their replicas writable, and a write there would stop replication.
+    return cursor.fetchone()[0] in (0, "OFF") and not (DIRECT and source_of(cursor))
+
+
 def connect() -> Any:
     problems = []
     for host in HOSTS:
         try:
-            cursor = open_to(host).cursor()
-            cursor.execute("SELECT @@read_only")
-            if cursor.fetchone()[0] in (0, "OFF"):
+            cursor = open_to(host, MEMBER_PORT if DIRECT else PORT).cursor()
+            if is_writable(cursor):
                 prepare(cursor)
                 return cursor.connection
             problems.append(f"{host} is read-only")
@@ -150,6 +180,8 @@ def execute(cursor: Any, operation: dict[str, Any]) -> dict[str, Any]:
             query(cursor, f, key)
             if cursor.rowcount == 0:
                 return NOT_HELD
+        case "drop":
+            cursor.execute(f"DROP TABLE {TABLE}")
         case "txn":
             result = [run_step(cursor, *step) for step in operation["value"]]
         case _:
@@ -177,15 +209,85 @@ def after_error(connection: Any, error: Exception) -> Any:
     return None
 
 
+def open_member() -> Any:
+    connection = open_to(ENV["K8SLITE_POD_IP"], MEMBER_PORT)
+    connection.autocommit(True)  # a transaction would repeat its first read
+    return connection
+
+
+def read_member(connection: Any) -> list[Any]:
+    cursor = connection.cursor()
+    try:
+        cursor.execute(f"SELECT value FROM {DATABASE}.{TABLE}")
+    except pymysql.MySQLError as error:
+        if error.args[0] not in (UNKNOWN_DATABASE, UNKNOWN_TABLE):
+            raise
+        return []
+    return [json.loads(row[0]) for row in cursor]
+
+
+def status_of(connection: Any) -> dict[str, Any]:
+    cursor = connection.cursor()
+    cursor.execute(f"SHOW GLOBAL VARIABLES WHERE Variable_name IN {VARIABLES}")
+    settings = dict(cursor.fetchall())
+    source = source_of(cursor)
+    is_primary = settings.pop("read_only") == "OFF" and not source
+    replicates = all(state == "Yes" for name, state in source.items() if name.endswith("_Running"))
+    if settings.get("wsrep_on") == "ON":
+        # Every member of Galera takes writes. The first one stands in for the primary.
+        cursor.execute("SHOW GLOBAL STATUS LIKE 'wsrep%'")
+        galera = dict(cursor.fetchall())
+        replicates = galera.get("wsrep_ready") == "ON"
+        is_primary = replicates and galera.get("wsrep_local_index") == "0"
+    cursor.execute("SHOW DATABASES")
+    names = [name for (name,) in cursor if name not in SYSTEM_DATABASES and name[0] != "#"]
+    return {
+        "role": "primary" if is_primary else "replica",
+        "hostname": settings.pop("hostname"),
+        "replicates": replicates,
+        "databases": names,
+        "settings": settings,
+    }
+
+
+def is_denial(error: Exception) -> bool:
+    return error.args[0] in DENIALS
+
+
+INSPECTIONS = {"status": status_of, "read-member": read_member}
+
+
+def inspect(connection: Any, f: str) -> tuple[Any, dict[str, Any]]:
+    """Ask the server in this pod, whatever its role. Returns the connection and the answer."""
+    began = time.monotonic()
+    try:
+        connection = connection or open_member()
+        return connection, {"type": "ok", "value": INSPECTIONS[f](connection)}
+    except pymysql.MySQLError as error:
+        if connection:
+            with contextlib.suppress(pymysql.MySQLError):
+                connection.close()
+        if f == "status" and is_denial(error):
+            return None, {"type": "ok", "value": {"role": "denied", "error": describe(error)}}
+        is_silent = time.monotonic() - began > TIMEOUT / 2  # a slow server may still be primary
+        return None, {"type": "info" if is_silent else "fail", "error": describe(error)}
+
+
 def main() -> None:
     if LEVEL is None:
         sys.exit(f"CLIENT_ISOLATION is {ISOLATION!r}, but must be one of {', '.join(LEVELS)}")
-    connection = None
+    connection = member = None
     for line in sys.stdin:
         operation = json.loads(line)
+        if operation["f"] in INSPECTIONS:
+            member, answer = inspect(member, operation["f"])
+            print(json.dumps(answer), flush=True)
+            continue
         is_committing = False
         try:
             connection = connection or connect()
+            if DIRECT and not is_writable(connection.cursor()):  # root ignores read_only
+                raise pymysql.OperationalError(0, "the server has become a replica")
             began = time.monotonic()
             answer = execute(connection.cursor(), operation)
             if is_committing := answer["type"] == "ok":

@@ -18,6 +18,9 @@ import psycopg2
 
 ENV = os.environ
 PODS = dict.fromkeys([ENV["K8SLITE_POD_IP"], *ENV["K8SLITE_POD_IPS"].split(",")])
+DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
+PORT = ENV.get("CLIENT_PORT", ENV.get("PGPORT", "5432"))
+MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", PORT)
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))
 LEASE = int(ENV.get("CLIENT_LEASE", 5))
 TABLE = '"' + ENV["K8SLITE_LOAD"].replace('"', '""').replace("%", "_") + '"'
@@ -60,24 +63,33 @@ STATEMENTS = {
         WHERE old.expires < now() RETURNING value""",
     "release": f"""UPDATE {TABLE} SET expires = '-infinity'
         WHERE key = %(key)s AND owner = '{OWNER}' AND expires >= now()""",
+    "drop": f"DROP TABLE {TABLE}",
     "append": f"""INSERT INTO {TABLE} AS old (key, value)
         VALUES (%(key)s, jsonb_build_array(%(value)s::jsonb))
         ON CONFLICT (key) DO UPDATE SET value = old.value || excluded.value""",
 }
+SETTINGS = ("synchronous_commit", "synchronous_standby_names", "fsync", "wal_log_hints")
+STATUS = f"""SELECT pg_is_in_recovery(), host(inet_server_addr()),
+    EXISTS (SELECT FROM pg_stat_wal_receiver),
+    EXISTS (SELECT FROM pg_extension WHERE extname = 'citus'),
+    has_schema_privilege(current_schema(), 'CREATE'),
+    (SELECT json_object_agg(name, setting) FROM pg_settings WHERE name IN {SETTINGS})"""
+UNDEFINED_TABLE = "42P01"
+DENIALS = ("password", "pg_hba.conf", "does not exist", "permission denied", "not permitted")
 
 
 class NotCommitted(Exception):
     """A transaction has failed before its COMMIT was sent."""
 
 
-def connect() -> Any:
+def open_to(host: str, port: str, session: str) -> Any:
     connection = psycopg2.connect(
-        host=ENV.get("CLIENT_HOST", ",".join(PODS)),
-        port=ENV.get("CLIENT_PORT", ENV.get("PGPORT", "5432")),
+        host=host,
+        port=port,
         user=ENV.get("CLIENT_USER", ENV.get("PGUSER", "postgres")),
         password=ENV.get("CLIENT_PASSWORD"),
         dbname=ENV.get("CLIENT_DATABASE", ENV.get("PGDATABASE", "postgres")),
-        target_session_attrs="read-write",
+        target_session_attrs=session,
         # These notice a server that is cut off. One that only hangs is left to the runner.
         connect_timeout=math.ceil(TIMEOUT),
         tcp_user_timeout=int(TIMEOUT * 1000),
@@ -85,6 +97,12 @@ def connect() -> Any:
         keepalives_interval=1,
     )
     connection.autocommit = True
+    return connection
+
+
+def connect() -> Any:
+    hosts = ENV["K8SLITE_POD_IP"] if DIRECT else ENV.get("CLIENT_HOST", ",".join(PODS))
+    connection = open_to(hosts, MEMBER_PORT if DIRECT else PORT, "read-write")
     connection.cursor().execute(CREATE)
     return connection
 
@@ -150,12 +168,71 @@ def is_refusal(error: Any) -> bool:
     return (error.pgcode or "").startswith(("25006", "42", *CONFLICTS))
 
 
+def open_member() -> Any:
+    return open_to(ENV["K8SLITE_POD_IP"], MEMBER_PORT, "any")
+
+
+def read_member(connection: Any) -> list[Any]:
+    try:
+        return query(connection.cursor(), "read all", None, None)
+    except psycopg2.Error as error:
+        if error.pgcode != UNDEFINED_TABLE:
+            raise
+        return []
+
+
+def status_of(connection: Any) -> dict[str, Any]:
+    cursor = connection.cursor()
+    cursor.execute(STATUS)
+    is_standby, address, receives, is_sharded, may_create, settings = cursor.fetchone()
+    if not may_create:
+        return {"role": "denied", "error": "the user may not create a table"}
+    return {
+        "role": "replica" if is_standby else "primary",
+        "address": address or "",
+        "replicates": receives or not is_standby,
+        "sharded": is_sharded,
+        "settings": settings,
+    }
+
+
+def is_denial(error: Exception) -> bool:
+    """Whether the login was refused. libpq gives no error code for a failed connection."""
+    return any(words in str(error) for words in DENIALS)
+
+
+def describe(error: Exception) -> str:
+    return " ".join(str(error).split())
+
+
+INSPECTIONS = {"status": status_of, "read-member": read_member}
+
+
+def inspect(connection: Any, f: str) -> tuple[Any, dict[str, Any]]:
+    """Ask the server in this pod, whatever its role. Returns the connection and the answer."""
+    began = time.monotonic()
+    try:
+        connection = connection or open_member()
+        return connection, {"type": "ok", "value": INSPECTIONS[f](connection)}
+    except psycopg2.Error as error:
+        if connection:
+            connection.close()
+        if f == "status" and is_denial(error):
+            return None, {"type": "ok", "value": {"role": "denied", "error": describe(error)}}
+        is_silent = time.monotonic() - began > TIMEOUT / 2  # a slow server may still be primary
+        return None, {"type": "info" if is_silent else "fail", "error": describe(error)}
+
+
 def main() -> None:
     if LEVEL is None:
         sys.exit(f"CLIENT_ISOLATION is {ISOLATION!r}, but must be one of {', '.join(LEVELS)}")
-    connection = None
+    connection = member = None
     for line in sys.stdin:
         operation = json.loads(line)
+        if operation["f"] in INSPECTIONS:
+            member, answer = inspect(member, operation["f"])
+            print(json.dumps(answer), flush=True)
+            continue
         sent = False
         try:
             connection = connection or connect()
@@ -165,7 +242,7 @@ def main() -> None:
             # A request that was sent may still take effect. A lock is released by its expiry too.
             harmless = not sent or operation["f"] == "read" or is_refusal(error)
             kind = "fail" if harmless and operation["f"] != "release" else "info"
-            answer = {"type": kind, "error": " ".join(str(error).split())}
+            answer = {"type": kind, "error": describe(error)}
             if connection:
                 connection.close()
             connection = None

@@ -5,6 +5,7 @@ it asks the Sentinels in that order. It uses a bare connection, since `redis.Red
 command after an error, and one operation could then take effect twice.
 """
 
+import contextlib
 import json
 import os
 import sys
@@ -17,7 +18,14 @@ import redis
 Connection: Any = redis.Connection  # it has no type annotations
 ENV = os.environ
 PODS = dict.fromkeys([ENV["K8SLITE_POD_IP"], *ENV["K8SLITE_POD_IPS"].split(",")])
-HOSTS = ENV.get("CLIENT_HOST", ",".join(PODS)).split(",")
+DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
+HOSTS = [ENV["K8SLITE_POD_IP"]] if DIRECT else ENV.get("CLIENT_HOST", ",".join(PODS)).split(",")
+SENTINEL = "--sentinel" in sys.argv
+PORT = ENV.get("CLIENT_PORT", "26379" if SENTINEL else "6379")
+MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", "6379" if SENTINEL else PORT)
+LOGIN = {"username": ENV.get("CLIENT_USER"), "password": ENV.get("CLIENT_PASSWORD")}
+DATABASE = int(ENV.get("CLIENT_DATABASE", 0))
+SETTINGS = ("appendonly", "appendfsync", "save", "min-replicas-to-write", "min-replicas-max-lag")
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))
 LEASE = int(ENV.get("CLIENT_LEASE", 5))
 REPLICAS = int(ENV.get("CLIENT_REPLICAS", 0))
@@ -43,7 +51,7 @@ def open_to(host: str, port: str, /, **login: Any) -> Any:
 def ask_sentinel(host: str) -> Any:
     name = ENV.get("CLIENT_MASTER", "mymaster")
     password = ENV.get("CLIENT_SENTINEL_PASSWORD")
-    sentinel = open_to(host, ENV.get("CLIENT_PORT", "26379"), password=password)
+    sentinel = open_to(host, PORT, password=password)
     if address := call(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name):
         return address
     raise redis.RedisError(f"the Sentinel at {host} knows no {name!r}: set CLIENT_MASTER")
@@ -58,13 +66,12 @@ def role_of(connection: Any) -> Any:
 
 
 def connect() -> Any:
-    login = {"username": ENV.get("CLIENT_USER"), "password": ENV.get("CLIENT_PASSWORD")}
     problems = []
     for host in HOSTS:
         try:
-            own = (host, ENV.get("CLIENT_PORT", "6379"))
-            address = ask_sentinel(host) if "--sentinel" in sys.argv else own
-            connection = open_to(*address, db=int(ENV.get("CLIENT_DATABASE", 0)), **login)
+            own = (host, MEMBER_PORT if DIRECT else PORT)
+            address = ask_sentinel(host) if SENTINEL and not DIRECT else own
+            connection = open_to(*address, db=DATABASE, **LOGIN)
             if role_of(connection) == "master":
                 return connection
             problems.append(f"{address[0]} is a replica")
@@ -120,6 +127,8 @@ def execute(connection: Any, operation: dict[str, Any]) -> dict[str, Any]:
         case "release":
             if not call(connection, "EVAL", RELEASE, 1, key, OWNER):
                 return NOT_HELD
+        case "drop":
+            call(connection, "DEL", key)
         case "txn":
             return transact(connection, operation["value"])
         case _:
@@ -150,10 +159,76 @@ def is_refusal(error: Exception) -> bool:
     return isinstance(error, states + rules) or str(error).startswith(("NOREPLICAS", "MISCONF"))
 
 
+def open_member() -> Any:
+    return open_to(ENV["K8SLITE_POD_IP"], MEMBER_PORT, **LOGIN)
+
+
+def read_member(connection: Any) -> list[Any]:
+    if DATABASE:  # not when connecting, because a Sentinel has no databases
+        call(connection, "SELECT", DATABASE)
+    return [
+        json.loads(text) for text in call(connection, "SMEMBERS", f"{ENV['K8SLITE_LOAD']}:None")
+    ]
+
+
+def pairs(words: list[str]) -> dict[str, str]:
+    return dict(zip(words[::2], words[1::2], strict=True))
+
+
+def status_of(connection: Any) -> dict[str, Any]:
+    lines = call(connection, "INFO").splitlines()
+    info = dict(line.split(":", 1) for line in lines if ":" in line)
+    mode = info.get("redis_mode") or info.get("server_mode")
+    if mode == "sentinel":
+        groups = [pairs(group) for group in call(connection, "SENTINEL", "MASTERS")]
+        return {"role": "sentinel", "groups": groups}
+    settings = {"appendonly": "yes" if info.get("aof_enabled") == "1" else "no"}
+    with contextlib.suppress(redis.ResponseError):  # many charts disable CONFIG
+        for name in SETTINGS:
+            settings |= pairs(call(connection, "CONFIG", "GET", name))
+    address = ""
+    with contextlib.suppress(redis.ResponseError):  # it needs Redis 6.2
+        address = call(connection, "CLIENT", "INFO").partition("laddr=")[2].split(" ")[0]
+    is_primary = info.get("role") == "master"
+    return {
+        "role": "primary" if is_primary else "replica",
+        "address": address.rpartition(":")[0].strip("[]"),
+        "replicates": is_primary or info.get("master_link_status") == "up",
+        "sharded": mode == "cluster",
+        "settings": settings,
+    }
+
+
+def is_denial(error: Exception) -> bool:
+    return isinstance(error, redis.AuthenticationError | redis.exceptions.NoPermissionError)
+
+
+INSPECTIONS = {"status": status_of, "read-member": read_member}
+
+
+def inspect(connection: Any, f: str) -> tuple[Any, dict[str, Any]]:
+    """Ask the server in this pod, whatever its role. Returns the connection and the answer."""
+    began = time.monotonic()
+    try:
+        connection = connection or open_member()
+        return connection, {"type": "ok", "value": INSPECTIONS[f](connection)}
+    except redis.RedisError as error:
+        if connection:
+            connection.disconnect()
+        if f == "status" and is_denial(error):
+            return None, {"type": "ok", "value": {"role": "denied", "error": str(error)}}
+        is_silent = time.monotonic() - began > TIMEOUT / 2  # a slow server may still be primary
+        return None, {"type": "info" if is_silent else "fail", "error": str(error)}
+
+
 def main() -> None:
-    connection = None
+    connection = member = None
     for line in sys.stdin:
         operation = json.loads(line)
+        if operation["f"] in INSPECTIONS:
+            member, answer = inspect(member, operation["f"])
+            print(json.dumps(answer), flush=True)
+            continue
         sent = False
         try:
             connection = connection or connect()

@@ -142,12 +142,12 @@ def loss(lost, *faults):
         (
             range(20),
             [("other", 1, 19), ("db", 19.7, 19.7)],
-            "it acknowledged them in the last 19.2s before `fault 1`",
+            "all 20 writes from before `fault 1` are gone",
         ),
         (
             range(20),
             [("db", 4, 16), ("db", 19.7, 19.7)],
-            "it acknowledged them in the last 19.2s before `fault 1`",
+            "all 20 writes from before `fault 1` are gone",
         ),
         (
             range(20),

@@ -153,8 +153,8 @@ class Application:
         self.nursery.start_soon(self.processes[-1].run, self._program)
         return self.processes[-1]
 
-    async def run(self, kind, begin=None, heal=None, **options):
-        """Cut db-0 off for two seconds, in which `is_faulty` is true. Returns the load's check."""
+    async def run(self, kind, begin=None, heal=None, fault_seconds=2, **options):
+        """Cut db-0 off for some seconds, in which `is_faulty` is true. Returns the load's check."""
         load = LOAD.read({kind: {"client": {"run": "x"}, **options}})
         journal, apps = self.journal, [App(name="db", pods="default/app=db")]
         step = {"partition": {"target": "leader:db", "peers": "followers:db"}}
@@ -169,7 +169,7 @@ class Application:
             journal.write(FaultStarted(journal.now(), 1, "partition", "the fault", step=step))
             self.is_faulty = True
             begin and begin(self)
-            await trio.sleep(2)
+            await trio.sleep(fault_seconds)
             self.is_faulty = False
             journal.write(FaultEvidence(journal.now(), 1, "", pods=[own], peers=peers))
             journal.write(FaultEnded(journal.now(), 1))

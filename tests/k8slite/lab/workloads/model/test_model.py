@@ -31,7 +31,7 @@ def test_more_seeds_get_the_right_verdict(case):
 @pytest.mark.parametrize(
     ("name", "words"),
     [
-        ("set: forgetful", r"it acknowledged them in the last \S+ before `kill db-0`$"),
+        ("set: forgetful", r"all \d+ writes from before `kill db-0` are gone$"),
         ("set: lost", r"db-0 acknowledged (them|it|\d+ of them) while it was cut off"),
         ("lock: forgetful", r"two holders: .*; possible causes: `pause bystander`, `kill db-0`$"),
     ],

@@ -1,0 +1,169 @@
+"""Decides whether lost writes are the bounded tail that asynchronous replication allows. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from functools import cached_property
+from itertools import pairwise
+from typing import Any, Final
+
+import attrs
+
+from k8slite.grammar.fields import DURATION, Invalid, Type, duration_text, shown
+from k8slite.lab.checkers.histories.circumstances import pod_name
+from k8slite.lab.checkers.histories.database_runs import DatabaseRun
+from k8slite.lab.journal import Call, FaultSpan
+from k8slite.lab.journal.application_records import Replicated
+from k8slite.lab.journal.verdict import Check, seconds
+
+BOUNDED: Final = "bounded"
+LAG_SECONDS: Final = 10.0
+"""A write that is this much older than a fault was not lost to replication lag."""
+DEMOTION_SECONDS: Final = 30.0
+"""How long after healing a former primary may take to learn of its successor."""
+END_SECONDS: Final = 2.0
+"""A primary that acknowledges writes this close to the end of a partition has not stopped."""
+LOADED_SECONDS: Final = 5.0
+BURST_SECONDS: Final = 2.0
+"""Lost writes that are further apart than this belong to separate losses."""
+
+
+@attrs.frozen
+class LossLimit:
+    """The largest tolerated loss, as a number of writes or as the time that they cover."""
+
+    writes: float = math.inf
+    seconds: float = math.inf
+
+    def written(self) -> int | str:
+        if math.isfinite(self.writes):
+            return int(self.writes)
+        return duration_text(self.seconds) if math.isfinite(self.seconds) else BOUNDED
+
+
+def _read_limit(value: Any) -> LossLimit:
+    if value == BOUNDED:
+        return LossLimit()
+    if str(value).isdecimal():
+        return LossLimit(writes=int(value))
+    try:
+        limit = DURATION.read(value)
+    except ValueError:
+        kinds = f"a number of writes, a time such as 2s, or {BOUNDED}"
+        raise Invalid(f"must be {kinds}, not {shown(value)}") from None
+    return LossLimit(seconds=limit) if limit else LossLimit(writes=0)
+
+
+LOSS_LIMIT: Final = Type(_read_limit, {"type": ["integer", "string"]}, LossLimit.written)
+
+
+@attrs.frozen(slots=False)
+class Loss:
+    """The writes of a run that no final read has."""
+
+    run: DatabaseRun
+    calls: Sequence[Call]
+
+    @classmethod
+    def found_by(cls, check: Check, run: DatabaseRun) -> Loss:
+        lines = {mark.invoked for mark in check.marks if mark.label == "lost"}
+        return cls(run, [call for call in run.adds if call.invoked in lines])
+
+    @property
+    def seconds(self) -> float:
+        """The total time in which writes were accepted and then lost."""
+        steps = (later.end - earlier.end for earlier, later in pairwise(self.calls))
+        return sum(step for step in steps if step < BURST_SECONDS)
+
+    @property
+    def text(self) -> str:
+        count = f"{len(self.calls):,} unreplicated write{'s' * (len(self.calls) != 1)}"
+        return f"lost {count}, from {seconds(self.seconds)}, as asynchronous replication allows"
+
+    @cached_property
+    def replicated(self) -> list[Call]:
+        """The lost writes that all members had, or that two members had before the first fault.
+
+        During a failover, a replica may still receive writes from the former primary.
+        """
+        run = self.run
+        records = (r for r in run.journal.of(Replicated) if r.load == run.load.load)
+        first = min((span.start for span in run.faults), default=math.inf)
+        safe = {value for r in records if r.everywhere or r.t < first for value in r.values}
+        return [call for call in self.calls if call.value in safe]
+
+    @cached_property
+    def unfenced(self) -> str:
+        """A pod that still accepted writes, which it then lost, when its partition ended."""
+        for span in self.run.partitions:
+            victims = self.run.victims(span)
+            for call in self.calls:
+                pod = self.run.pod_of(call)
+                is_late = 0 < _healing(span) - call.end < END_SECONDS
+                if call.outcome == "ok" and pod in victims and is_late:
+                    return pod
+        return ""
+
+    @cached_property
+    def unexplained(self) -> list[Call]:
+        """The lost writes that were not close to a fault on the member that took them."""
+        run = self.run
+        faults = [(span, run.victims(span)) for span in run.faults]
+
+        def is_explained(call: Call) -> bool:
+            return any(
+                span.start - LAG_SECONDS <= call.end <= span.end + DEMOTION_SECONDS
+                and (not run.is_direct(call) or run.pod_of(call) in victims)
+                for span, victims in faults
+            )
+
+        return [call for call in self.calls if not is_explained(call)]
+
+    def objection(self, limit: LossLimit) -> str:
+        """Say why this loss fails, as the end of a sentence. Returns "" if it is tolerated."""
+        if promise := self.run.promise:
+            return f"although {promise} promises to lose none"
+        if self.replicated and len(self.run.members) == 1:
+            return "including those from before the test"
+        if self.replicated:
+            return f"of which {len(self.replicated):,} had been replicated"
+        if self.unfenced:
+            return "and the loss grows with the partition"
+        if direct := [call for call in self.unexplained if self.run.is_direct(call)]:
+            pod = pod_name(self.run.pod_of(direct[0]))
+            return f"some of which {pod} had acknowledged while no fault was hitting it"
+        if self.unexplained:
+            return f"of which {len(self.unexplained):,} were not close to any fault"
+        if len(self.calls) > limit.writes:
+            return f"more than the limit of {limit.written()}"
+        if self.seconds > limit.seconds:
+            return f"from {seconds(self.seconds)}, more than the limit of {limit.written()}"
+        return ""
+
+    @property
+    def doubt(self) -> str:
+        """Say why the run cannot show that the loss is bounded, or return ""."""
+        run = self.run
+        direct = [call for call in run.adds if run.is_direct(call)]
+        if not any(self._hits_loaded_primary(span, direct) for span in run.faults):
+            return "no fault hit the primary while it was acknowledging writes"
+        for span in run.partitions:
+            victims = run.victims(span)
+            end = _healing(span)
+            tried = [c for c in direct if run.pod_of(c) in victims and span.start < c.t < end]
+            # After an early success, only a later refusal shows that the primary has stopped.
+            if not tried or (tried[-1].outcome == "ok" and tried[-1].end < end - END_SECONDS):
+                return f"no write was sent to the pod that was cut off, late in `{span.text}`"
+        return ""
+
+    def _hits_loaded_primary(self, span: FaultSpan, direct: Sequence[Call]) -> bool:
+        victims = self.run.victims(span)
+        if leaders := self.run.leaders_at(span.start):
+            victims &= set(leaders)
+        recent = (call for call in direct if span.start - LOADED_SECONDS < call.end < span.start)
+        return any(call.outcome == "ok" and self.run.pod_of(call) in victims for call in recent)
+
+
+def _healing(span: FaultSpan) -> float:
+    return span.in_force[1] if span.in_force else span.end

@@ -1,0 +1,179 @@
+"""Reads and writes each member of a database directly, beside the clients of a `set` load."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Awaitable, Callable
+from collections.abc import Set as AbstractSet
+from typing import Any, Final
+
+import attrs
+import trio
+
+from k8slite.api import meta
+from k8slite.lab.journal.application_records import MemberRead, MemberSettings, Replicated
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.workloads.application.load import for_each
+from k8slite.lab.workloads.application.pool import Client, Pool
+from k8slite.lab.workloads.application.protocol import Answer, Operation
+from k8slite.lab.workloads.application.status import STATUS
+from raftkv.base.starvation import stretched
+
+READ_SECONDS: Final = 15.0
+ROUND_SECONDS: Final = 1.0
+WRITE_SECONDS: Final = 0.1
+REFUSED_SECONDS: Final = 0.5
+SEED_SECONDS: Final = 30.0
+UNREADABLE_SECONDS: Final = 3.0
+"""How long to retry a pod that may run no member, such as a proxy among the application's pods."""
+GONE: Final = "its pod was not recreated"
+
+Values = AbstractSet[Any]
+
+
+@attrs.define
+class Members:
+    """Tracks which members have which writes. Their reads are no part of the history."""
+
+    _pool: Pool
+    _read: Operation
+    _expected: list[str] = attrs.Factory(list)
+    """The pods before the first fault, if all of them are known to be members."""
+    _holders: dict[int, set[str]] = attrs.Factory(dict)
+    _stop: trio.Event = attrs.Factory(trio.Event)
+    _running: trio.Lock = attrs.Factory(trio.Lock)
+
+    async def prepare(self, engine: str, seed: Values) -> None:
+        """Record the settings, and give the members some time to receive the first writes."""
+        pool = self._pool
+        self._expected = pool.pods
+        deadline = trio.current_time() + stretched(SEED_SECONDS)
+
+        async def wait_for_seed(client: Client) -> None:
+            while not seed <= set((await self._look(client)).value or ()):
+                if trio.current_time() > deadline:
+                    break
+                await trio.sleep(REFUSED_SECONDS)
+            status = (await pool.peek(client, STATUS)).answer.value
+            specs = (pod.obj["spec"] for pod in pool.listed if pod.key == client.pod)
+            volumes = (volume for spec in specs for volume in spec.get("volumes") or ())
+            is_persistent = any("persistentVolumeClaim" in volume for volume in volumes)
+            settings = status.settings if status else {}
+            now = pool.journal.now()
+            pool.journal.write(
+                MemberSettings(now, pool.load, client.pod, engine, settings, is_persistent)
+            )
+
+        await for_each(map(pool.direct, pool.pods), wait_for_seed)
+
+    async def write_to_each(self, write: Callable[[Client], Awaitable[Answer]]) -> None:
+        """Keep writing to every member that accepts writes, and reading all, until `stop`."""
+        served: set[str] = set()
+        async with self._running, trio.open_nursery() as nursery:
+            while not self._stop.is_set():
+                for pod in set(self._pool.pods) - served:
+                    served.add(pod)
+                    nursery.start_soon(self._keep_writing, self._pool.direct(pod), write)
+                with trio.move_on_after(REFUSED_SECONDS):
+                    await self._stop.wait()
+
+    async def stop(self) -> None:
+        """End `write_to_each`, and wait for its calls in flight."""
+        self._stop.set()
+        async with self._running:
+            pass
+
+    async def _keep_writing(
+        self, client: Client, write: Callable[[Client], Awaitable[Answer]]
+    ) -> None:
+        read_at = -math.inf
+        while not self._stop.is_set():
+            is_accepted = client.pod in self._pool.pods and (await write(client)).outcome == "ok"
+            # The only member has no replica, so its later reads would show no replication.
+            if len(self._expected) > 1 and trio.current_time() > read_at + ROUND_SECONDS:
+                read_at = trio.current_time()
+                await self._look(client)
+            await trio.sleep(WRITE_SECONDS if is_accepted else REFUSED_SECONDS)
+
+    async def _look(self, client: Client) -> Answer:
+        """Read a member, and record the writes that are thereby known to be replicated."""
+        answer = await self._ask(client)
+        news: dict[int, list[int]] = {2: [], len(self._expected): []}
+        for value in (value for value in answer.value or () if isinstance(value, int)):
+            holders = self._holders.setdefault(value, set())
+            if client.pod not in holders:
+                holders.add(client.pod)
+                news.get(len(holders), []).append(value)
+        journal = self._pool.journal
+        for count, values in news.items():
+            if values:
+                is_everywhere = count == len(self._expected)
+                journal.write(Replicated(journal.now(), self._pool.load, values, is_everywhere))
+        return answer
+
+    async def _ask(self, client: Client) -> Answer:
+        return (await self._pool.peek(client, self._read, READ_SECONDS)).answer
+
+    async def compare(
+        self, read_primary: Callable[[], Awaitable[Values | None]], seconds: float
+    ) -> None:
+        """Wait up to `seconds` until each member has exactly the primary's data, and record it."""
+        pool = self._pool
+        began = pool.journal.now()
+        states: dict[str, MemberRead] = {}
+
+        async def ask(client: Client) -> tuple[str, Answer]:
+            return client.pod, await self._ask(client)
+
+        while True:
+            pods = {pod.key: pod for pod in pool.listed if pod.is_active}
+            answers = dict(await for_each(map(pool.direct, pods), ask))
+            # The primary is read last, so a late write cannot look like a surplus of a replica.
+            reference = await read_primary()
+            now = pool.journal.now()
+            if reference is not None:
+                earlier = states
+                states = {
+                    key: self._state(pod, answers[key], reference, earlier.get(key))
+                    for key, pod in pods.items()
+                }
+                absent = [key for key in self._expected if key not in pods]
+                for key in absent[: max(0, len(self._expected) - len(pods))]:
+                    states[key] = MemberRead(now, pool.load, key, ready=False, error=GONE)
+                awaited = (
+                    self._is_awaited(s, pods.get(s.pod), now - began) for s in states.values()
+                )
+                if not any(awaited):
+                    break
+            if now > began + stretched(seconds if states else min(seconds, READ_SECONDS)):
+                break
+            await trio.sleep(ROUND_SECONDS / 2)
+        for state in states.values():
+            pool.journal.write(state._replace(waited=state.t - began))
+
+    def _state(
+        self, pod: PodInfo, answer: Answer, reference: Values, before: MemberRead | None
+    ) -> MemberRead:
+        now = self._pool.journal.now()
+        is_ready = meta.condition_is(pod.obj, "Ready")
+        state = MemberRead(now, self._pool.load, pod.key, is_ready, len(reference))
+        if answer.outcome != "ok":
+            return state._replace(error=answer.reason)
+        found = set(answer.value)
+        state = state._replace(missing=len(reference - found), extra=len(found - reference))
+        if before and (before.missing, before.extra) == (state.missing, state.extra):
+            return state._replace(unchanged=before.unchanged + now - before.t)
+        return state
+
+    def _is_awaited(self, state: MemberRead, pod: PodInfo | None, waited: float) -> bool:
+        if not state.error:
+            return bool(state.missing or state.extra) and (state.ready or bool(self._expected))
+        if not self._expected:
+            return state.ready and waited < UNREADABLE_SECONDS
+        return pod is None or not _is_crash_looping(pod)
+
+
+def _is_crash_looping(pod: PodInfo) -> bool:
+    statuses = pod.obj.get("status", {}).get("containerStatuses") or ()
+    waiting = (s.get("state", {}).get("waiting", {}) for s in statuses if s["restartCount"] > 2)
+    return any(state.get("reason") == "CrashLoopBackOff" for state in waiting)

@@ -1,0 +1,71 @@
+"""Asks a database member for its role and settings, through a built-in client."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, Literal
+
+import attrs
+import trio
+
+from k8slite.lab.journal import JournalWriter
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.workloads.application.pool import ENVIRONMENT, Pool
+from k8slite.lab.workloads.application.protocol import Answer, Nonsense, Operation
+from k8slite.lab.world import Launcher
+
+ANSWER_SECONDS: Final = 10.0
+
+
+@attrs.frozen
+class Status:
+    """A server's answer to the operation `status`."""
+
+    role: Literal["primary", "replica", "sentinel", "denied"]
+    error: str = ""
+    """Why the login was denied."""
+    address: str = ""
+    """The server's own end of the connection, if it can tell."""
+    hostname: str = ""
+    replicates: bool = True
+    """False for a replica that is not connected to a primary."""
+    sharded: bool = False
+    settings: Mapping[str, str] = attrs.Factory(dict)
+    databases: Sequence[str] = ()
+    groups: Sequence[Mapping[str, str]] = ()
+    """The groups that a Sentinel monitors, as in `SENTINEL MASTERS`."""
+
+
+def _read_status(value: Any) -> Status:
+    try:
+        return Status(**value)
+    except TypeError:
+        raise Nonsense('the answer needs a "value" with the server\'s "role"') from None
+
+
+STATUS: Final = Operation("status", returns=_read_status)
+
+
+class Probe:
+    """Runs one client program beside a pod, outside of any history. Close it afterwards."""
+
+    def __init__(self, launcher: Launcher, env: Mapping[str, str], nursery: trio.Nursery) -> None:
+        names = {"K8SLITE_WORKLOAD": "set", "K8SLITE_LOAD": "k8slite-probe"}
+        self._pool = Pool(
+            load="probe",
+            journal=JournalWriter(None, trio.current_time),
+            launcher=launcher,
+            nursery=nursery,
+            environment={**ENVIRONMENT, **env, **names},
+            timeout=ANSWER_SECONDS,
+            reconnects=True,
+            is_strict=False,
+            start_seconds=ANSWER_SECONDS,
+        )
+
+    async def ask(self, pod: PodInfo, operation: Operation = STATUS) -> Answer:
+        self._pool.place([pod])
+        return (await self._pool.peek(self._pool.direct(pod.key), operation)).answer
+
+    async def aclose(self) -> None:
+        await self._pool.aclose()
