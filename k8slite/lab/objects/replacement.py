@@ -89,6 +89,19 @@ class Replacer:
             await trio.sleep(5 * POLL_SECONDS)
         await self._until_replaced([pod], count)
 
+    async def replace_in_turn(self, pods: Sequence[PodInfo]) -> None:
+        """Evict each pod once all are ready again. This works for any owner and update strategy.
+
+        Operators protect their primary with a disruption budget. Such a pod is deleted gracefully
+        instead, as a rolling update would do.
+        """
+        count = await self._count_with(pods[0])
+        for pod in pods:
+            with ignoring(NOT_FOUND, CONFLICT):
+                if not await try_to_evict(pod, self._client):
+                    await self._client.delete(PODS, pod.name, pod.namespace, uid=pod.uid)
+            await self._until_replaced([pod], count)
+
     async def reschedule(self, pod: PodInfo) -> None:
         """Delete a pod, ignoring disruption budgets, so that it is recreated with a new IP."""
         count = await self._count_with(pod)

@@ -175,11 +175,12 @@ class Maintainer:
         if task.run if task else step.task == tasks.ROLLING_RESTART:
             return pods
         leader = AppPods(which="leader", app=app.name) if app.leader else None
+        everyone = pods
         if target := step.target or leader:
             pods = await self._nemesis.select(target, pods)
         if not pods:
             raise CannotInject(f"no running pod of {app.name} matches {target or app.pods}")
-        return pods[:1]
+        return list(dict.fromkeys([pods[0], *everyone])) if step.all_pods else pods[:1]
 
     async def _carry_out(
         self, step: Maintenance, id_: int, app: App | None, pods: Sequence[PodInfo], client: Client
@@ -211,6 +212,8 @@ class Maintainer:
             for workload in await replacer.restart_all(pods, stamp, fails_fast=step.must_finish):
                 if step.must_finish:
                     await self._check_claims(workload, [*pods, *await pods_of(app, client)], client)
+        elif step.all_pods:
+            await Replacer(app, client, note_loss).replace_in_turn(pods)
         elif name == tasks.EVICT:
             await Replacer(app, client, note_loss).evict(pods[0])
         else:

@@ -39,6 +39,7 @@ from k8slite.lab.targets.tasks import (
     CLUSTER_TASKS,
     DELETE_PODS,
     DRAIN,
+    EVICT,
     KUBERNETES_TASKS,
     ROLLING_RESTART,
 )
@@ -214,8 +215,11 @@ class Maintenance:
     must_overlap: bool = option(
         BOOLEAN, "make the run inconclusive unless a fault interrupts the task's work", False
     )
+    all_pods: bool = option(BOOLEAN, "for evict: then also replace each other pod in turn", False)
 
     def __attrs_post_init__(self) -> None:
+        if self.all_pods and self.task != EVICT:
+            raise Invalid(f"applies only to {EVICT}", "allPods")
         if self.all_nodes and (self.task != DRAIN or self.target):
             raise Invalid(f"applies only to a {DRAIN} without a target", "allNodes")
         if self.must_finish and self.task not in (ROLLING_RESTART, *CLUSTER_TASKS):
