@@ -10,7 +10,7 @@ COMPILE := .venv/bin/uv pip compile -q --no-header --no-emit-index-url --no-emit
 # The set-up does not precompile the libraries, so Python must be allowed to cache their bytecode.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: setup test-environments test test-short test-long test-all test-failed test-machines test-campaigns accuracy accuracy-leaders accuracy-programs accuracy-services prepare bytecode quick lint docs figures site demo soak mutants coverage lock clean
+.PHONY: setup test-environments test test-short test-long test-all test-failed test-machines test-campaigns accuracy accuracy-leaders accuracy-programs accuracy-services accuracy-databases prepare bytecode quick lint docs figures site demo soak mutants coverage lock clean
 
 setup:
 	@.ci/setup
@@ -52,7 +52,11 @@ test-campaigns:
 	@.ci/setup campaigns
 	$(LANES) campaigns $(ARGS)
 
-accuracy: accuracy-leaders accuracy-programs accuracy-services
+accuracy: accuracy-leaders accuracy-programs accuracy-services accuracy-databases
+
+accuracy-databases:
+	@.ci/setup long
+	exec env $(WITH_VENV) python -m tests.accuracy.databases $(ARGS)
 
 accuracy-services:
 	@.ci/setup long

@@ -164,6 +164,18 @@ def test_first_leader(terminal):
     follow("first-leader.md", terminal)
 
 
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.root
+@pytest.mark.tool("runc")
+@pytest.mark.tool("redis-server")
+@pytest.mark.campaign
+def test_first_database(terminal):
+    (terminal.home / "examples").symlink_to(DOCS.with_name("examples"))
+    follow("first-database.md", terminal)
+
+
 @pytest.mark.long
 @pytest.mark.slow
 def test_first_quorum(terminal):

@@ -11,7 +11,7 @@ from k8slite.cluster.health.reasons import fault_words
 __all__ = ["add_commands", "fault_words"]
 
 GROUPS: Final = {
-    "run chaos tests": "service leader run scenarios search operator",
+    "run chaos tests": "service leader database run scenarios search operator",
     "process faults": "kill pause restart power-loss",
     "network faults": "partition delay drop bandwidth reset fail-dns",
     "disk faults": "slow-disk hang-disk fill lose-disk corrupt io-error",
@@ -23,6 +23,7 @@ EPILOG: Final = """\
 examples:
   k8slite chaos service web -f web.yaml        test a web service's availability
   k8slite chaos leader my-lock -f ctl.yaml     test a controller's leader election
+  k8slite chaos database -f redis.yaml         test a database for lost writes
   k8slite chaos run leader-kill --report out   test a temporary cluster
   k8slite chaos run leader-kill --simulate     the same test, in virtual time
 
@@ -47,6 +48,7 @@ def add_commands(commands: Any, *, called: bool = True) -> None:
         return
     from k8slite.cli import (
         chaos_check,
+        chaos_database,
         chaos_faults,
         chaos_leader,
         chaos_operator,
@@ -62,6 +64,7 @@ def add_commands(commands: Any, *, called: bool = True) -> None:
     actions = parser.add_subparsers(metavar="ACTION", required=True)
     chaos_service.add_commands(actions)
     chaos_leader.add_commands(actions)
+    chaos_database.add_commands(actions)
     chaos_run.add_commands(actions)
     chaos_search.add_commands(actions)
     chaos_report.add_commands(actions)

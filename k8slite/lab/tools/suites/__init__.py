@@ -4,6 +4,7 @@ preflight/  decides, without a cluster, what the manifests lack and what to supp
 shared/     deploys the manifests, runs a suite's tests and reports their results
 service/    `chaos service`: its discovery, tests and causes
 leader/     `chaos leader`: its discovery, tests and causes
+database/   `chaos database`: its discovery and tests
 
 The additions of `preflight` are ordinary manifests and node settings, so the runner stays strict. A
 command deploys and plans on a first cluster, so that a mistake is reported once. The first test

@@ -15,6 +15,7 @@ import pytest
 
 from k8slite.cli.command import main
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.tools.suites.database import handshake
 from k8slite.lab.workloads.clients import READY_MADE, command_of
 from tests.k8slite.lab.workloads.clients import servers
 from tests.ports import free_port
@@ -67,6 +68,34 @@ def test_set(system):
     with client(name, "set", server.env) as ask:
         assert [ask("read"), ask("add", 7), ask("add", 0)] == [ok([]), ok(), ok()]
         assert sorted(ask("read")["value"]) == [0, 7]
+
+
+def test_a_direct_client_inspects_its_member_and_drops_only_its_own_data(system):
+    name, server = system
+    env = {**server.env, "K8SLITE_DIRECT": "1", "CLIENT_HOST": "unused.invalid"}
+    if name == "redis-sentinel":
+        with client("redis", "set", {**env, "CLIENT_PASSWORD": ""}) as ask:
+            assert [group["name"] for group in ask("status")["value"]["groups"]] == ["shop"]
+        return
+    with client(name, "set", env) as ask, client(name, "set", server.env) as other:
+        status = ask("status")["value"]
+        assert (status["role"], ask("read-member")) == ("primary", ok([]))
+        assert [ask("add", 7), other("add", 8), ask("read-member")] == [ok(), ok(), ok([7])]
+        assert [ask("drop"), ask("read-member"), other("read")] == [ok(), ok([]), ok([8])]
+    port = int(server.env["CLIENT_PORT"])
+    assert handshake.protocol_of("127.0.0.1", port) == READY_MADE[name].engine
+
+
+def test_the_status_tells_a_refused_login_from_a_server_that_is_down(system):
+    name, server = system
+    if name in ("redis", "postgresql"):  # the other servers have no accounts
+        with client(name, "set", {**server.env, "CLIENT_USER": "x", "CLIENT_PASSWORD": "x"}) as ask:
+            assert ask("status")["value"]["role"] == "denied"
+    if name == "redis":
+        with client(name, "set", {**server.env, "CLIENT_PASSWORD": ""}) as ask:
+            assert ask("status")["value"]["role"] == "denied"
+    with client(name, "set", {"CLIENT_MEMBER_PORT": str(free_port())}) as ask:
+        assert ask("status")["type"] == "fail"
 
 
 def test_register(system):

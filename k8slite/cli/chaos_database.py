@@ -1,0 +1,143 @@
+"""`k8slite chaos database`: fail a database's primary, and report what was lost."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from typing import Any, Final
+
+from k8slite.cli import chaos_suites
+from k8slite.cli.common import add_command
+from k8slite.cli.output import UsageError
+from raftkv.base.cli.parser import seconds
+
+TESTS: Final = ("crash", "replace", "node", "partition", "outage", "disk-loss")
+NODES: Final = 3
+ENGINES: Final = {
+    "redis": "redis",
+    "valkey": "redis",
+    "postgresql": "postgresql",
+    "mysql": "mysql",
+    "mariadb": "mysql",
+    "etcd": "etcd",
+}
+OWN_FLAGS: Final = (
+    "engine", "pods", "port", "container", "primary", "service", "sentinel_group", "user",
+    "password", "database", "client_env", "max_loss", "max_outage", "allow_data_loss",
+)  # fmt: skip
+DESCRIPTION: Final = """\
+Fail the primary of Redis, Valkey, PostgreSQL, MySQL, MariaDB or etcd under load, and report the
+lost writes, the outage, and the setting that fixes each failure. Use -f to deploy the database into
+a temporary realistic cluster. The members, the primary, the Service and the login are discovered.
+
+  crash       Kill the primary's container, which restarts at once.
+  replace     Evict each pod in turn, beginning with the primary.
+  node        Kill the primary's node until a replica has taken over.
+  partition   Cut off the primary, with one client beside it.
+  outage      Delete all pods at once.
+  disk-loss   Recreate the primary with an empty volume.
+
+A test fails if replicated data is lost, the settings promise no loss, the loss grows with a
+partition, or the database does not recover. A bounded loss of unreplicated writes passes.
+"""
+EPILOG: Final = f"""\
+examples:
+  k8slite chaos database -f manifests/ --report out
+  k8slite chaos database orders-db -f manifests/ --max-loss 0 --max-outage 30s
+  k8slite chaos database --name local --allow-data-loss --only crash
+
+{chaos_suites.EXIT_CODES}
+"""
+
+
+def _port(text: str) -> int:
+    if not (text.isdecimal() and 0 < int(text) < 65536):
+        raise argparse.ArgumentTypeError("must be a number from 1 to 65535")
+    return int(text)
+
+
+def _variable(text: str) -> str:
+    if not re.match(r"[A-Za-z_][A-Za-z0-9_]*=", text):
+        raise argparse.ArgumentTypeError("must be NAME=VALUE, such as CLIENT_REPLICAS=1")
+    return text
+
+
+def add_commands(actions: Any) -> None:
+    words = "test a database for lost writes, without a scenario"
+    parser = add_command(actions, "database", words, _run, DESCRIPTION)
+    parser.epilog = EPILOG
+    add = parser.add_argument
+    words = "the StatefulSet or other owner of the database's pods (default: the only database)"
+    add("workload", metavar="[NAMESPACE/]WORKLOAD", nargs="?", help=words)
+    chaos_suites.add_cluster_flags(parser, TESTS, NODES)
+    words = "with --name, accept that the tests may destroy all data of the database"
+    add("--allow-data-loss", action="store_true", help=words)
+    words = (
+        "the most unreplicated writes to lose, as a number or a time (default: any bounded loss)"
+    )
+    add("--max-loss", metavar="N|TIME", help=words)
+    words = "the longest time without an acknowledged write (default: no limit)"
+    add("--max-outage", metavar="TIME", type=seconds, help=words)
+    add = parser.add_argument_group("overriding the discovery").add_argument
+    add("--engine", choices=ENGINES, help="look only for this engine")
+    add("--pods", metavar="SELECTOR", help="the labels of the members, such as app=db")
+    add("--port", type=_port, help="the members' port, if the pods do not declare it")
+    add("--container", metavar="NAME", help="the container that runs the database")
+    add("--primary", metavar="SELECTOR", help="the primary's label, instead of asking the servers")
+    add("--service", metavar="NAME[:PORT]", help="the Service that the application writes to")
+    add("--sentinel-group", metavar="NAME", help="the name under which Sentinel monitors it")
+    add("--user", help="the database user")
+    add("--password", help="the user's password")
+    add("--database", metavar="NAME", help="the database in which the tests create a table or key")
+    words = "a setting of the built-in client, such as CLIENT_REPLICAS=1 for WAIT; repeatable"
+    add("--client-env", metavar="NAME=VALUE", type=_variable, action="append", help=words)
+    chaos_suites.add_output_flags(parser)
+
+
+def _run(arguments: argparse.Namespace) -> int:
+    chaos_suites.check_flags(arguments, "database")
+    from k8slite.api.selectors import parse_labels
+    from k8slite.grammar.fields import Invalid
+    from k8slite.lab.checkers.histories.losses import BOUNDED, LOSS_LIMIT
+    from k8slite.lab.tools.suites.database.logins import Login
+    from k8slite.lab.tools.suites.database.scenarios import Options
+    from k8slite.lab.tools.suites.database.suite import DatabaseSuite
+    from k8slite.lab.tools.suites.database.survey import Hints
+
+    for flag in ("pods", "primary"):
+        try:
+            parse_labels(getattr(arguments, flag) or "")
+        except ValueError as error:
+            raise UsageError(f"--{flag} must be a label selector: {error}") from None
+    try:
+        max_loss = LOSS_LIMIT.read(BOUNDED if arguments.max_loss is None else arguments.max_loss)
+    except Invalid as error:
+        raise UsageError(f"--max-loss {error.message}") from None
+    if arguments.max_outage == 0:
+        raise UsageError("--max-outage must be longer than 0s")
+    env = dict(text.split("=", 1) for text in arguments.client_env or ())
+    login = (arguments.user or "", arguments.password or "", arguments.database or "")
+    hints = Hints(
+        workload=arguments.workload or "",
+        engine=ENGINES.get(arguments.engine, ""),
+        pods=arguments.pods or "",
+        port=arguments.port or 0,
+        container=arguments.container or "",
+        service=arguments.service or "",
+        sentinel_group=arguments.sentinel_group or "",
+        login=Login(*login, source="--password"),
+        env=env,
+    )
+    options = Options(
+        max_loss=max_loss, max_outage=arguments.max_outage, primary=arguments.primary or "", env=env
+    )
+    named = [arguments.workload] if arguments.workload else []
+    flags = chaos_suites.repeated_flags(arguments, OWN_FLAGS)
+    suite = DatabaseSuite(
+        hints=hints,
+        options=options,
+        allows_data_loss=arguments.allow_data_loss,
+        words=["k8slite", "chaos", "database", *named, *flags],
+        **chaos_suites.suite_fields(arguments, TESTS, nodes=NODES, control_planes=1),
+    )
+    return chaos_suites.run_suite(suite)

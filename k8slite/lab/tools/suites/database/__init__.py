@@ -1,0 +1,12 @@
+"""`k8slite chaos database`: a ready-made suite that fails a database's primary under load.
+
+handshake.py  the program that tells which protocol a port speaks
+logins.py     the logins that a pod's Secrets and configuration suggest
+discovery.py  which servers form the database, and which Service takes its writes
+survey.py     asks the running servers, and waits until they are ready for a test
+scenarios.py  turns each test into an ordinary scenario, or says why it does not apply
+results.py    the figures and the finding of each test
+suite.py      connects these with `lab/tools/suites/shared`, which runs the tests
+
+The judgement is that of any `set` load with `maxLoss`, in `lab/checkers/histories`.
+"""

@@ -1,0 +1,77 @@
+"""Tells which database protocol each port of its pod speaks. It needs no client library.
+
+It runs beside a pod like a client, and answers `{"f": "handshake", "value": [PORT, ...]}`.
+"""
+
+import contextlib
+import json
+import os
+import socket
+import ssl
+import struct
+import sys
+
+TIMEOUT = 2.0
+GREETING_SECONDS = 0.5
+PORTS = {6379: "redis", 26379: "redis", 5432: "postgresql", 3306: "mysql", 2379: "etcd"}
+TLS = "tls"
+SSL_REQUEST = struct.pack("!II", 8, 80877103)
+ETCD_STATUS = b"POST /v3/maintenance/status HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}"
+
+
+def exchange(address: tuple[str, int], request: bytes, seconds: float = TIMEOUT) -> bytes:
+    with contextlib.suppress(OSError), socket.create_connection(address, TIMEOUT) as connection:
+        connection.settimeout(seconds)
+        connection.sendall(request)
+        reply = connection.recv(4096)
+        while reply.startswith(b"HTTP/") and len(reply) < 4096 and (more := connection.recv(4096)):
+            reply += more
+        return reply
+    return b""
+
+
+def speaks(address: tuple[str, int], engine: str) -> bool:
+    if engine == "mysql":  # the server speaks first: protocol version 10, or an error
+        seconds = TIMEOUT if PORTS.get(address[1]) == engine else GREETING_SECONDS
+        return exchange(address, b"", seconds)[3:5] in (b"\0\x0a", b"\0\xff")
+    if engine == "redis":
+        replies = (b"+PONG", b"-NOAUTH", b"-NOPERM", b"-LOADING", b"-MASTERDOWN", b"-DENIED")
+        return exchange(address, b"*1\r\n$4\r\nPING\r\n").startswith(replies)
+    if engine == "postgresql":
+        return exchange(address, SSL_REQUEST) in (b"S", b"N")
+    reply = exchange(address, ETCD_STATUS)
+    return b"raftTerm" in reply or b"etcdserver:" in reply
+
+
+def speaks_tls(address: tuple[str, int]) -> bool:
+    hello = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="localhost").do_handshake()
+    return exchange(address, hello.read())[:2] in (b"\x15\x03", b"\x16\x03")
+
+
+def protocol_of(host: str, port: int) -> str:
+    """Return an engine, `tls`, or "". The port's usual engine is first, to spare servers' logs."""
+    address = (host, port)
+    try:
+        socket.create_connection(address, TIMEOUT).close()
+    except OSError:
+        return ""
+    for engine in sorted(
+        ("mysql", "redis", "postgresql", "etcd"), key=lambda e: e != PORTS.get(port)
+    ):
+        if speaks(address, engine):
+            return engine
+    return TLS if port in PORTS and speaks_tls(address) else ""
+
+
+def main() -> None:
+    host = os.environ["K8SLITE_POD_IP"]
+    for line in sys.stdin:
+        protocols = [protocol_of(host, port) for port in json.loads(line)["value"]]
+        print(json.dumps({"type": "ok", "value": protocols}), flush=True)
+
+
+if __name__ == "__main__":
+    main()

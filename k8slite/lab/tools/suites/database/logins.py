@@ -1,0 +1,117 @@
+"""Lists the logins that a pod's environment, Secrets and configuration suggest. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple
+
+import attrs
+
+from k8slite.api import meta
+from k8slite.api.meta import Obj
+from k8slite.lab.journal.secrets.passwords import secret_text
+from k8slite.lab.objects.provenance import owner_uids
+
+LOGINS_MAX: Final = 12
+PASSWORD: Final = re.compile(r"(?i)(pass(word|wd)?|pwd|auth|^root)([-_]superuser)?$")
+USER: Final = re.compile(r"(?i)user(name)?$")
+DATABASE: Final = re.compile(r"(?i)(^|[-_])(db|dbname|database)$|^PGDATABASE$")
+ADMINISTRATOR: Final = re.compile(r"(?i)root|super|admin|postgres[-_]password")
+AUXILIARY: Final = re.compile(r"(?i)repl|standby|monitor|metrics|exporter|backup|sentinel")
+REQUIREPASS: Final = re.compile(r"""\brequirepass[ \t=]+["']?([^\s"'$]+)""")
+
+
+@attrs.frozen
+class Login:
+    """Empty fields stand for the client's defaults."""
+
+    user: str = ""
+    password: str = attrs.field(default="", repr=False)
+    database: str = ""
+    source: str = attrs.field(default="no password", eq=False)
+    """Where the password comes from."""
+
+    @property
+    def env(self) -> dict[str, str]:
+        fields = {"USER": self.user, "PASSWORD": self.password, "DATABASE": self.database}
+        return {f"CLIENT_{name}": value for name, value in fields.items() if value}
+
+
+class _Entry(NamedTuple):
+    name: str
+    value: str
+    source: str
+    """The Secret or ConfigMap, or "" for a literal in the pod."""
+
+
+def logins_for(pod: Obj, engine: str, objects: Sequence[Obj], given: Login) -> list[Login]:
+    """The logins to try, the likeliest first. `objects` are the namespace's Secrets and ConfigMaps.
+
+    The fields of `given` replace those that are found.
+    """
+    entries = list(dict.fromkeys(_entries(pod, objects)))
+    found = [given] if given.password else [Login(), *_logins(entries, engine)]
+    overrides = {"user": given.user, "database": given.database}
+    overrides = {field: value for field, value in overrides.items() if value}
+    return list(dict.fromkeys(attrs.evolve(login, **overrides) for login in found))[:LOGINS_MAX]
+
+
+def _logins(entries: Sequence[_Entry], engine: str) -> Iterator[Login]:
+    passwords = [e for e in entries if PASSWORD.search(e.name) and "\n" not in e.value.strip()]
+    for entry in entries if engine == "redis" else ():
+        passwords += [entry._replace(value=word) for word in REQUIREPASS.findall(entry.value)]
+    passwords.sort(key=lambda e: (bool(AUXILIARY.search(e.name)), not ADMINISTRATOR.search(e.name)))
+    users = [entry for entry in entries if USER.search(entry.name)]
+    databases = [entry.value for entry in entries if DATABASE.search(entry.name)]
+    database = databases[0] if databases and engine == "postgresql" else ""
+    default = "root" if engine == "etcd" else ""
+
+    def login(user: str, password: _Entry) -> Login:
+        source = f"{password.name} in {password.source or 'the pod'}"
+        return Login(user, password.value.rstrip("\n"), database if user else "", source)
+
+    for password in passwords:
+        stem = PASSWORD.sub("", password.name)
+        yield from (login(u.value, password) for u in users if USER.sub("", u.name) == stem)
+        yield login(default, password)
+    yield from (login(user.value, password) for password in passwords for user in users)
+    yield from (Login(user.value, database=database) for user in users)
+
+
+def _entries(pod: Obj, objects: Sequence[Obj]) -> Iterator[_Entry]:
+    """Yield the variables and files that a pod reads, and the Secrets of the pod's owner."""
+    data = {(obj["kind"], meta.name(obj)): _data_of(obj) for obj in objects}
+
+    def whole(kind: str, name: str | None) -> Iterator[_Entry]:
+        items = data.get((kind, name or ""), {}).items()
+        return (_Entry(key, value, f"{kind} {name}") for key, value in items)
+
+    spec = pod["spec"]
+    for container in (*spec["containers"], *(spec.get("initContainers") or ())):
+        words = [*(container.get("command") or ()), *(container.get("args") or ())]
+        yield _Entry("the command", " ".join(words), "")
+        for variable in container.get("env") or ():
+            if variable.get("value"):
+                yield _Entry(variable["name"], variable["value"], "")
+            for kind, field in (("Secret", "secretKeyRef"), ("ConfigMap", "configMapKeyRef")):
+                ref = (variable.get("valueFrom") or {}).get(field) or {}
+                found = (e for e in whole(kind, ref.get("name")) if e.name == ref["key"])
+                yield from (entry._replace(name=variable["name"]) for entry in found)
+        for source in container.get("envFrom") or ():
+            yield from whole("Secret", source.get("secretRef", {}).get("name"))
+            yield from whole("ConfigMap", source.get("configMapRef", {}).get("name"))
+    for volume in spec.get("volumes") or ():
+        for source in (volume, *(volume.get("projected", {}).get("sources") or ())):
+            secret = source.get("secret", {})
+            yield from whole("Secret", secret.get("secretName") or secret.get("name"))
+            yield from whole("ConfigMap", source.get("configMap", {}).get("name"))
+    for obj in objects:
+        if obj["kind"] == "Secret" and not set(owner_uids(obj)).isdisjoint(owner_uids(pod)):
+            yield from whole("Secret", meta.name(obj))
+
+
+def _data_of(obj: Obj) -> Mapping[str, str]:
+    data: Mapping[str, str] = obj.get("data") or {}
+    decoded = {k: secret_text(v) if obj["kind"] == "Secret" else v for k, v in data.items()}
+    return {key: value for key, value in decoded.items() if value and "\0" not in value}

@@ -1,0 +1,101 @@
+"""Measures how often the verdicts of `k8slite chaos database` are right. It needs root.
+
+    make accuracy-databases
+    make accuracy-databases ARGS="--only redis-crash"
+
+Each test is saved as a scenario that keeps its data. Afterwards, separate code reads every member,
+and the verdict's count of lost writes must equal the acknowledged writes that no member has.
+"""
+
+import argparse
+import json
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import yaml
+
+from k8slite.lab.checkers import judge
+from k8slite.lab.journal import Call, measures, read_journal
+from k8slite.lab.scenario.values import WantedCluster
+from k8slite.lab.tools.suites.database.scenarios import LOAD
+from k8slite.lab.worlds.processes import clusters
+from raftkv.base.python import module_command
+from tests.accuracy.databases.cases import CASES, image_command, manifests_of
+from tests.accuracy.services.cases import mistakes_of
+
+
+def output_of(*words, check=True, **options):
+    ran = subprocess.run(list(map(str, words)), capture_output=True, text=True, **options)
+    assert ran.returncode == 0 or not check, ran.stderr + ran.stdout
+    return ran.stdout
+
+
+def run_case(case, directory):
+    """Run a test on a fresh cluster. Returns its journal, and each member's data or None."""
+    k8slite = module_command("k8slite.cli.main")
+    spec = clusters.plan_cluster(WantedCluster(control_planes=1, nodes=3, realistic=True))
+    with clusters.open_new_cluster(spec, False, lambda _: None) as layout:
+        kubectl = ["kubectl", "--kubeconfig", layout.kubeconfig]
+        env = {**os.environ, "K8SLITE_CLUSTER": spec.name}
+        output_of("sh", "-c", image_command(case.engine), env=env)
+        manifests = manifests_of(case, directory)
+        output_of(*kubectl, "apply", "-k" if manifests.is_dir() else "-f", manifests)
+        flags = ["--only", case.test, *case.flags, "--save", directory, "--setup-timeout", "5m"]
+        output_of(*k8slite, "chaos", "database", "--name", spec.name, *flags)
+        path = directory / f"{case.test}.yaml"
+        document = yaml.safe_load(path.read_text())
+        document["spec"]["load"][0]["set"]["cleanUp"] = False
+        path.write_text(yaml.safe_dump(document))
+        flags = ["--name", spec.name, "--report", directory / "report"]
+        (directory / "log").write_text(
+            output_of(*k8slite, "chaos", "run", path, *flags, check=False)
+        )
+        addresses = output_of(*kubectl, "get", "pods", "-o", "jsonpath={..podIP}").split()
+        truth = module_command("tests.accuracy.databases.truth", case.engine)
+        members = [json.loads(output_of(*truth, ip, check=False) or "null") for ip in addresses]
+    with (directory / "report" / "journal.jsonl").open("rb") as file:
+        return read_journal(file), members
+
+
+def mistakes_in(case, journal, members):
+    verdict = judge(journal)
+    violations = [check.violation for check in verdict.checks if check.violation]
+    causes = [diagnosis.cause for violation in violations for diagnosis in violation.diagnoses]
+    named = [case.cause] if case.cause in causes else causes
+    mistakes = mistakes_of(case.cause, verdict.result, named)
+    written = {c.value for c in journal.of(Call) if c.f == "add" and c.outcome == "ok"}
+    lost = len(written.difference(*filter(None, members)))
+    counted = [m.value for m in verdict.check(LOAD).measurements if m.name == measures.LOST]
+    if counted != [lost]:
+        mistakes.append(f"wrong count: {counted} instead of {lost}")
+    is_whole = all(data is not None and set(data) == set(members[0]) for data in members)
+    if verdict.result == "pass" and not is_whole:
+        mistakes.append("wrong PASS: the members differ")
+    print(f"{case.name}: {verdict.result}, {lost} lost {' '.join(named)}", flush=True)
+    for mistake in mistakes:
+        print(f"    {mistake}: {verdict.reason}", flush=True)
+    return mistakes
+
+
+def main():
+    parser = argparse.ArgumentParser(usage=__doc__)
+    parser.add_argument("--only", nargs="+", metavar="PREFIX", default=[""])
+    prefixes = tuple(parser.parse_args().only)
+    cases = [case for case in CASES if case.name.startswith(prefixes)]
+    if not cases:
+        parser.error(f"the cases are {', '.join(case.name for case in CASES)}")
+    wrong = 0
+    for case in cases:
+        directory = Path("build/accuracy/databases", case.name).absolute()
+        shutil.rmtree(directory, ignore_errors=True)
+        directory.mkdir(parents=True)
+        wrong += bool(mistakes_in(case, *run_case(case, directory)))
+    print(f"\n{len(cases) - wrong} of {len(cases)} verdicts were right")
+    sys.exit(bool(wrong))
+
+
+if __name__ == "__main__":
+    main()

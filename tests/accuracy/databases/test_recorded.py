@@ -1,0 +1,37 @@
+"""Judges journals of real Redis servers again. They come from examples/database/naive."""
+
+import lzma
+from pathlib import Path
+
+import pytest
+
+from k8slite.lab.checkers import judge
+from k8slite.lab.journal import read_journal
+
+
+def verdict_of(name):
+    with lzma.open(Path(__file__).with_name("recorded") / f"{name}.jsonl.xz") as file:
+        return judge(read_journal(file))
+
+
+@pytest.mark.parametrize(
+    ("name", "cause", "setting"),
+    [
+        ("redis-crash", "noPersistence", "appendonly yes"),
+        ("redis-partition", "unfencedPrimary", "min-replicas-to-write 1"),
+    ],
+)
+def test_a_failure_names_its_cause_and_fix_and_quotes_the_resynchronization(name, cause, setting):
+    verdict = verdict_of(name)
+    violation = verdict.decisive.violation
+    (diagnosis,) = violation.diagnoses
+    assert (verdict.result, diagnosis.cause) == ("fail", cause)
+    assert setting in diagnosis.fix
+    assert "Flushing old data" in diagnosis.text
+    assert any("Flushing old data" in line.text for line in violation.logs)
+
+
+def test_the_loss_of_a_returning_primary_passes_with_its_size():
+    verdict = verdict_of("redis-node")
+    assert verdict.result == "pass"
+    assert any(note.startswith("lost 68 unreplicated writes") for note in verdict.caveats)

@@ -1,0 +1,63 @@
+"""Prints the numbers that one member stores, without any of k8slite's client code.
+
+python -m tests.accuracy.databases.truth ENGINE ADDRESS
+"""
+
+import base64
+import json
+import sys
+import urllib.request
+
+PREFIX = "k8slite-load-"
+
+
+def redis_values(host):
+    import redis
+
+    server = redis.Redis(host, socket_timeout=10, protocol=2)
+    return [value for key in server.keys(f"{PREFIX}*") for value in server.smembers(key)]
+
+
+def sql_values(connection, quote):
+    cursor = connection.cursor()
+    cursor.execute(
+        "SELECT table_schema, table_name FROM information_schema.tables "
+        f"WHERE table_name LIKE '{PREFIX}%'"
+    )
+    values = []
+    for schema, table in cursor.fetchall():
+        cursor.execute(f"SELECT value FROM {schema}.{quote}{table}{quote}")
+        values += [value for (value,) in cursor.fetchall()]
+    return values
+
+
+def postgresql_values(host):
+    import psycopg2
+
+    return sql_values(psycopg2.connect(host=host, user="postgres", connect_timeout=10), '"')
+
+
+def mysql_values(host):
+    import pymysql
+
+    return sql_values(pymysql.connect(host=host, user="root"), "`")
+
+
+def etcd_values(host):
+    bounds = {"key": PREFIX, "range_end": f"{PREFIX}~"}
+    request = {name: base64.b64encode(key.encode()).decode() for name, key in bounds.items()}
+    body = json.dumps({**request, "serializable": True}).encode()
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(f"http://{host}:2379/v3/kv/range", body, timeout=10) as reply:
+        return [base64.b64decode(pair["value"]) for pair in json.load(reply).get("kvs", [])]
+
+
+READERS = {
+    "redis": redis_values,
+    "postgresql": postgresql_values,
+    "mysql": mysql_values,
+    "etcd": etcd_values,
+}
+
+if __name__ == "__main__":
+    print(json.dumps([int(value) for value in READERS[sys.argv[1]](sys.argv[2])]))

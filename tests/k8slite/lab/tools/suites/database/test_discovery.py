@@ -1,0 +1,176 @@
+"""The rules that find a database's members, endpoint and login, and the tests planned for it."""
+
+import base64
+
+import pytest
+
+from k8slite.cli.command import main
+from k8slite.grammar.fields import Invalid
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.tools.suites.database import discovery
+from k8slite.lab.tools.suites.database.logins import Login, logins_for
+from k8slite.lab.tools.suites.database.scenarios import QUESTIONS, Options, plan_tests
+from k8slite.lab.tools.suites.shared.plans import scenario_of
+from k8slite.lab.workloads import NotReady
+from k8slite.lab.workloads.application.status import Status
+
+CLAIM = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
+GROUP = {"name": "shop", "ip": "ip-db-1", "down-after-milliseconds": "5000"}
+
+
+def server(name, role="replica", engine="redis", port=6379, labels=None, volumes=(), **status):
+    workload = name.rpartition("-")[0]
+    metadata = {"namespace": "default", "name": name, "labels": labels or {"app": workload}}
+    pod = {
+        "metadata": {**metadata, "ownerReferences": [{"uid": workload}]},
+        "spec": {"containers": [{"name": "main"}], "volumes": list(volumes)},
+        "status": {"podIP": f"ip-{name}"},
+    }
+    (info,) = PodInfo.of([pod])
+    return discovery.Server(
+        info, f"default/{workload}", engine, port, Login(), Status(role, **status)
+    )
+
+
+def route(name, *pods, port=6379, **spec):
+    service = {"metadata": {"name": name}, "spec": spec}
+    return discovery.Route(service, port, port, frozenset(f"ip-{pod}" for pod in pods))
+
+
+def names(members):
+    return [member.pod.name for member in members]
+
+
+MEMBERS = [server("db-1", "primary"), server("db-0"), server("db-2")]
+PROXY = server("haproxy-0", "primary", address="ip-db-1")
+SENTINELS = [server(f"sentinel-{n}", "sentinel", port=26379, groups=[GROUP]) for n in range(2)]
+EVERY_MEMBER = route("db", "db-0", "db-1", "db-2")
+PER_POD = [route(f"db-{n}", f"db-{n}", selector={discovery.POD_NAME: n}) for n in range(3)]
+
+
+def test_proxies_and_sentinels_are_no_members():
+    members = discovery.choose_members([PROXY, *SENTINELS, *reversed(MEMBERS)], "")
+    assert names(members) == ["db-1", "db-0", "db-2"]
+
+
+def test_a_workload_of_replicas_joins_its_own_primary():
+    own = {"instance": "a"}
+    servers = [server("a-0", "primary", labels=own), server("b-0", "primary")]
+    servers.append(server("readers-0", labels=own))
+    assert names(discovery.choose_members(servers, "a")) == ["a-0", "readers-0"]
+    with pytest.raises(Invalid, match=r"several databases.*\n  default/a \(Redis, 2 pods\)"):
+        discovery.choose_members(servers, "")
+
+
+@pytest.mark.parametrize(
+    ("other", "error", "message"),
+    [
+        (server("db-3", "primary", sharded=True), Invalid, "is sharded"),
+        (server("db-3", "denied", error="WRONGPASS"), discovery.LoginRefused, "--password"),
+        (server("db-3", "primary"), NotReady, "several primaries"),
+    ],
+)
+def test_an_untestable_database_is_refused_with_advice(other, error, message):
+    with pytest.raises(error, match=message):
+        discovery.choose_members([*MEMBERS, other], "")
+
+
+def test_the_selector_survives_a_failover_and_an_update():
+    labels = {"cluster": "shop", "cnpg.io/instanceRole": "primary", "pod-template-hash": "1"}
+    assert discovery.selector_of([server("db-0", labels=labels)], [{}]) == "cluster=shop"
+    selectors = [{"app": "db", "part": "master"}, {"app": "db", "part": "replica"}]
+    assert discovery.selector_of(MEMBERS, selectors) == "app=db,part in (master,replica)"
+
+
+@pytest.mark.parametrize(
+    ("others", "routes", "host"),
+    [
+        ([], [EVERY_MEMBER, *PER_POD, route("db-rw", "db-1")], "db-rw.default"),
+        ([], [EVERY_MEMBER, *PER_POD], ""),
+        ([PROXY], [EVERY_MEMBER, route("proxy", "haproxy-0")], "proxy.default"),
+        (
+            SENTINELS,
+            [route("db-rw", "db-1"), route("all", "sentinel-0", "sentinel-1", port=26379)],
+            "all.default",
+        ),
+    ],
+)
+def test_writes_go_to_a_service_that_follows_the_primary(others, routes, host):
+    endpoint = discovery.choose_endpoint(MEMBERS, [*MEMBERS, *others], routes)
+    assert (endpoint.host, bool(endpoint.group)) == (host, others is SENTINELS)
+
+
+def secret(name, owner="", **data):
+    encoded = {key: base64.b64encode(value.encode()).decode() for key, value in data.items()}
+    metadata = {"name": name, "ownerReferences": [{"uid": owner}]}
+    return {"kind": "Secret", "metadata": metadata, "data": encoded}
+
+
+def from_secret(variable, key):
+    return {"name": variable, "valueFrom": {"secretKeyRef": {"name": "db", "key": key}}}
+
+
+@pytest.mark.parametrize(
+    ("engine", "container", "objects", "login"),
+    [
+        (
+            "postgresql",
+            {"env": [from_secret("REPLICATION_PASSWORD", "a"), from_secret("ROOT_PASSWORD", "b")]},
+            [secret("db", a="other", b="right")],
+            Login(password="right"),
+        ),
+        (
+            "postgresql",
+            {},
+            [secret("x", password="no"), secret("y", "db", username="u", password="p", dbname="d")],
+            Login("u", "p", "d"),
+        ),
+        ("redis", {"args": ["--requirepass", "right"]}, [], Login(password="right")),
+    ],
+)
+def test_the_likeliest_login_follows_the_one_without_a_password(engine, container, objects, login):
+    pod = {"metadata": {"ownerReferences": [{"uid": "db"}]}, "spec": {"containers": [container]}}
+    assert logins_for(pod, engine, objects, Login())[:2] == [Login(), login]
+
+
+@pytest.mark.parametrize(
+    ("members", "skipped"),
+    [
+        ([server(f"db-{n}", volumes=[CLAIM]) for n in range(3)], []),
+        (MEMBERS, ["outage", "disk-loss"]),
+        ([server("db-0", volumes=[CLAIM])], ["partition", "disk-loss"]),
+    ],
+)
+def test_each_test_is_a_valid_scenario_or_is_skipped(members, skipped):
+    endpoint = discovery.Endpoint(host="all", port=26379, group=GROUP, sentinels=SENTINELS)
+    database = discovery.Database(
+        members=members, selector="app=db", container="main", endpoint=endpoint, login=Login()
+    )
+    tests = list(plan_tests(database, Options(), list(QUESTIONS), nodes=3, runtime="oci"))
+    assert [test.name for test in tests if test.skipped] == skipped
+    assert all(scenario_of(test.name, test.spec).steps for test in tests if not test.skipped)
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        ([], "give the database's manifests with -f"),
+        (["--name", "x", "--max-loss", "few"], "--max-loss must be a number of writes"),
+        (["--name", "x", "--pods", "a b"], "--pods must be a label selector"),
+    ],
+)
+def test_bad_flags_are_refused_before_a_cluster_starts(flags, message, capsys):
+    assert main(["chaos", "database", *flags]) == 2
+    assert message in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "step",
+    [
+        {"kill": {"target": "node-1", "container": "redis"}},
+        {"maintenance": {"task": "reschedule", "allPods": True}},
+    ],
+)
+def test_the_options_of_the_tests_are_refused_where_they_mean_nothing(step):
+    with pytest.raises(Invalid, match="applies only to"):
+        scenario_of("x", {"apps": [{"name": "db", "pods": "default/app=db"}], "steps": [step]})
