@@ -246,7 +246,6 @@ def test_a_removed_member_leaves_the_diagram_and_the_quorum(browser, show):
             *(r.Member(0, member, role, 1) for member, role in roles),
             r.Readiness(1, "component", "raftkv-1", "gone"),
             r.RoleChanged(1.1, "raftkv-1", "pre-candidate", 1),
-            r.Phase(2, "steps"),
             r.End(10),
         ]
     )
