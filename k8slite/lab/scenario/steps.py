@@ -194,7 +194,7 @@ class Maintenance:
     task: str = option(NAME, f"a task that `apps` declares, or {', '.join(BUILT_IN_TASKS)}")
     app: str = option(NAME, "its application (default: the only one with this task)", "")
     target: Target | None = option(
-        TARGET, "the pod (default: the leader, or the first), or the node to drain", None
+        TARGET, "the pod (default: the leader, or the first), the node or the control plane", None
     )
     background: bool = option(
         BOOLEAN, "run in the background; the run still waits for the task to finish", False
