@@ -225,8 +225,12 @@ def test_a_half_open_watch_is_resumed_before_it_is_judged():
     assert ran, ran.verdict.reason
 
 
+def can_be_simulated(scenario_file):
+    return not any(step in scenario_file.read_text() for step in ("- run:", "- maintenance:"))
+
+
 @pytest.mark.campaign
-@pytest.mark.parametrize("name", [n for n, f in shipped().items() if "- run:" not in f.read_text()])
+@pytest.mark.parametrize("name", [n for n, file in shipped().items() if can_be_simulated(file)])
 def test_shipped_scenarios_pass(name):
     ran = run_scenario(name, simulate=True, seed=1, parameters={"realistic": True})
     assert ran, ran.verdict.reason
