@@ -18,7 +18,7 @@ class ProgramParser(Parser):
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         end = args.index("--") + 2 if "--" in args else len(args)
         parsed, unknown = super().parse_known_args(args[:end], namespace)
-        getattr(parsed, "program", unknown).extend(args[end:])
+        vars(parsed).get("program", unknown).extend(args[end:])
         return parsed, unknown
 
 
