@@ -164,7 +164,8 @@ class Connection:
         self._round_trips: deque[float] = deque(maxlen=ROUND_TRIP_SAMPLES)
         self.on_traffic: Callable[[float], None] = _discard
         """Called with the time when data arrives, and when a request ends an idle period."""
-        self._can_announce = False
+        self.features: Sequence[str] = ()
+        """The optional parts of the protocol that the member has named in its `hello`."""
         self._on_announcement: Callable[[Connection, Announcement], None] | None = None
         self._stream = stream
         self._poller = shared[0] if shared else None
@@ -281,7 +282,7 @@ class Connection:
 
     def watch_leader(self, callback: Callable[[Connection, Announcement], None]) -> None:
         """Subscribe to the member's announcements. Releases up to 1.2 make none."""
-        if self._can_announce:
+        if WATCH_LEADER in self.features:
             self._on_announcement = callback
             self.post(WATCH_LEADER)
 
@@ -398,7 +399,7 @@ class Connection:
                     hello = message[1]
                     self.member = hello[HELLO_MEMBER]
                     self._measured(self._opened_at)
-                    self._can_announce = WATCH_LEADER in hello[HELLO_FEATURES:]
+                    self.features = hello[HELLO_FEATURES:]
             elif len(message) >= 4:
                 self._pushed(message)
             else:

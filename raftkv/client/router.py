@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import random
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any
+from typing import Any, NamedTuple, Protocol
 
 import trio
 
 from raftkv.base.host import Address, Net, Tls
-from raftkv.base.kv.commands import ONCE_SERIAL
+from raftkv.base.kv.commands import ONCE_SERIAL, ONCE_WRITE
 from raftkv.client.connection import (
     CONNECT_SECONDS,
     QUIET_SECONDS,
@@ -36,7 +36,7 @@ from raftkv.errors import (
     UnknownOutcome,
     from_wire,
 )
-from raftkv.wire.protocol import ONCE, WRITES, is_error
+from raftkv.wire.protocol import BATCHES, GETS, ONCE, PUTS, WRITES, is_error
 
 __all__ = ["UNREACHABLE", "Router"]
 
@@ -46,6 +46,25 @@ LOGINS_MAX = 8
 _REPEATABLE = (NotApplied, LeaderChanged, ConnectionLost)
 Done = Callable[[Any], None]
 """Gets the result of a request, or its KvError."""
+
+
+class Single(NamedTuple):
+    """A submitted request, the receiver of its result, and the time until which it is repeated."""
+
+    request: tuple[Any, ...]
+    done: Done
+    deadline: float
+
+
+class Batch(Protocol):
+    """Receives the results of requests that are sent as one."""
+
+    def detach(self, place: int) -> Single:
+        """Take out an item that has failed. It is repeated or answered by itself."""
+        ...
+
+    def answer(self, result: Any) -> None:
+        """Take the result of `puts` or `gets`, for the items that were not detached."""
 
 
 class Router(MemberSelector):
@@ -171,10 +190,8 @@ class Router(MemberSelector):
         def answered(result: Any) -> None:
             if type(result) is list and not is_error(result):
                 done(result)
-            elif isinstance(error := self._failure(connection, result), _REPEATABLE):
-                self._continue(lambda: self.read(request), done, deadline, token)
             else:
-                done(error)
+                self._read_failed(connection, result, Single(request, done, deadline), token)
 
         connection.act_as(token)
         connection.submit(request, answered)
@@ -194,20 +211,83 @@ class Router(MemberSelector):
             if type(result) is list and result[0] != "error":
                 session.end(numbered[ONCE_SERIAL])
                 done(result)
-                return
-            result = self._failure(connection, result)
-            if isinstance(result, LeaderChanged | ConnectionLost):
-                self._continue(lambda: self._resolve(session, numbered), done, deadline, token)
-                return
-            session.end(numbered[ONCE_SERIAL])
-            if isinstance(result, NotApplied | SessionExpired):
-                self._continue(lambda: self.write(request), done, deadline, token)
             else:
-                done(result)
+                single = Single(numbered, done, deadline)
+                self._write_failed(connection, result, single, token, session)
 
         connection.act_as(token)
         connection.submit(numbered, answered)
         return True
+
+    def submit_gets(self, keys: list[bytes], batch: Batch, token: str | None) -> bool:
+        """Read keys by one request. Returns False unless a leader with batches is connected."""
+        connection = self._ready_leader()
+        if connection is None or BATCHES not in connection.features:
+            return False
+
+        def answered(result: Any) -> None:
+            failures = _failures_of(result, len(keys))
+            for place, failure in failures.items():
+                self._read_failed(connection, failure, batch.detach(place), token)
+            if len(failures) < len(keys):
+                batch.answer(result)
+
+        connection.act_as(token)
+        connection.submit((GETS, keys), answered)
+        return True
+
+    def submit_puts(
+        self, puts: list[tuple[bytes, bytes, int]], batch: Batch, token: str | None
+    ) -> bool:
+        """Put each (key, value, lease) at most once. It needs a session; see `submit_gets`."""
+        connection = self._ready_leader()
+        session = self._writer and self._writer.session
+        if not (connection and session) or BATCHES not in connection.features:
+            return False
+        keys, values, leases = zip(*puts, strict=True)
+        floor, serials = session.floor, session.number_many(len(keys))
+
+        def answered(result: Any) -> None:
+            failures = _failures_of(result, len(keys))
+            for place, failure in failures.items():
+                put, done, deadline = batch.detach(place)
+                single = Single((ONCE, session.id, serials[place], floor, put), done, deadline)
+                self._write_failed(connection, failure, single, token, session)
+            if len(failures) < len(keys):
+                session.end_many(set(serials).difference(map(serials.__getitem__, failures)))
+                batch.answer(result)
+
+        connection.act_as(token)
+        connection.submit((PUTS, session.id, serials.start, floor, keys, values, leases), answered)
+        return True
+
+    def _read_failed(
+        self, connection: Connection, result: Any, read: Single, token: str | None
+    ) -> None:
+        request, done, deadline = read
+        if isinstance(error := self._failure(connection, result), _REPEATABLE):
+            self._continue(lambda: self.read(request), done, deadline, token)
+        else:
+            done(error)
+
+    def _write_failed(
+        self,
+        connection: Connection,
+        result: Any,
+        write: Single,
+        token: str | None,
+        session: Session,
+    ) -> None:
+        numbered, done, deadline = write
+        error = self._failure(connection, result)
+        if isinstance(error, LeaderChanged | ConnectionLost):
+            self._continue(lambda: self._resolve(session, numbered), done, deadline, token)
+            return
+        session.end(numbered[ONCE_SERIAL])
+        if isinstance(error, NotApplied | SessionExpired):
+            self._continue(lambda: self.write(numbered[ONCE_WRITE]), done, deadline, token)
+        else:
+            done(error)
 
     def _failure(self, connection: Connection, result: Any) -> Exception:
         if isinstance(result, ConnectionLost):
@@ -236,3 +316,11 @@ class Router(MemberSelector):
             done(result)
 
         self._nursery.start_soon(run)
+
+
+def _failures_of(result: Any, items: int) -> dict[int, Any]:
+    """The error or ConnectionLost of each failed item of a batch, by its place."""
+    if isinstance(result, ConnectionLost) or is_error(result):
+        return dict.fromkeys(range(items), result)
+    failures: dict[int, Any] = result[-1]
+    return failures

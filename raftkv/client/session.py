@@ -7,7 +7,7 @@ it has expired, the next write is refused without effect, and is sent again in a
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 import trio
@@ -50,9 +50,23 @@ class Session:
         self.in_flight.add(serial)
         return (ONCE, self.id, serial, self.floor, request)
 
+    def number_many(self, count: int) -> range:
+        """Begin several writes, and return their serial numbers."""
+        serials = range(self.next_serial, self.next_serial + count)
+        self.next_serial += count
+        self.in_flight.update(serials)
+        return serials
+
     def end(self, serial: int) -> None:
         """Mark a write as answered, abandoned or cancelled. It must never be sent again."""
         self.in_flight.remove(serial)
+        self._raise_floor()
+
+    def end_many(self, serials: Iterable[int]) -> None:
+        self.in_flight.difference_update(serials)
+        self._raise_floor()
+
+    def _raise_floor(self) -> None:
         while self.floor not in self.in_flight and self.floor < self.next_serial:
             self.floor += 1
 

@@ -6,6 +6,7 @@ translate.py    requests and results, in both directions
 ranges.py       filters and sort orders that the store does not have
 member.py       requests to this member and to the leader
 kv.py, watch.py, lease.py, cluster.py, maintenance.py, health.py    the services
+batches.py      plain gets and puts, which plain_requests.py recognizes, as one request per turn
 concurrency.py  the lock and election services
 users.py        the refusal of users and roles
 gateway.py      the services as JSON over HTTP/1.1

@@ -25,6 +25,7 @@ from raftkv.base.streams import GONE, Flusher, secured
 from raftkv.client.connection import Shared
 from raftkv.client.forwarding import open_forwarder
 from raftkv.etcd.auth import auth_methods
+from raftkv.etcd.batches import with_batches
 from raftkv.etcd.cluster import cluster_methods
 from raftkv.etcd.concurrency import concurrency_methods
 from raftkv.etcd.connection import GrpcConnection
@@ -143,7 +144,7 @@ class Front:
         shared: Shared,
     ) -> None:
         self._local = member.local
-        self._methods = methods
+        self._methods = with_batches(member, methods)
         self._context = tls.server if tls else None
         self._monitoring = Monitoring(member)
         self._gateway = Gateway(methods if gateway else {}, nursery)

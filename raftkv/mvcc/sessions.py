@@ -98,6 +98,23 @@ class SessionTable:
         if self.size > BYTES_MAX:
             self._enforce_limits()
 
+    def record_puts(self, session_id: int, serials: range, floor: int, revision: int) -> bool:
+        """Record new puts that make the revisions from `revision` on, as `recall` and `record` do.
+
+        Returns False, and does nothing, if any of them is not new or could end a session.
+        """
+        session = self._sessions.get(session_id)
+        if session is None or serials.start < session.floor:
+            return False
+        packed = [_pack((each, None)) for each in range(revision, revision + len(serials))]
+        size = sum(map(len, packed)) + RESULT_BYTES * len(packed)
+        if self.size + size > BYTES_MAX or not session.results.keys().isdisjoint(serials):
+            return False
+        self.recall(session_id, serials.start, floor)
+        session.results.update(zip(serials, packed, strict=True))
+        self.size += size
+        return True
+
     def sweep(self) -> None:
         """Age all sessions, and end those that have been idle for too long."""
         for session_id, session in list(self._sessions.items()):

@@ -108,6 +108,11 @@ class Store:
         self.digest = crc32(value, crc32(key, self.digest))
         return [event]
 
+    def put_each(self, puts: Iterable[tuple[bytes, bytes]]) -> list[Event]:
+        """Do `put_alone` for each key and value. None of the keys may have a lease."""
+        live, put_alone = self.index.live, self.put_alone
+        return [put_alone(key, value, live.get(key))[0] for key, value in puts]
+
     def delete(self, key: bytes, end: bytes | None, limit: int | None = None) -> list[Kv]:
         """Delete in the next revision, at most `limit` keys. Returns the pairs, ordered by key."""
         revision = self.revision + 1

@@ -13,6 +13,7 @@ from typing import Any, Final
 from raftkv.base.kv.commands import Command
 from raftkv.errors import AuthError, KvError, Unavailable
 from raftkv.mvcc.commands import operations_in, unwrapped
+from raftkv.mvcc.leases import LeaseTable
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.permissions import OPEN, Principal, Request, Rights, check, rights_of
 from raftkv.outbox import Outbox
@@ -20,7 +21,7 @@ from raftkv.server.inbox import Inbox, Proposal, Read, Reader, ReplyTo
 from raftkv.server.tokens import Tokens, voucher_for
 from raftkv.storage.replay import Recovered
 from raftkv.wire.framing import pack
-from raftkv.wire.protocol import error_result
+from raftkv.wire.protocol import GETS, error_result
 
 __all__ = ["Access", "Caller", "Replies", "index_to_await"]
 
@@ -101,6 +102,17 @@ class _Attaching:
             rights.writable.require(key)
 
 
+def _refuse_keys(
+    rights: Rights, leases: LeaseTable, keys: list[bytes], failures: dict[int, Any]
+) -> None:
+    """Add the keys of a `gets` that may not be read to its failures."""
+    for place, key in enumerate(keys):
+        try:
+            check(rights, leases, ("range", key, None))
+        except AuthError as error:
+            failures[place] = error_result(error)
+
+
 class Access:
     def __init__(
         self,
@@ -146,7 +158,7 @@ class Access:
         known: dict[ReplyTo, Rights] = {}
         for proposal in proposals:
             caller, request_id, command = proposal
-            if type(caller) is Caller:
+            if isinstance(caller, Caller):
                 try:
                     if caller not in known:
                         known[caller] = self._rights_of(caller)
@@ -166,12 +178,15 @@ class Access:
         known: dict[ReplyTo, Rights] = {}
         for read in reads:
             caller, request_id, op, arguments = read
-            if type(caller) is Caller and op not in OPEN:
+            if isinstance(caller, Caller) and op not in OPEN:
                 request = arguments if op in ("txn", "refused") else [op, *arguments]
                 try:
                     if caller not in known:
                         known[caller] = self._rights_of(caller)
-                    check(known[caller], leases, request)
+                    if op == GETS:
+                        _refuse_keys(known[caller], leases, *arguments)
+                    else:
+                        check(known[caller], leases, request)
                 except KvError as error:
                     caller.fail(request_id, error)
                     continue

@@ -22,6 +22,7 @@ from raftkv.errors import ProposalDropped
 from raftkv.mvcc.auth import CHANGES
 from raftkv.mvcc.commands import Command, Event, unwrapped
 from raftkv.mvcc.machine import IN_STEPS, Machine
+from raftkv.mvcc.put_runs import apply_run, find_run
 from raftkv.mvcc.sizes import has_pairs
 from raftkv.mvcc.steps import LargeRevision, Steps
 from raftkv.raft.messages import NORMAL, Entry
@@ -176,7 +177,13 @@ class Applier:
         self, commands: list[Command], proposals: list[Proposal] | None, index: int
     ) -> Steps[None]:
         execute, self._current = self.machine.execute, commands
+        # The commands before `applied` were in a run. No run begins before `searched`.
+        applied, searched = 0, 0 if len(commands) > thresholds.current.few_puts else len(commands)
         for place, command in enumerate(commands):
+            if place >= searched and command[0] == "once":
+                applied, searched = self._apply_run(commands, proposals, place)
+            if place < applied:
+                continue
             if unwrapped(command)[0] in SPECIAL:
                 result = yield from self._apply_special(command, index)
             else:
@@ -191,6 +198,26 @@ class Applier:
                 session.reply(request_id, result)
         self.commands += len(commands)
         self._current = []
+
+    def _apply_run(
+        self, commands: list[Command], proposals: list[Proposal] | None, start: int
+    ) -> tuple[int, int]:
+        """Apply a run of puts, if one begins here. Return `applied` and `searched`."""
+        run = find_run(self.machine, commands, start)
+        stop = start + len(run)
+        if len(run) <= (few := thresholds.current.few_puts):
+            return start, start + 2 * few  # Searching at every command would slow down the others.
+        first_revision = self.machine.revision + 1
+        events = apply_run(self.machine, commands[start], run)
+        if not events:
+            return start, stop
+        self._news += events
+        if proposals is not None:
+            for revision, (session, request_id, _) in enumerate(
+                proposals[start:stop], first_revision
+            ):
+                session.reply(request_id, (revision, None))
+        return stop, stop
 
     def _apply_special(self, command: Command, index: int) -> Steps[Result]:
         """Apply a command that may be long, or that other parts have to know of."""

@@ -17,15 +17,13 @@ from __future__ import annotations
 import contextlib
 import errno
 import logging
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from typing import Any, Protocol, cast
 
 import trio
 
 from raftkv.base.host import Listener, Tls
-from raftkv.base.kv import thresholds
 from raftkv.base.kv.commands import ONCE_WRITE, MemberChange, SessionOpen
-from raftkv.base.kv.results import KEY, MOD_REVISION, VALUE, revision_of
 from raftkv.base.polling import Poller
 from raftkv.base.streams import GONE, Flusher, secured
 from raftkv.base.tls import certified_name
@@ -38,11 +36,12 @@ from raftkv.errors import (
     Unavailable,
 )
 from raftkv.mvcc.auth import CHANGES
-from raftkv.mvcc.commands import Event, check_once, is_read_only, validate
-from raftkv.outbox import DirectOutbox, Outbox
-from raftkv.server.access import Access, Caller, Replies
+from raftkv.mvcc.commands import check_once, is_read_only, validate
+from raftkv.server.access import Access, Caller
 from raftkv.server.announcements import Announcements
 from raftkv.server.arguments import RANGE_ARGUMENTS, WATCH_ARGUMENTS, only_argument, only_number
+from raftkv.server.batch_requests import proposals_of, read_of
+from raftkv.server.client_sessions import DirectSession, Session
 from raftkv.server.effort import Effort
 from raftkv.server.inbox import Inbox, Proposal, Read
 from raftkv.server.reading import SHAPES, SWAMPED, check_arguments
@@ -50,12 +49,13 @@ from raftkv.server.request_metrics import RequestMetrics, RequestTimer
 from raftkv.wire.framing import FrameReader, ProtocolError, pack
 from raftkv.wire.protocol import (
     CLIENT_ADDRESS,
-    EVENTS,
+    GETS,
     LEADS,
     MAX_FRAME_FROM_CLIENT,
     MAX_REQUEST_BYTES,
     MEMBER_ID,
     ONCE,
+    PUTS,
     SERIALIZABLE,
     VERSION,
     WATCH_LEADER,
@@ -69,8 +69,6 @@ log = logging.getLogger(__name__)
 CHUNK_BYTES = 64 * 1024
 SESSIONS_MAX = 4_096
 DIRECT_SESSIONS_MAX = 32_768
-EVENT_BYTES = 64
-"""What an event takes besides its key and values."""
 HELLO_SECONDS = 10.0
 """Silence limit before a client's `hello`. It allows for a TLS handshake at 2 s per round trip."""
 FAREWELL_SECONDS = 1.0
@@ -78,7 +76,7 @@ FAREWELL_SECONDS = 1.0
 ACCOUNTS = ("authenticate", *CHANGES)
 MEMBER_CHANGES = ("member_add", "member_remove", "member_promote", "member_update")
 CHECKED_LATER = frozenset(
-    {"range", "watch", "members", "session_open", *SHAPES, *ACCOUNTS, *MEMBER_CHANGES}
+    {"range", "watch", "members", "session_open", PUTS, GETS, *SHAPES, *ACCOUNTS, *MEMBER_CHANGES}
 )
 """The operations whose permission is not checked on arrival; see `access`."""
 
@@ -127,65 +125,6 @@ class Service(Protocol):
     ) -> None: ...
 
 
-class Session(Replies):
-    """One client connection. `caller`: who makes the requests that are read next."""
-
-    __slots__ = ("caller", "greeted", "number", "stream", "unsynced", "watches")
-
-    def __init__(self, number: int, stream: trio.abc.Stream, flusher: Flusher) -> None:
-        self.number = number
-        self.stream = stream
-        self.outbox = Outbox(flusher)
-        self.greeted = False
-        self.watches: dict[int, int] = {}  # the client's watch id -> the hub's watch id
-        self.unsynced: dict[int, None] = {}  # the hub's ids of those that may not be synced
-        self.caller = Caller(self.outbox)
-
-
-class DirectSession(Session):
-    """A client within this process, for watches.
-
-    It needs no socket, and its events are not copied: they refer to the values in the store.
-    """
-
-    __slots__ = ("_dispatch",)
-    outbox: DirectOutbox
-
-    def __init__(self, number: int, dispatch: Callable[[Session, list[Any], bool], None]) -> None:
-        self.number = number
-        self.outbox = DirectOutbox()
-        self.greeted = True
-        self.watches = {}
-        self.unsynced = {}
-        self.caller = Caller(self.outbox)
-        self._dispatch = dispatch
-
-    async def send(self, request: list[Any]) -> None:
-        """Make a request. Waits while the answers to earlier ones are not received."""
-        await trio.lowlevel.checkpoint()
-        await self.outbox.wait_room()
-        self._dispatch(self, [request], False)
-
-    async def receive(self) -> Sequence[Any]:
-        """The next answer or push message. It is empty when the member has stopped."""
-        return await self.outbox.take()
-
-    def push(self, watches: list[int], events: Sequence[Event], prev_kv: bool) -> None:
-        """Add events, in messages of whole revisions that end after about `push_bytes`."""
-        rows: list[Event] = []
-        size = 0
-        for kind, pair, previous in events:
-            if size >= thresholds.current.push_bytes and pair[MOD_REVISION] != revision_of(
-                rows[-1]
-            ):
-                self.outbox.add([0, watches, EVENTS, revision_of(rows[-1]), rows], size)
-                rows, size = [], 0
-            size += EVENT_BYTES + len(pair[KEY]) + len(pair[VALUE])
-            size += len(previous[VALUE]) if prev_kv and previous else 0
-            rows.append((kind, pair, previous if prev_kv else None))
-        self.outbox.add([0, watches, EVENTS, revision_of(rows[-1]), rows], size)
-
-
 class Sessions:
     """Accepts client connections and serves them until cancelled."""
 
@@ -212,6 +151,8 @@ class Sessions:
         self._nursery: trio.Nursery | None = None
         self._handlers: dict[str, Callable[[Session, int, list[Any]], None]] = {
             "range": self._range,
+            PUTS: self._puts,
+            GETS: self._gets,
             **dict.fromkeys(SHAPES, self._read),
             **dict.fromkeys(ACCOUNTS, self._account_request),
             **dict.fromkeys(MEMBER_CHANGES, self._change_membership),
@@ -436,11 +377,27 @@ class Sessions:
 
     def _session_open(self, session: Session, request_id: int, message: list[Any]) -> None:
         """Open a client session, which outlives connections (`raftkv.mvcc.sessions`)."""
-        refusal = self._service.refusal()
-        if refusal is not None:
-            raise refusal
+        self._require_leadership()
         command: SessionOpen = ("session_open", self._service.new_id())
         self._service.inbox.propose([Proposal(session.caller, request_id, command)])
+
+    def _puts(self, session: Session, request_id: int, message: list[Any]) -> None:
+        self._require_leadership()
+        self._service.inbox.propose(proposals_of(session.caller, message))
+
+    def _gets(self, session: Session, request_id: int, message: list[Any]) -> None:
+        self._require_leadership()
+        self._queue_read(read_of(session.caller, message))
+
+    def _require_leadership(self) -> None:
+        """Raise KvError unless this member accepts proposals and linearizable reads."""
+        if (refusal := self._service.refusal()) is not None:
+            raise refusal
+
+    def _queue_read(self, read: Read) -> None:
+        inbox = self._service.inbox
+        inbox.reads.append(read)
+        inbox.wake()
 
     def _range(self, session: Session, request_id: int, message: list[Any]) -> None:
         if len(message) != 7:
@@ -461,15 +418,11 @@ class Sessions:
             self._read(session, request_id, message)
 
     def _read(self, session: Session, request_id: int, message: list[Any]) -> None:
-        refusal = self._service.refusal()
-        if refusal is not None:
-            raise refusal
+        self._require_leadership()
         _, operation, *arguments = message
         if operation != "range":
             check_arguments(operation, arguments)
-        inbox = self._service.inbox
-        inbox.reads.append(Read(session.caller, request_id, operation, arguments))
-        inbox.wake()
+        self._queue_read(Read(session.caller, request_id, operation, arguments))
 
     def _move_leader(self, session: Session, request_id: int, message: list[Any]) -> None:
         self._service.move_leader(session, request_id, only_number(message, "a member id"))
@@ -479,12 +432,8 @@ class Sessions:
             self._service.access.check(session.caller, message[1:])
             session.reply(request_id, self._service.members())
             return
-        refusal = self._service.refusal()
-        if refusal is not None:
-            raise refusal
-        inbox = self._service.inbox
-        inbox.reads.append(Read(session.caller, request_id, "members", [self._service.members]))
-        inbox.wake()
+        self._require_leadership()
+        self._queue_read(Read(session.caller, request_id, "members", [self._service.members]))
 
     def _hash(self, session: Session, request_id: int, message: list[Any]) -> None:
         self._service.hash(session, request_id, only_number(message, "a revision"))

@@ -51,7 +51,7 @@ from raftkv.server.versions import Versions
 from raftkv.storage.ancestors import read_ancestors
 from raftkv.storage.replay import Recovered
 from raftkv.storage.wal import Wal
-from raftkv.wire.protocol import OTHER_LOG, SESSIONS, WATCH_LEADER
+from raftkv.wire.protocol import FEATURES, OTHER_LOG, SESSIONS
 
 __all__ = ["Server"]
 
@@ -404,7 +404,7 @@ class Server:
     def hello(self) -> list[Any]:
         config = self.config
         identity = self.identities.own().to_wire()
-        return [config.cluster, config.id, config.display_name, SESSIONS, identity, WATCH_LEADER]
+        return [config.cluster, config.id, config.display_name, SESSIONS, identity, *FEATURES]
 
     def refusal(self) -> KvError | None:
         if self.integrity.data_lost:

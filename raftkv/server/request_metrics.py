@@ -1,7 +1,7 @@
 """Counts and times client requests, as the gRPC calls that they would be in etcd.
 
 A request is counted by the member that executes or refuses it. A redirect to the leader is not a
-failure, so it only counts as started.
+failure, so it only counts as started. Each item of a batch counts as a request.
 """
 
 from __future__ import annotations
@@ -14,8 +14,9 @@ import trio
 from raftkv.base.kv.commands import ONCE_WRITE
 from raftkv.base.prometheus import DEFAULT_BUCKETS, Metrics, Series
 from raftkv.errors import LeaderChanged, NotApplied, NotLeader
+from raftkv.server.batch_requests import Failures
 from raftkv.wire.grpc_errors import rpc_error
-from raftkv.wire.protocol import ONCE, WRITES, error_of
+from raftkv.wire.protocol import BATCH_ITEMS_MAX, GETS, ONCE, PUTS, WRITES, error_of
 
 METHODS: Final = {
     "range": ("Range", "KV"),
@@ -29,6 +30,8 @@ METHODS: Final = {
     "leases": ("LeaseLeases", "Lease"),
 }
 """etcd's method and service for each operation that is measured."""
+BATCH_KEYS: Final = {PUTS: 5, GETS: 2}
+"""The position of the keys in each kind of batch request."""
 LABELS: Final = ("grpc_method", "grpc_service", "grpc_type")
 
 
@@ -53,6 +56,7 @@ class RequestMetrics:
             labels = (method, f"etcdserverpb.{service}", "unary")
             self.methods[operation] = _Method(labels, operation in WRITES, seconds.series(*labels))
         self.methods["revision"] = self.methods["range"]  # etcd's clients read a key for that
+        self.batches = {PUTS: self.methods["put"], GETS: self.methods["range"]}
         metrics.gauge("grpc_server_started_total", LABELS, self._started)
         metrics.gauge("grpc_server_handled_total", ("grpc_code", *LABELS), self._handled)
 
@@ -76,33 +80,46 @@ class RequestTimer:
     def __init__(self, metrics: RequestMetrics) -> None:
         self._metrics = metrics
         self._now = trio.lowlevel.current_clock().current_time
-        self._waiting: dict[int, tuple[_Method, float]] = {}
+        self._waiting: dict[int, tuple[_Method, float, int]] = {}  # with a batch's items, or 0
 
     def received(self, requests: list[Any]) -> None:
         """Start timing requests, which have not been validated yet."""
-        methods = self._metrics.methods
-        waiting = self._waiting
+        methods, batches = self._metrics.methods, self._metrics.batches
         now = self._now()
         for request in requests:
             try:
                 operation = request[1]
-                method = methods[request[1 + ONCE_WRITE][0] if operation == ONCE else operation]
-                waiting[request[0]] = method, now
+                if operation in batches:
+                    method = batches[operation]
+                    items = min(len(request[BATCH_KEYS[operation]]), BATCH_ITEMS_MAX)
+                else:
+                    name = request[1 + ONCE_WRITE][0] if operation == ONCE else operation
+                    method, items = methods[name], 0
+                self._waiting[request[0]] = method, now, items
             except (LookupError, TypeError):  # not measured, or malformed
                 continue
-            method.started += 1
+            method.started += items or 1
 
     def answered(self, request_id: int, result: Any) -> None:
         found = self._waiting.pop(request_id, None)
         if found is None:
             return
-        method, received_at = found
+        method, received_at, items = found
+        handled = items or 1
         if result and result[0] == "error":
-            error = error_of(result)
-            if isinstance(error, NotLeader):
-                return
-            code = rpc_error(error).status.name.title().replace("_", "")
-            method.failures[code] = method.failures.get(code, 0) + 1
-            if method.is_write and isinstance(error, NotApplied | LeaderChanged):
-                self._metrics.failed_proposals += 1
-        method.seconds.observe(self._now() - received_at)
+            handled = self._failed(method, result, handled)
+        elif items and result and isinstance(result[-1], Failures):  # A client may reuse an id.
+            for failure in result[-1].values():
+                handled -= 1 - self._failed(method, failure, 1)
+        method.seconds.observe(self._now() - received_at, handled)
+
+    def _failed(self, method: _Method, result: Any, requests: int) -> int:
+        """Count requests that have failed with one error. Return how many count as handled."""
+        error = error_of(result)
+        if isinstance(error, NotLeader):
+            return 0
+        code = rpc_error(error).status.name.title().replace("_", "")
+        method.failures[code] = method.failures.get(code, 0) + requests
+        if method.is_write and isinstance(error, NotApplied | LeaderChanged):
+            self._metrics.failed_proposals += requests
+        return requests

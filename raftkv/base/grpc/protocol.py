@@ -137,7 +137,8 @@ class MessageBuffer:
 
 
 def is_one_message(data: bytes) -> bool:
-    return len(data) >= PREFIX.size and PREFIX.unpack_from(data) == (0, len(data) - PREFIX.size)
+    size = len(data) - PREFIX.size
+    return size >= 0 and PREFIX.unpack_from(data) == (0, size)
 
 
 def split_messages(buffer: bytearray, bytes_max: int = MESSAGE_BYTES_MAX) -> list[bytes]:

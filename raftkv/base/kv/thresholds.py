@@ -68,6 +68,8 @@ class Thresholds:
 
     step_watches: int = 1_000
     """Watches of closed connections that are removed before other tasks run."""
+    few_puts: int = 3
+    """A longer run of one session's plain puts in a log entry is applied as a whole."""
     few_lease_keys: int = 16
     """For a lease with more keys than this, the result of a permission check is kept."""
 

@@ -1,0 +1,132 @@
+"""The server side of a single gRPC call."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping
+from math import inf
+from typing import Any, Protocol
+
+import trio
+from google.protobuf.message import DecodeError
+
+from raftkv.base.grpc.budget import Budget
+from raftkv.base.grpc.protocol import GrpcError, Status, frame_bytes
+from raftkv.base.grpc.service import Method, timeout_of
+
+
+class Carrier(Protocol):
+    """The part of the connection that calls use."""
+
+    unary_budget: Budget
+    stream_budget: Budget
+
+    def acknowledge(self, call: Call) -> None: ...
+    def respond(self, call: Call, message: bytes) -> None: ...
+    def serve(self, call: Call, request: Any) -> None: ...
+    def finish(self, call: Call, status: Status, message: str) -> None: ...
+    async def send(self, call: Call, framed: bytes) -> None: ...
+
+
+class Call:
+    """One call of a client.
+
+    A handler uses `receive` and `send`. A method's `start` ends it by `respond` or `fail`, or
+    leaves it to the handler after all by `serve`.
+    """
+
+    __slots__ = (
+        "answered",
+        "budget",
+        "buffer",
+        "charged",
+        "connection",
+        "deadline",
+        "ended",
+        "headers",
+        "held_back",
+        "id",
+        "lock",
+        "method",
+        "news",
+        "requests",
+        "require_leader",
+        "scope",
+    )
+
+    def __init__(
+        self,
+        connection: Carrier,
+        stream: int,
+        method: Method,
+        headers: Mapping[bytes, bytes],
+    ) -> None:
+        self.connection = connection
+        self.id = stream
+        self.method = method
+        self.headers = headers
+        self.require_leader = headers.get(b"hasleader") == b"true"
+        """etcd's metadata: the client wants an error if no leader is known."""
+        timeout = headers.get(b"grpc-timeout")
+        self.deadline = inf if timeout is None else trio.current_time() + timeout_of(timeout)
+        self.answered = self.ended = False
+        self.held_back = 0  # received bytes, not acknowledged until their requests are taken
+        self.budget = connection.stream_budget if method.streams else connection.unary_budget
+        self.charged = 0  # of the budget, for a unary response
+        self.buffer: bytearray | None = None
+        self.scope: trio.CancelScope | None = None  # only with a task
+        if method.streams:
+            self.requests: deque[Any] = deque()
+            self.news = trio.Event()
+            self.lock = trio.Lock()
+
+    async def receive(self) -> Any | None:
+        """The next request of a streaming call; None after the last one."""
+        while not self.requests:
+            if self.ended:
+                return None
+            self.news = trio.Event()
+            await self.news.wait()
+        request = self.requests.popleft()
+        if not self.requests:
+            self.connection.acknowledge(self)
+        return request
+
+    async def wait_room(self) -> None:
+        """Wait until the client has read enough earlier responses to make room for a large one."""
+        await self.budget.wait_room()
+
+    async def send(self, response: Any) -> None:
+        """Send a response of a streaming call. Waits while the client does not read."""
+        data = frame_bytes(response.SerializeToString())
+        self.budget.add(len(data))
+        try:
+            async with self.lock:
+                await self.connection.send(self, data)
+        finally:
+            self.budget.add(-len(data))
+
+    def charge(self, size: int) -> None:
+        """Set how many bytes this unary call's response counts against the connection's budget."""
+        if size != self.charged:
+            self.budget.add(size - self.charged)
+            self.charged = size
+
+    def respond(self, message: bytes) -> None:
+        """End a unary call with its encoded response, unless it has ended already."""
+        self.connection.respond(self, message)
+
+    def fail(self, error: GrpcError) -> None:
+        self.connection.finish(self, error.status, error.message)
+
+    def serve(self, request: Any) -> None:
+        """Run the handler of a unary call in a task, unless the call has ended."""
+        self.connection.serve(self, request)
+
+    def decode(self, message: bytes) -> Any:
+        """Decode a request of this call's method. Raises GrpcError."""
+        try:
+            return self.method.request.FromString(message)
+        except DecodeError as error:
+            text = f"grpc: error unmarshalling request: {error}"
+            raise GrpcError(Status.INTERNAL, text) from error
