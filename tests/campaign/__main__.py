@@ -3,6 +3,8 @@
     python -m tests.campaign                    two minutes, in rounds of a fresh cluster each
     python -m tests.campaign --seconds 0        until stopped
     python -m tests.campaign --seed 7           the same faults as in a round that failed
+    python -m tests.campaign --etcd-api         adds bursts of gets and puts, which form batches
+    python -m tests.campaign --older DIR        one or two members run the checkout in DIR
 
 Members take snapshots every few entries, and for root each has a small file system that really
 fills up. Clients read ranges, compact and hold leases while members are killed, paused or out of
@@ -43,8 +45,13 @@ def main() -> int:
     parser.add_argument("--round", type=float, default=ROUND_SECONDS, help="seconds of faults")
     parser.add_argument("--members", type=int, default=0, help="default: 3, every third round 5")
     parser.add_argument("--seed", type=int, default=0, help="one round with this seed")
+    parser.add_argument("--etcd-api", action="store_true", help="add calls through etcd's API")
+    parser.add_argument("--older", type=Path, help="a checkout of an earlier release")
     parser.add_argument("--json", action="store_true", help="end with a line for programs")
     arguments = parser.parse_args()
+    older = arguments.older and arguments.older.resolve()
+    if older and not (older / "raftkv").is_dir():
+        parser.error(f"--older: {older} has no directory raftkv")
     signal.signal(signal.SIGTERM, lambda *_: signal.raise_signal(signal.SIGINT))
     started = time.monotonic()
     seed = arguments.seed or int(time.time())
@@ -55,7 +62,9 @@ def main() -> int:
             directory = Path(tempfile.mkdtemp(prefix="raftkv-campaign-"))
             members = arguments.members or (5 if seed % 3 == 0 else 3)
             print(f"seed {seed}, {members} members, logs in {directory}", flush=True)
-            told = trio.run(play, seed, members, arguments.round, directory)
+            told = trio.run(
+                play, seed, members, arguments.round, directory, older, arguments.etcd_api
+            )
             reached += told
             rounds += 1
             shutil.rmtree(directory)

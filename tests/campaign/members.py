@@ -9,7 +9,7 @@ import contextlib
 import os
 import signal
 import subprocess
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 
 import attrs
@@ -39,6 +39,9 @@ class Process:
     directory: Path
     client: Address
     command: list[str]
+    etcd_api: Address
+    checkout: Path
+    """The source tree that it runs."""
     running: subprocess.Popen[bytes] | None = None
     may_end: bool = False
     """It was asked to, or its disk is full: then it ends by itself, as it should."""
@@ -46,6 +49,10 @@ class Process:
     @property
     def name(self) -> str:
         return f"m{self.id}"
+
+    @property
+    def release(self) -> str:
+        return "this release" if self.checkout == ROOT else "the older release"
 
     @property
     def log(self) -> Path:
@@ -61,9 +68,9 @@ class Process:
 
     def start(self) -> None:
         with self.log.open("ab") as log:
-            environment = {**os.environ, "PYTHONPATH": str(ROOT)}
+            environment = {**os.environ, "PYTHONPATH": str(self.checkout)}
             self.running = subprocess.Popen(
-                self.command, stdout=log, stderr=log, env=environment, cwd=ROOT
+                self.command, stdout=log, stderr=log, env=environment, cwd=self.checkout
             )
 
     def send(self, number: signal.Signals) -> None:
@@ -124,19 +131,30 @@ class RealMembers:
 
 @contextlib.asynccontextmanager
 async def open_members(
-    directory: Path, count: int, options: list[str]
+    directory: Path, count: int, options: list[str], older: Mapping[int, Path], etcd_api: bool
 ) -> AsyncIterator[RealMembers]:
-    """Start `count` members, and end them on exit. Their logs remain."""
+    """Start `count` members, and end them on exit. Their logs remain.
+
+    `older`: the members that run another checkout than this one.
+    """
     ids = range(1, count + 1)
-    addresses = free_addresses(2 * count)
+    addresses = free_addresses(3 * count)
     peers = {f"m{id_}": addresses[id_ - 1] for id_ in ids}
     small_disks = is_privileged()
     processes = {}
     for id_ in ids:
         client, data = addresses[count + id_ - 1], directory / f"m{id_}"
         data.mkdir()
-        command = serve_command(data, *options, name=f"m{id_}", peers=peers, client_listen=client)
-        processes[id_] = Process(id_, data, client, command)
+        etcd = addresses[2 * count + id_ - 1]
+        command = serve_command(
+            data,
+            *options,
+            name=f"m{id_}",
+            peers=peers,
+            client_listen=client,
+            etcd_listen=etcd if etcd_api else "",
+        )
+        processes[id_] = Process(id_, data, client, command, etcd, older.get(id_, ROOT))
     try:
         if small_disks:
             _mount(processes)

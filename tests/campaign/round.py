@@ -19,6 +19,7 @@ from raftkv.base.linux.host import OsHost
 from raftkv.client import KvClient, open_client
 from raftkv.client.router import UNREACHABLE
 from raftkv.errors import Compacted, FutureRevision, NotApplied, UnknownOutcome
+from tests.campaign.burst_caller import BurstCaller
 from tests.campaign.faults import inflict
 from tests.campaign.members import RealMembers, open_members
 from tests.sim.workload import ALL_KEYS, Caller, LeaseHolder, Watcher
@@ -56,13 +57,20 @@ class SparingCaller(Caller):
             await Caller._compact(self)
 
 
-async def play(seed: int, count: int, seconds: float, directory: Path) -> Counter[str]:
-    """Run a round and return its event counts. Raises what the checkers find, trio.TooSlowError."""
+async def play(
+    seed: int, count: int, seconds: float, directory: Path, older: Path | None, etcd_api: bool
+) -> Counter[str]:
+    """Run a round and return its event counts. Raises what the checkers find, trio.TooSlowError.
+
+    `older`: a checkout of an earlier release, which some of the members run.
+    `etcd_api`: whether each member also gets bursts of calls through etcd's API.
+    """
     rng = random.Random(seed)
     options = ["--tick", rng.choice(("0.02", "0.05", "0.1"))]
     options += ["--snapshot-entries", rng.choice(("30", "300", "10000"))]
-    async with open_members(directory, count, options) as members:
-        story = Story(members, Here(directory / "story.log"), rng)
+    mixed = dict.fromkeys(rng.sample(range(1, count + 1), 1 + seed % 2), older) if older else {}
+    async with open_members(directory, count, options, mixed, etcd_api) as members:
+        story = Story(members, Here(directory / "story.log"), rng, etcd_api)
         async with AsyncExitStack() as stack:
             await story.open_clients(stack)
             await story.tell(seconds)
@@ -75,6 +83,7 @@ class Story:
     members: RealMembers
     here: Here
     rng: random.Random
+    etcd_api: bool
     history: History = attrs.field(factory=History)
     callers: list[Caller] = attrs.field(factory=list)
     watchers: list[Watcher] = attrs.field(factory=list)
@@ -113,7 +122,11 @@ class Story:
             for run_actor in [actor.run for actor in actors]:
                 nursery.start_soon(run_actor)
             nursery.start_soon(self._guard)
-            await inflict(self.members, self.rng, seconds, self.reached, self.here.note)
+            async with trio.open_nursery() as bursts:
+                if self.etcd_api:
+                    self._start_bursts(bursts)
+                await inflict(self.members, self.rng, seconds, self.reached, self.here.note)
+                bursts.cancel_scope.cancel()
             self.here.note("everything is healed")
             for caller in self.callers:
                 caller.stopped = True
@@ -125,6 +138,21 @@ class Story:
             self._check_leases()
             nursery.cancel_scope.cancel()
         self.members.check()
+
+    def _start_bursts(self, nursery: trio.Nursery) -> None:
+        nursery.start_soon(self._note_leaders)
+        for process in self.members.processes.values():
+            rng = random.Random(self.rng.getrandbits(64))
+            nursery.start_soon(BurstCaller(self.here, process, self.history, rng, self.reached).run)
+
+    async def _note_leaders(self) -> None:
+        """Count the seconds in which each release leads, since only a new leader takes batches."""
+        while True:
+            await trio.sleep(1)
+            for member in await self.callers[0].kv.members():
+                if member["leader"]:
+                    release = self.members.processes[member["id"]].release
+                    self.reached[f"seconds led by {release}"] += 1
 
     async def _guard(self) -> None:
         while True:
