@@ -34,7 +34,7 @@ from k8slite.lab.targets import tasks
 from k8slite.lab.targets.apps import App, AppPods
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
-from k8slite.lab.world import CannotInject, CommandResult, World
+from k8slite.lab.world import CannotInject, CommandResult, World, open_own_api
 from raftkv.base.python import module_command
 
 OUTPUT_LINES_MAX: Final = 50
@@ -69,7 +69,8 @@ class Maintainer:
         seconds = step.timeout or (task.timeout if task else tasks.TASK_SECONDS)
         is_drain = step.task == tasks.DRAIN and task is None
         is_of_cluster = app is None and step.task in tasks.CLUSTER_TASKS
-        async with self._turn, self._world.open_api(2) as client:
+        opening = self._world.open_api(2) if task else open_own_api(self._world, 2)
+        async with self._turn, opening as client:
             id_ = self._nemesis.spare_id()
             has_run = True
             has_finished = False

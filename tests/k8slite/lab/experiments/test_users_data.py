@@ -151,6 +151,20 @@ def test_a_repeat_says_that_it_does_not_start_clean(light):
     assert "repeated" in names(light, "secret")
 
 
+@pytest.mark.long
+def test_a_built_in_task_on_the_users_workload_does_not_stop_the_cleanup(light):
+    light.wait_for(light.apply(workload("deploy", "web"))[0], "Available")
+    spec = {
+        "setup": [manifest("secret", "maintained")],
+        "apps": [{"name": "web", "pods": "default/app=web"}],
+        "steps": [{"maintenance": "rolling-restart"}],
+        "backgroundLoad": False,
+    }
+    plan(scenario_of("maintained", spec), name=light.name).run()
+    assert light.get("deploy/web")["metadata"]["generation"] == 2
+    assert "maintained" not in names(light, "secret")
+
+
 @pytest.mark.machine
 @pytest.mark.long
 def test_a_search_destroys_older_data_only_with_the_flag(tmp_path):
