@@ -54,7 +54,7 @@ def add_commands(actions: Any) -> None:
         metavar="NAMESPACE/NAME",
         help="the Service; add :PORT unless it is the first port",
     )
-    chaos_suites.add_cluster_flags(parser, TESTS, NODES)
+    chaos_suites.add_cluster_flags(parser, TESTS, NODES, named=("dependency", "rollout"))
     words = "a Service that it needs, as [NAMESPACE/]NAME; repeatable"
     add("--depends-on", metavar="SERVICE", action="append", help=words)
     words = "like --depends-on, but no request may fail while this Service is down"

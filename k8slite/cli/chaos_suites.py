@@ -37,14 +37,20 @@ def qualified(name: str, arguments: argparse.Namespace) -> str:
     return f"{arguments.namespace}/{name}" if arguments.namespace and "/" not in name else name
 
 
-def add_cluster_flags(parser: argparse.ArgumentParser, tests: Sequence[str], nodes: int) -> None:
-    """Add the flags that say where to test, and which of the `tests` to run."""
+def add_cluster_flags(
+    parser: argparse.ArgumentParser, tests: Sequence[str], nodes: int, named: Sequence[str] = ()
+) -> None:
+    """Add the flags that say where to test, and which of the `tests` to run.
+
+    The tests in `named` also exist with a suffix, as `rollout-db` does.
+    """
 
     def test_names(text: str) -> list[str]:
         from k8slite.grammar.fields import unknown
 
         for name in (names := text.split(",")):
-            if name not in tests:
+            kind, _, suffix = name.partition("-")
+            if name not in tests and not (suffix and kind in named):
                 raise argparse.ArgumentTypeError(unknown("test", name, tests))
         return names
 
@@ -125,11 +131,10 @@ def suite_fields(
     arguments: argparse.Namespace, tests: Sequence[str], *, nodes: int, control_planes: int
 ) -> dict[str, Any]:
     """Translate the shared flags into the fields of a `BaseSuite`."""
+    wanted = [test for some in arguments.only or [tests] for test in some]
     nodes = arguments.nodes or max(nodes, arguments.zones or 0)
     return {
-        "kinds": [
-            test for test in tests if any(test in some for some in arguments.only or [tests])
-        ],
+        "kinds": [test for test in dict.fromkeys([*tests, *wanted]) if test in wanted],
         "name": arguments.name or "",
         "cluster": {
             "upstream" if arguments.upstream else "realistic": True,

@@ -77,6 +77,29 @@ def is_deleted_after(event: str, hook: Obj) -> bool:
     return runs_again or (is_asked and bool(of_kind([hook], *DISPOSABLE)))
 
 
+def replaces(hook: Obj, earlier: Obj) -> bool:
+    """Whether a Job or Pod must be deleted first, by Helm's default `before-hook-creation`."""
+    policies = _words(hook, "helm.sh/hook-delete-policy") - {""} or {"before-hook-creation"}
+    return is_task(hook) and "before-hook-creation" in policies and _key(hook) == _key(earlier)
+
+
+def upgrade_caveat(workloads: Sequence[Obj]) -> str:
+    """Name a workload that `helm upgrade` would not roll, or return ""."""
+    for workload in workloads:
+        if events := events_of(workload):
+            is_recreated = events & {"pre-upgrade", "post-upgrade"}
+            outcome = "deletes and recreates it" if is_recreated else "leaves it unchanged"
+            return (
+                f"the {workload['kind']} {meta.name(workload)} is a Helm hook, so `helm upgrade` "
+                f"{outcome} instead of rolling it: remove its helm.sh/hook annotation"
+            )
+    return ""
+
+
+def _key(obj: Obj) -> tuple[str, str, str | None]:
+    return obj["kind"], meta.namespace(obj) or "default", obj["metadata"].get("name")
+
+
 def is_task(hook: Obj) -> bool:
     """Whether the next hook waits until this hook has ended."""
     return bool(of_kind([hook], "Job", "Pod"))

@@ -40,6 +40,7 @@ ONLY_WAITS: Final = re.compile(r"helm\s[^;&|\n]*--(wait|atomic)\b[^;&|\n]*")
 PRE_INSTALL_REMARK: Final = (
     ". As with `helm install`, it runs before the chart's other objects exist"
 )
+EARLIER_ENTRIES_SECONDS_MAX: Final = 120.0
 PROMPT_SECONDS: Final = 10.0
 """A command that fails so soon has a mistake, for which a busy machine is no excuse."""
 
@@ -114,10 +115,21 @@ class Setup:
         for hook in release.skipped:
             text = f"skipped {label_of(hook)}, a hook that `helm install` does not run"
             self._journal.write(Note(self._journal.now(), text))
+        if any(map(hooks.is_task, [*release.pre_install, *release.post_install])):
+            await self._give_time_to_start()
         await self._apply(release.definitions)
         await self._run_hooks(hooks.PRE_INSTALL, release.pre_install)
         await self._apply(release.resources)
         await self._run_hooks(hooks.POST_INSTALL, release.post_install)
+
+    async def _give_time_to_start(self) -> None:
+        """Wait for the earlier entries, since a hook may need their database.
+
+        They may in turn need the chart's objects, so the setup goes on if they do not get ready.
+        """
+        seconds = min(self._scenario.setup_timeout / 2, EARLIER_ENTRIES_SECONDS_MAX)
+        with trio.move_on_after(seconds), contextlib.suppress(NotReady):
+            await self._until_ready()
 
     async def _apply(self, objects: Sequence[Obj]) -> list[Obj]:
         self._problem = "the API: it has not accepted the manifests"
@@ -133,6 +145,9 @@ class Setup:
     async def _run_hooks(self, event: str, manifests: Sequence[Obj]) -> None:
         applied = []
         for manifest in manifests:
+            for earlier in list(self._objects.created):
+                if hooks.replaces(manifest, earlier):
+                    await self._objects.discard(earlier)
             (hook,) = await self._apply([manifest])
             applied.append(hook)
             if hooks.is_task(hook):

@@ -8,6 +8,7 @@ from typing import Any, Final, Protocol
 
 import trio
 
+from raftkv.base.grpc.compression import CompressedMessages
 from raftkv.base.grpc.protocol import (
     GrpcError,
     MessageBuffer,
@@ -41,6 +42,7 @@ class Call:
 
     __slots__ = (
         "_answers",
+        "_bytes_max",
         "_carrier",
         "_deadline",
         "_ended",
@@ -62,7 +64,8 @@ class Call:
         self._carrier = carrier
         self._kind = method.answer
         self._deadline = deadline
-        self._gathered = MessageBuffer(bytes_max)
+        self._bytes_max = bytes_max
+        self._gathered: MessageBuffer | CompressedMessages = MessageBuffer(bytes_max)
         self._answers: deque[bytes] = deque()
         self._held = 0  # flow control: bytes to acknowledge when the responses have been read
         self._headers: dict[str, str] = {}
@@ -119,6 +122,8 @@ class Call:
 
     def take_headers(self, headers: Mapping[str, str]) -> None:
         self._headers.update(headers)
+        if (encoding := headers.get("grpc-encoding", "identity")) != "identity":
+            self._gathered = CompressedMessages(encoding, self._bytes_max)
 
     def take(self, data: bytes, controlled: int) -> bool:
         """Handle received data; return whether to extend the flow control window at once.

@@ -195,7 +195,7 @@ def failed_hook(shutdown: Shutdown, stop: Stop) -> Diagnosis | None:
     if stop.hook_timed_out:
         fix = "raise terminationGracePeriodSeconds above the hook's time plus the longest request"
         return Diagnosis("gracePeriod", f"{hook} used up its grace period", fix)
-    if stop.hook_error:
+    if stop.hook_error and stop.hook_code != KILLED:  # a hook dies with a server that it stops
         action = f"preStop: {{sleep: {{seconds: {shutdown.sleep}}}}}"
         fix = f"repair the hook, or use {action}, which needs no program"
         return Diagnosis("hookFailed", f"{hook} failed ({stop.hook_error})", fix)

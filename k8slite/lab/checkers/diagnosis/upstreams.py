@@ -23,7 +23,7 @@ from k8slite.lab.journal import Op
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.replies import Failure, Reply, error_text
 from k8slite.lab.journal.service_records import PodTerminating
-from k8slite.lab.targets.tasks import ROLLING_RESTART
+from k8slite.lab.targets.tasks import DRAIN, ROLLING_RESTART
 
 GATEWAY_ERRORS: Final = (502, 504)
 
@@ -63,13 +63,13 @@ class Upstreams:
         rolled = {
             pod
             for span in journal.faults
-            if blames_others and span.fault.task == ROLLING_RESTART
+            if blames_others and span.fault.task in (ROLLING_RESTART, DRAIN)
             for pod in span.fault.targets
         }
         self._dependencies = [
             departure
             for other in services.values()
-            if rolled & other.pods and rolled.isdisjoint(traffic.service.pods)
+            if rolled & other.pods and other.pods.isdisjoint(traffic.service.pods)
             for departure in self._departures(other)
         ]
 
@@ -94,7 +94,7 @@ class Upstreams:
         if not (departure := self._blamed(op, self._backends)):
             return []
         if not self._persists(op, self._backends):
-            return self._of_shutdown(op, departure)
+            return self._of_kept_connections(op, departure) or self._of_shutdown(op, departure)
         service = departure.service
         if service.at(op.sent).unprobed:  # the new pods may not be listening
             return []
@@ -103,6 +103,29 @@ class Upstreams:
         )
         fix = "make the proxy follow the endpoints, or point it at a Service with a cluster IP"
         return [Diagnosis("staleUpstream", text, fix)]
+
+    def _of_kept_connections(self, op: Op, departure: _Departure) -> list[Diagnosis]:
+        """Explain errors that began only with SIGKILL, for requests sent long after SIGTERM.
+
+        Had the pod closed its port or its connections at SIGTERM, the proxy would have had nothing
+        left to lose by then.
+        """
+        first = self._bursts[op][0]
+        shutdown = departure.shutdown
+        if not any(
+            stop.code == turnover.KILLED
+            and stop.signal + turnover.REACTION_SECONDS < first.sent
+            and stop.deadline - LAG_SECONDS <= first.end
+            for stop in shutdown.stops
+            if stop.container in shutdown.servers
+        ):
+            return []
+        text = (
+            f"{shutdown.name} ignored SIGTERM, so {self._via} kept sending it requests over pooled "
+            "connections until it was killed"
+        )
+        fix = "on SIGTERM, finish the open requests, close all keep-alive connections, and exit"
+        return [Diagnosis("ignoredSigterm", text, fix)]
 
     def _of_dependency(self, op: Op) -> list[Diagnosis]:
         if not (departure := self._blamed(op, self._dependencies)):

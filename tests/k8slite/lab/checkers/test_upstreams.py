@@ -63,6 +63,28 @@ def test_the_stops_of_two_pods_are_told_apart(times, latency, cause):
     assert causes([*rollout("web", 0), *second], times, latency=latency) == {cause}
 
 
+@pytest.mark.parametrize(
+    ("times", "latency", "cause"),
+    [
+        ([44.8, 45.1, 45.3], 0.3, "ignoredSigterm"),
+        ([45.1], 0.01, "ignoredSigterm"),
+        ([14], 31, "gracePeriod"),
+    ],
+)
+def test_more_time_is_not_advised_if_a_proxy_uses_a_pod_until_it_is_killed(times, latency, cause):
+    killed = ContainerStopping(45, "default/web-1", "c", "exit", code=137)
+    assert causes([*rollout("web", 5)[:-1], killed], times, latency=latency) == {cause}
+
+
+def test_a_hook_that_dies_with_the_server_that_it_stopped_has_not_failed():
+    pod = "default/web-1"
+    hook = [
+        ContainerStopping(10, pod, "c", "hook"),
+        ContainerStopping(10, pod, "c", "hookFailed", code=137, text="exited with 137"),
+    ]
+    assert causes([*hook, *rollout("web", 0)], [10.1, 11]) == {"terminatingPod"}
+
+
 def test_an_outage_of_the_proxy_is_not_blamed_on_the_service():
     down = [endpoints(9, "proxy"), endpoints(13, "proxy", 1)]
     assert causes([*rollout("web", 0), *down], [10.1, 11]) == {"noEndpoints"}

@@ -108,6 +108,8 @@ class Grpcio:
         self.requests = []
         self.health = SERVING
         self.reflects = True
+        self.compression = grpc.Compression.NoCompression
+        self.padding = b""
         self.entered = threading.Event()
         self.released = threading.Event()
         self.released.set()
@@ -130,7 +132,8 @@ class Grpcio:
         self.released.wait(60)
         if ("x-deny", "1") in context.invocation_metadata():
             context.abort(grpc.StatusCode.PERMISSION_DENIED, "no")
-        return self.health
+        context.set_compression(self.compression)
+        return self.health + self.padding
 
     def reflect(self, request, context):
         file = FileDescriptorProto(
@@ -179,6 +182,13 @@ async def test_an_open_call_survives_only_a_graceful_stop(grpcio, grace, nursery
     nursery.start_soon(trio.to_thread.run_sync, stop)
     assert (await replies(grpcio) == [OK]) == bool(grace)
     assert len(grpcio.requests) == 1
+
+
+@pytest.mark.parametrize("compression", [grpc.Compression.Gzip, grpc.Compression.Deflate])
+async def test_a_compressed_response_is_read(grpcio, compression):
+    grpcio.compression = compression
+    grpcio.padding = b"\x12\x7f" + bytes(127)  # grpcio compresses only what gets shorter
+    assert await replies(grpcio, protocol="grpc") == [Reply(grpc_status=0)]
 
 
 async def test_metadata_is_sent_and_the_status_is_recorded(grpcio):

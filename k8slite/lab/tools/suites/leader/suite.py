@@ -10,6 +10,7 @@ import attrs
 from k8slite.api import meta
 from k8slite.cluster.layout import Layout
 from k8slite.lab.experiments.progress import say
+from k8slite.lab.journal.verdict import seconds
 from k8slite.lab.objects.templates import templates_in
 from k8slite.lab.tools.suites.leader.results import LeaderRow
 from k8slite.lab.tools.suites.leader.scenarios import Options, plan_tests
@@ -62,6 +63,9 @@ class LeaderSuite(BaseSuite):
             held = ", ".join([controller.lease, *controller.other_leases])
             first = "; the faults hit the holder of the first" if controller.other_leases else ""
             say(f"the pods of {controller.replicas.workload} hold {held}{first}")
+        replicas = controller.replicas
+        self.clusters.facts[f"Replicas of {replicas.workload}"] = str(len(replicas.pods))
+        self.clusters.facts["Lease duration"] = seconds(controller.lease_seconds)
         options = self.options
         if self.save and options.work:
             options = attrs.evolve(options, work=from_directory(self.save, options.work))

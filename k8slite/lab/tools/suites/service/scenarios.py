@@ -10,9 +10,10 @@ import attrs
 
 from k8slite.api.meta import Obj
 from k8slite.cluster.timings import Timings
-from k8slite.grammar.fields import duration_text
+from k8slite.grammar.fields import Invalid, duration_text, unknown
 from k8slite.lab.checkers.windows import PROPAGATION_SECONDS
 from k8slite.lab.objects.draining import controller_of, is_drained
+from k8slite.lab.objects.hooks import upgrade_caveat
 from k8slite.lab.objects.replacement import min_ready_seconds
 from k8slite.lab.objects.servers import has_ephemeral_data
 from k8slite.lab.targets.pods import PodInfo
@@ -79,12 +80,23 @@ class Deployed:
     workloads: Sequence[Obj] = ()
     budgets: Sequence[Obj] = ()
     """The PodDisruptionBudgets of the Service's namespace."""
+    neighbors: Sequence[PodInfo] = ()
+    """The other pods that a drain of the Service's nodes would evict."""
     lone_node: str = ""
     """The node that the `node` test would kill, if the `zone` test would kill only that node."""
     job_problem: str = ""
     """Names a Job that would take requests during a real upgrade. The tests never rerun a Job."""
     keeps_data: bool = False
     """Whether the cluster is the user's, so that the data in its pods may matter."""
+
+    def workloads_of(self, pods: Sequence[PodInfo]) -> list[Obj]:
+        """Return the workloads whose templates have the labels of these pods."""
+        found = []
+        for workload in self.workloads:
+            labels = workload["spec"].get("template", {}).get("metadata", {}).get("labels")
+            if labels and any(labels.items() <= pod.labels.items() for pod in pods):
+                found.append(workload)
+        return found
 
 
 def why_not_deleted(pod: PodInfo, *, keeps_data: bool) -> str:
@@ -131,6 +143,20 @@ def plan_tests(
             yield SuiteTest(kind, kind, skipped=reason)
     if "dependency" in kinds or "rollout" in kinds:
         yield from planner.dependency_rollouts()
+
+
+def selected(tests: Sequence[SuiteTest], words: Sequence[str]) -> list[SuiteTest]:
+    """Return the tests that --only selects by kind or by name. Raises Invalid."""
+    names = [test.name for test in tests]
+    for word in words:
+        if word not in QUESTIONS and word not in names:
+            raise Invalid(f"--only: {unknown('test', word, names)}")
+
+    def is_selected(test: SuiteTest) -> bool:
+        is_of_dependency = test.name != test.kind and "dependency" in words
+        return test.name in words or test.kind in words or is_of_dependency
+
+    return list(filter(is_selected, tests))
 
 
 def _why_not(kind: str, deployed: Deployed, victim: Backends) -> str:
@@ -198,15 +224,21 @@ class _Planner:
     def maintenance_test(self, kind: str) -> SuiteTest:
         pods = self.deployed.own.pods
         delay = self.demands.propagation_delay
-        per_pod = waits.grace_seconds(pods) + waits.start_seconds(pods)
-        per_pod += min_ready_seconds(self.deployed.workloads)
+        evicted = pods
         task = {"task": "rolling-restart", "mustFinish": True}
-        caveat = self.deployed.job_problem
+        caveats = [self.deployed.job_problem, upgrade_caveat(self.deployed.workloads_of(pods))]
         if kind == "drain":
-            task = {"task": "drain", "allNodes": True, "appOnly": True}
-            caveat = unenforced_budget(pods, self.deployed.budgets)
+            task = {"task": "drain", "allNodes": True}
+            caveats = [unenforced_budget(pods, self.deployed.budgets)]
+            if self.deployed.keeps_data:  # other pods of a user's cluster are not ours to evict
+                task["appOnly"] = True
+                caveats.append(_spared_text(self.deployed))
+            else:
+                evicted = [*pods, *self.deployed.neighbors]
+        per_pod = waits.grace_seconds(evicted) + waits.start_seconds(evicted)
+        per_pod += min_ready_seconds(self.deployed.workloads)
         task["propagationDelay"] = duration_text(delay)
-        task["timeout"] = duration_text(max(RECOVERY_SECONDS, per_pod * len(pods)))
+        task["timeout"] = duration_text(max(RECOVERY_SECONDS, per_pod * len(evicted)))
         unforced = "" if delay else "without a propagation delay, a missing preStop sleep may pass"
         if delay and self._may_outrun_delay():
             unforced = (
@@ -214,7 +246,7 @@ class _Planner:
                 "delay does not slow a proxy that watches the endpoints itself"
             )
         steps = [{"maintenance": dict(task)} for _ in range(self._rounds())]
-        test = self._test(kind, steps, [{"errors": dict(NO_ERRORS)}], caveat, unforced)
+        test = self._test(kind, steps, [{"errors": dict(NO_ERRORS)}], *caveats, unforced)
         return attrs.evolve(test, propagation_delay=delay)
 
     def _may_outrun_delay(self) -> bool:
@@ -312,6 +344,20 @@ class _Planner:
             {"object": {"name": "ready", **_ready(own), "within": duration_text(recovery)}},
         ]
         return self._test("dependency", steps, expect, *caveats, recovery=recovery)
+
+
+def _spared_text(deployed: Deployed) -> str:
+    """Say which pods a real drain would have evicted too, naming dependencies first."""
+    if not deployed.neighbors:
+        return ""
+    needed = [
+        other.service for other in deployed.dependencies if {*other.pods} & {*deployed.neighbors}
+    ]
+    which = f", including those of {', '.join(needed)}" if needed else ""
+    return (
+        f"the drain spared {len(deployed.neighbors)} of the other pods on these nodes{which}; "
+        "to evict them too, test in a temporary cluster with -f"
+    )
 
 
 def _kill(target: str, seconds: float) -> dict[str, Any]:

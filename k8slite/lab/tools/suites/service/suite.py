@@ -13,7 +13,7 @@ from k8slite.lab.experiments.progress import say
 from k8slite.lab.objects.routes import bypass_warning
 from k8slite.lab.tools.suites.service.request import provisional, read_load
 from k8slite.lab.tools.suites.service.results import ServiceRow
-from k8slite.lab.tools.suites.service.scenarios import Demands, plan_tests
+from k8slite.lab.tools.suites.service.scenarios import Demands, plan_tests, selected
 from k8slite.lab.tools.suites.service.surroundings import with_surroundings
 from k8slite.lab.tools.suites.service.survey import Survey
 from k8slite.lab.tools.suites.shared.base import BaseSuite
@@ -69,5 +69,10 @@ class Suite(BaseSuite):
         # A saved scenario, or a test on its own cluster, may find the pods on other nodes.
         if self.save or (shares_zone and not clusters.why_only_one):
             deployed = attrs.evolve(deployed, lone_node="")
-        tests = plan_tests(deployed, survey.options, self.kinds, self.demands)
-        return Discovery(survey, list(tests))
+        kinds = [self.row.kind_of(word) for word in self.kinds]
+        tests = list(plan_tests(deployed, survey.options, kinds, self.demands))
+        clusters.facts["Request"] = self.passwords.hide(survey.request)
+        clusters.facts["Proxy"] = survey.load.via or "none"
+        for backends in (deployed.own, *deployed.dependencies):
+            clusters.facts[f"Replicas of {backends.service}"] = str(len(backends.pods))
+        return Discovery(survey, selected(tests, self.kinds))

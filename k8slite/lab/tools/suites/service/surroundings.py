@@ -5,13 +5,15 @@ from __future__ import annotations
 import attrs
 
 from k8slite.api import meta
-from k8slite.api.kinds import ENDPOINT_SLICES, NODES, POD_DISRUPTION_BUDGETS
+from k8slite.api.kinds import ENDPOINT_SLICES, NODES, POD_DISRUPTION_BUDGETS, PODS
 from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.lab.objects.routes import ROUTE_KINDS, Route, routes_to
+from k8slite.lab.objects.draining import is_drained
+from k8slite.lab.objects.routes import GATEWAYS, ROUTE_KINDS, Route, routes_to
 from k8slite.lab.runner.observers.availability import SERVICE_NAME, SLICES, ZONE
 from k8slite.lab.targets.places import nodes_to_hit
+from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.service.scenarios import Deployed
 from k8slite.lab.world import World, WorldError
 
@@ -19,7 +21,7 @@ from k8slite.lab.world import World, WorldError
 async def read_routes(service: str, client: Client) -> list[Route]:
     """List the routes to a Service. Raises REQUEST_ERRORS."""
     objects = []
-    for kind in ROUTE_KINDS:
+    for kind in (*ROUTE_KINDS, GATEWAYS):
         try:
             listed = (await client.list(kind)).items
         except ApiError as error:
@@ -33,10 +35,11 @@ async def read_routes(service: str, client: Client) -> list[Route]:
 
 
 async def with_surroundings(deployed: Deployed, world: World) -> Deployed:
-    """Fill in `budgets` and `lone_node`. Raises WorldError."""
+    """Fill in `budgets`, `neighbors` and `lone_node`. Raises WorldError."""
     try:
         async with world.open_api(2) as client:
             budgets = (await client.list(POD_DISRUPTION_BUDGETS, deployed.own.namespace)).items
+            pods = PodInfo.of((await client.list(PODS)).items)
             nodes = (await client.list(NODES)).items
             slices = (await client.list(ENDPOINT_SLICES, labels=SLICES["labels"])).items
     except REQUEST_ERRORS as error:
@@ -52,6 +55,10 @@ async def with_surroundings(deployed: Deployed, world: World) -> Deployed:
     own = [pod.node for pod in deployed.own.pods]
     node = nodes_to_hit(zones, own, services.values(), whole_zone=False)
     zone = nodes_to_hit(zones, own, services.values(), whole_zone=True)
+    neighbors = [pod for pod in pods if pod.node in own and pod not in deployed.own.pods]
     return attrs.evolve(
-        deployed, budgets=budgets, lone_node=node[0] if node and node == zone else ""
+        deployed,
+        neighbors=list(filter(is_drained, neighbors)),
+        budgets=budgets,
+        lone_node=node[0] if node and node == zone else "",
     )

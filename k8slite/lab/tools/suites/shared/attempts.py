@@ -18,7 +18,7 @@ from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
 from k8slite.lab.tools.suites.shared.contract import Discovery, Subject
 from k8slite.lab.tools.suites.shared.images import SharedImages
 from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
-from k8slite.lab.tools.suites.shared.results import FIRST_ATTEMPT, Row
+from k8slite.lab.tools.suites.shared.results import FIRST_ATTEMPT, Row, requests_in
 from k8slite.lab.workloads import NotReady
 
 
@@ -46,7 +46,7 @@ class Attempts:
         try:
             self.clusters.in_world(layout, subject.wait_until_serving)
             experiment = plan(scenario_of(test.name, test.spec), name=layout.read()[0].name)
-            command = flags.command([test.kind], self.clusters.passwords)
+            command = flags.command([test.name], self.clusters.passwords)
             # Deleting objects between tests would disturb the software, so the suite does it last.
             experiment = attrs.evolve(experiment, command=command, keep=True)
             # Pods may still log the value of a Secret that was deleted before this test.
@@ -60,7 +60,8 @@ class Attempts:
         if outcome.is_interrupted:
             raise KeyboardInterrupt
         page = f"{test.name}/report.html" if report else None
-        return self.row(test, outcome.verdict, outcome.verdict.result, page)
+        verdict = outcome.verdict
+        return self.row(test, verdict, verdict.result, page, requests=requests_in(outcome.journal))
 
     def run_on_first_cluster(self, layout: Layout, subject: Subject, test: SuiteTest) -> Row:
         """Run a test on the cluster that was started to plan the tests."""

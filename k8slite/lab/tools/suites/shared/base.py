@@ -84,7 +84,7 @@ class BaseSuite(SuiteFlags, ABC):
                 clusters.deploy(layout, self.title)
                 subject, tests = self.discover(layout)
             except NotReady as error:
-                tests = [SuiteTest(kind, kind) for kind in self.kinds]
+                tests = [SuiteTest(name, self.row.kind_of(name)) for name in self.kinds]
                 why = str(error)
                 return self._show([self.row.not_run(t, Result.INCONCLUSIVE, why) for t in tests])
             if self.save:
@@ -136,5 +136,6 @@ class BaseSuite(SuiteFlags, ABC):
     def _show(self, rows: Sequence[Row], is_interrupted: bool = False) -> int:
         setup = attrs.evolve(self.clusters.findings, expected=())
         command = self.command(self.kinds, self.passwords)
-        results = Results(self.title, command, rows, is_interrupted, self.row, setup)
+        facts = self.clusters.facts
+        results = Results(self.title, command, rows, is_interrupted, self.row, setup, facts)
         return show_results(results, self.report, self.as_json)

@@ -47,6 +47,8 @@ class SuiteClusters:
     passwords: Passwords
     warnings: list[str] = attrs.Factory(list)
     """What turned out to be doubtful about the setup after its manifests were checked."""
+    facts: dict[str, str] = attrs.Factory(dict)
+    """What a reviewer must know about the software under test, by heading."""
 
     @cached_property
     def deployment(self) -> Deployment | None:

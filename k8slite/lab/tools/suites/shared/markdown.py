@@ -17,14 +17,18 @@ LINKED: Final = re.compile(r"[@#$]|://|www\.|:[\w+-]+:|\bGH-\d|!\d", re.IGNORECA
 
 
 def as_markdown(results: Results) -> str:
-    headings = ("Test", "Result", *results.kind.columns, "Finding")
-    table = [headings, ["---"] * len(headings), *map(_cells, results.rows)]
+    has_requests = any(row.requests for row in results.rows)
+    totals = ["All failed requests"] if has_requests else []
+    headings = ("Test", "Result", *results.kind.columns, *totals, "Finding")
+    rows = (_cells(row, has_requests) for row in results.rows)
+    table = [headings, ["---"] * len(headings), *rows]
     blocks = [
         SUMMARY_HEADER,
         f"## {results.result.upper()} {escape(results.service)}",
         f"**Result:** {escape(results.headline)}",
         "\n".join(f"| {' | '.join(cells)} |" for cells in table),
     ]
+    blocks += _section("What was tested", (f"{key}: {text}" for key, text in results.facts.items()))
     for row in results.rows:
         blocks += _section(row.test.name, row.details)
     blocks += _section("Setup", results.setup.lines())
@@ -33,10 +37,12 @@ def as_markdown(results: Results) -> str:
     return "\n\n".join(blocks) + "\n"
 
 
-def _cells(row: Row) -> list[str]:
+def _cells(row: Row, has_requests: bool) -> list[str]:
     is_fine = row.result in (Result.PASS, Result.SKIPPED)
     result = row.result.value if is_fine else f"**{row.result.value}**"
-    return [escape(row.test.name), result, *row.figures, escape(row.finding)]
+    failed = f"{row.requests.failed:,} of {row.requests.sent:,}" if row.requests else "-"
+    totals = [failed] if has_requests else []
+    return [escape(row.test.name), result, *row.figures, *totals, escape(row.finding)]
 
 
 def _section(title: str, lines: Iterable[str]) -> Iterator[str]:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import itertools
 import textwrap
 from collections.abc import Mapping, Sequence
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar, Final, NamedTuple
 
 import attrs
 
+from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
+from k8slite.lab.journal import Journal, LoadStarted
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import (
@@ -34,6 +36,20 @@ FIRST_ATTEMPT: Final = "first-attempt"
 TEXT_WIDTH_MIN: Final = 40
 
 
+class Requests(NamedTuple):
+    """All requests of a test to the user's software, including those whose failure is excused."""
+
+    sent: int
+    failed: int
+
+
+def requests_in(journal: Journal) -> Requests | None:
+    loads = (load.load for load in journal.of(LoadStarted))
+    own = [load for load in loads if load_subject(journal, load) is Subject.APPLICATION]
+    ops = [op for load in own for op in journal.ops.get(load, ())]
+    return Requests(len(ops), sum(op.outcome != "ok" for op in ops)) if ops else None
+
+
 @attrs.frozen
 class Row:
     """The result of one test."""
@@ -52,6 +68,12 @@ class Row:
     is_repeat: bool = False
     first_report: str | None = None
     """Like `report`, for the first attempt of a repeated test."""
+    requests: Requests | None = None
+
+    @classmethod
+    def kind_of(cls, name: str) -> str:
+        """Return the kind of a test, whose name may add a suffix to it, as in `rollout-db`."""
+        return name if name in cls.questions else name.partition("-")[0]
 
     @classmethod
     def not_run(cls, test: SuiteTest, result: Result, why: str) -> Row:
@@ -135,6 +157,7 @@ class Row:
             "diagnoses": [each.to_json() for each in self.diagnoses],
             "propagationDelay": self.test.propagation_delay or None,
             "notes": self.notes,
+            "requests": self.requests and self.requests._asdict(),
             "repeated": self.is_repeat,
             "report": self.report,
             "firstReport": self.first_report,
@@ -152,6 +175,7 @@ class Results:
     is_interrupted: bool = False
     kind: type[Row] = attrs.Factory(lambda self: type(self.rows[0]), takes_self=True)
     setup: Findings = attrs.Factory(Findings)
+    facts: Mapping[str, str] = attrs.field(factory=dict)
 
     @property
     def result(self) -> Result:
@@ -196,6 +220,7 @@ class Results:
             "exitCode": self.exit_code,
             "headline": self.headline,
             "command": self.command,
+            "facts": dict(self.facts),
             "setup": self.setup.to_json(),
             "tests": [row.to_json() for row in self.rows],
             "k8slite": VERSION,

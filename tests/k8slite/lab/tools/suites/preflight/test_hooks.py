@@ -14,7 +14,7 @@ from k8slite.lab.objects.client import ObjectClient
 from k8slite.lab.objects.hooks import installation_of
 from k8slite.lab.objects.manifests import read_manifests
 from k8slite.lab.objects.startup import list_all
-from k8slite.lab.runner.setup import set_up
+from k8slite.lab.runner.setup import Setup, set_up
 from k8slite.lab.scenario.files import read_scenario
 from k8slite.lab.scenario.steps import Manifests
 from k8slite.lab.scenario.values import Scenario
@@ -51,12 +51,12 @@ def job(name, labels=(), code=0, container=(), **spec):
     return named("batch/v1", "Job", name, spec={"template": template, "backoffLimit": 0, **spec})
 
 
-def install(*objects, existing=()):
+def install(*objects, existing=(), earlier=()):
     """Return the names of the objects after the setup from oldest to newest, and its error."""
 
     async def main(cluster):
         world = SimWorld(cluster)
-        scenario = Scenario(setup=(Manifests(objects),))
+        scenario = Scenario(setup=(Manifests(earlier), Manifests(objects)))
         error = ""
         async with world.open_api() as client:
             await ObjectClient(client).apply(existing)
@@ -96,6 +96,30 @@ def test_a_failed_hook_ends_the_setup():
     assert names == ["migrate"]
     assert "the pre-install hook job/migrate" in error
     assert "has failed" in error
+
+
+@pytest.mark.long
+@pytest.mark.slow
+def test_a_hook_waits_until_the_earlier_sources_are_ready(monkeypatch):
+    ready = []
+    run_hooks = Setup._run_hooks
+
+    async def note_readiness(setup, event, manifests):
+        if manifests:
+            ready.append(not await setup._objects.problem_of(setup._applied[0]))
+        await run_hooks(setup, event, manifests)
+
+    monkeypatch.setattr(Setup, "_run_hooks", note_readiness)
+    _, error = install(hook(job("migrate"), "pre-install"), earlier=(deployment(),))
+    assert (ready, error) == ([True], "")
+
+
+@pytest.mark.long
+@pytest.mark.slow
+def test_a_hook_of_an_earlier_entry_is_replaced_and_runs_again():
+    first = hook(job("migrate"), "pre-install")
+    _, error = install(hook(job("migrate", code=1), "pre-install"), earlier=(first,))
+    assert "job/migrate" in error.lower()
 
 
 def test_a_skipped_hook_needs_nothing(dry_run):  # noqa: F811

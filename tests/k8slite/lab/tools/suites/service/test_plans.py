@@ -3,11 +3,12 @@
 import attrs
 import pytest
 
+from k8slite.grammar.fields import Invalid
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.service.placement import HOSTNAME, ZONE
 from k8slite.lab.tools.suites.service.results import ServiceRow
-from k8slite.lab.tools.suites.service.scenarios import Backends, Demands, plan_tests
+from k8slite.lab.tools.suites.service.scenarios import Backends, Demands, plan_tests, selected
 from tests.k8slite.lab.tools.suites.service.test_simulated import (
     DEPLOYED,
     LABELS,
@@ -103,3 +104,43 @@ def test_a_dependency_is_deleted_while_silent_and_may_be_optional(optional):
     kinds = [kind for step in test.spec["steps"] for kind in step if kind != "wait"]
     assert kinds == ["kill", "partition", "maintenance", "heal"]
     assert any("errors" in check for check in test.spec["expect"]) == bool(optional)
+
+
+@pytest.mark.parametrize("is_users", [False, True])
+def test_a_drain_evicts_the_dependencies_or_says_that_it_spared_them(is_users):
+    found = attrs.evolve(deployed(), neighbors=DATABASE.pods, keeps_data=is_users)
+    (test,) = plan_tests(found, {}, ["drain"])
+    assert steps_of(test, "maintenance")[0].get("appOnly", False) == is_users
+    assert any("including those of default/db" in text for text in test.caveats) == is_users
+
+
+@pytest.mark.parametrize(
+    ("events", "words"),
+    [("", ""), ("pre-install,pre-upgrade", "recreates it"), ("post-install", "unchanged")],
+)
+def test_a_workload_that_helm_would_not_roll_gets_no_plain_pass(events, words):
+    workload = {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": "web", "annotations": {"helm.sh/hook": events}},
+        "spec": {"template": {"metadata": {"labels": LABELS}, "spec": {"containers": []}}},
+    }
+    (test,) = plan_tests(attrs.evolve(deployed(), workloads=[workload]), {}, ["rollout"])
+    assert [words in text for text in test.caveats] == [True] * bool(words)
+
+
+@pytest.mark.parametrize(
+    ("words", "names"),
+    [
+        (["rollout-db"], ["rollout-db"]),
+        (["dependency-db"], ["dependency-db"]),
+        (["rollout"], ["rollout", "rollout-db"]),
+        (["dependency"], ["dependency-db", "rollout-db"]),
+    ],
+)
+def test_only_selects_a_test_by_the_name_that_the_results_print(words, names):
+    found = attrs.evolve(deployed(), rolled={"default/db": ""})
+    tests = list(plan_tests(found, {}, list(map(ServiceRow.kind_of, words))))
+    assert [test.name for test in selected(tests, words)] == names
+    with pytest.raises(Invalid, match="rollout-cache"):
+        selected(tests, ["rollout-cache"])

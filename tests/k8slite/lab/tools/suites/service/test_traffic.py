@@ -165,3 +165,16 @@ def test_a_replicated_dependency_is_rolled_once_under_the_services_load(kinds):
     assert test.spec["apps"][0]["pods"] == "default/app=db"
     assert test.spec["load"] == [{"http": {"service": "web"}}]
     assert test.spec["expect"] == [{"errors": {"load": "http", "max": "0%"}}]
+
+
+def test_a_route_gets_its_listeners_host_and_a_match_that_a_plain_get_meets():
+    listeners = [{"name": "a", "hostname": "a.example"}, {"name": "b", "hostname": "b.example"}]
+    gateway = named("gateway.networking.k8s.io/v1", "Gateway", "edge", listeners=listeners)
+    matches = [
+        {"path": {"value": "/orders"}, "method": "POST"},
+        {"path": {"value": "/list"}, "queryParams": [{"name": "v", "value": "2"}]},
+    ]
+    rules = [{"matches": matches, "backendRefs": [{"name": "web", "port": 80}]}]
+    route = http_route(rules=rules, parentRefs=[{"name": "edge", "sectionName": "b"}])
+    first = routes_to("default/web", [route, gateway])[0]
+    assert (first.host, first.path) == ("b.example", "/list?v=2")

@@ -5,16 +5,18 @@ import random
 import re
 import string
 
+import attrs
 from markdown_it import MarkdownIt
 
 from k8slite.lab.experiments.events import Printed, Warned
+from k8slite.lab.journal import Journal, LoadStarted, Op
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.tools.suites.service.results import ServiceRow
 from k8slite.lab.tools.suites.shared.markdown import as_markdown
 from k8slite.lab.tools.suites.shared.output import prepare_report, show_results
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.progress import SuiteProgress
-from k8slite.lab.tools.suites.shared.results import Results
+from k8slite.lab.tools.suites.shared.results import Results, requests_in
 
 
 class Terminal(io.StringIO):
@@ -102,3 +104,13 @@ def test_a_report_replaces_its_own_summary_but_not_the_users(tmp_path):
     prepare_report(tmp_path)
     assert show_results(results_with("it broke"), tmp_path, as_json=False) == 1
     assert summary.read_text() == "mine"
+
+
+def test_the_summary_names_what_was_tested_and_counts_excused_failures():
+    ops = [Op(t, t, t, "http", "request", "fail" if t < 3 else "ok") for t in range(10)]
+    requests = requests_in(Journal([LoadStarted(0, "http", "http"), *ops]))
+    row = ServiceRow.not_run(SuiteTest("crash", "crash"), Result.PASS, "0 of 4 failed")
+    rows = [attrs.evolve(row, requests=requests)]
+    summary = as_markdown(Results("default/web", "", rows, facts={"Request": "GET /cart"}))
+    assert "| crash | pass | 3 of 10 |" in summary
+    assert "- Request: GET /cart" in summary
