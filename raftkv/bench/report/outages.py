@@ -16,8 +16,8 @@ from raftkv.bench.report.sizes import count
 
 Row = dict[str, Any]
 
-SHARE_TOLERANCE, MS_TOLERANCE = 0.1, 10
-"""How far a simulated median may lie outside the interval of the real one. The larger applies."""
+SHARE_TOLERANCE, MS_TOLERANCE = 0.1, 20
+"""How far a simulated median may lie from the real median. The larger applies."""
 COLUMNS: Final = {
     "FAULT": "fault",
     "STORE": "store",
@@ -78,12 +78,19 @@ def checks(rows: Sequence[Row]) -> list[Row]:
             and settings(simulated) == settings(real)
         ):
             low, high = median_interval(real["gaps_ms"])
-            expected = simulated["median_ms"]
-            tolerance = max(SHARE_TOLERANCE * expected, MS_TOLERANCE)
-            medians = {"simulated_ms": expected, "real_ms": real["median_ms"]}
-            agrees = low - tolerance <= expected <= high + tolerance
-            found.append(settings(real) | medians | {"interval_ms": [low, high], "agrees": agrees})
+            expected, measured = simulated["median_ms"], real["median_ms"]
+            medians = {"simulated_ms": expected, "real_ms": measured, "interval_ms": [low, high]}
+            agrees = _agrees(expected, measured, low, high)
+            found.append(settings(real) | medians | {"agrees": agrees})
     return found
+
+
+def _agrees(simulated: float, real: float, low: float, high: float) -> bool | None:
+    """Return None if the medians differ, but the real failovers vary too much to be sure."""
+    tolerance = max(SHARE_TOLERANCE * simulated, MS_TOLERANCE)
+    if abs(real - simulated) <= tolerance:
+        return True
+    return None if low - tolerance <= simulated <= high + tolerance else False
 
 
 def duration(seconds: float) -> str:
@@ -102,7 +109,9 @@ def _describe(check: Row) -> str:
 def warnings(results: Row) -> list[str]:
     found = trust.warnings(results)
     found += [
-        f"The simulation disagrees with real failovers for {_describe(check)}."
+        f"The check is undecided for {_describe(check)}. Raise --check."
+        if check["agrees"] is None
+        else f"The simulation disagrees with real failovers for {_describe(check)}."
         for check in results.get("checks", ())
         if not check["agrees"]
     ]

@@ -80,17 +80,26 @@ def test_the_interval_of_the_median_holds_in_95_of_100_samples():
         assert 940 <= sum(low <= 0.5 <= high for low, high in found) <= 990
 
 
-@pytest.mark.parametrize(("real_ms", "agrees"), [(1070, True), (1600, False), (500, False)])
-def test_a_simulated_median_that_real_failovers_contradict_is_a_warning(
-    real_ms, agrees, monkeypatch, capsys
+@pytest.mark.parametrize(
+    ("real_ms", "verdict"),
+    [
+        (range(1070, 1076), "Agrees for"),
+        (range(1600, 1606), "simulation disagrees"),
+        (range(500, 506), "simulation disagrees"),
+        (range(1000, 2200, 200), "check is undecided"),
+    ],
+)
+def test_a_simulated_median_agrees_only_if_the_real_median_is_near(
+    real_ms, verdict, monkeypatch, capsys
 ):
     async def measure(self, line, store):
-        row = outages._row(line, store, "1", [real_ms + n for n in range(6)])
+        row = outages._row(line, store, "1", real_ms)
         return row | {"simulated": False, "acknowledged": 9, "lost": 0, "duplicated": 0}
 
     monkeypatch.setattr(outages.SweepMeasurement, "_measure", measure)
     text = run(capsys, "--simulate --trials 20 --faults freeze --check 6")
-    assert ("Agrees for" in text, "simulation disagrees" in text) == (agrees, not agrees)
+    verdicts = ("Agrees for", "simulation disagrees", "check is undecided")
+    assert [each for each in verdicts if each in text] == [verdict]
 
 
 def test_a_timeout_that_elects_nobody_is_an_error(capsys):
