@@ -4,3 +4,10 @@ metadata: {name: shop}
 spec:
   maxUnavailable: 1
   selector: {matchLabels: {app: shop}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata: {name: catalog}
+spec:
+  maxUnavailable: 1
+  selector: {matchLabels: {app: catalog}}

@@ -55,4 +55,4 @@ spec:
       containers:
       - name: catalog
         image: busybox:1.36
-        command: [httpd, -f, -p, "8080", -h, /etc]
+        command: [sh, -c, "trap 'exit 0' TERM; httpd -f -p 8080 -h /etc & wait"]

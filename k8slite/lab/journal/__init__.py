@@ -9,8 +9,11 @@ the scenario.
 
 The journal is designed to keep its readers simple. A fault at a crash point is recorded when it
 triggers, and a maintenance task is recorded like a fault, so checkers need no special case for
-either. Passwords are redacted as each record is written (`secrets/hiding.py`). Only free text is
-redacted, so this cannot change a verdict.
+either.
+
+Every command works on a cluster inside `reading_secrets` (`lab/runner/secrets.py`), which lists and
+watches all Secrets. Text leaves that block only in journal records and exceptions, and both are
+redacted (`secrets/hiding.py`). Only free text is redacted, so this cannot change a verdict.
 """
 
 from k8slite.lab.journal.application_records import AppState, ClientStarted, HistoryDoubted

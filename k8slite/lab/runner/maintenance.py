@@ -154,6 +154,9 @@ class Maintainer:
     ) -> list[PodInfo]:
         """Choose a node, by default that with most of the application. Raises CannotInject."""
         pods = list(filter(is_drained, PodInfo.of((await client.list(PODS)).items)))
+        if step.spare:
+            spared = await self._nemesis.select(step.spare, pods)
+            pods = [pod for pod in pods if pod not in spared]
         own = chosen = app.among(pods) if app else pods
         if step.target and not step.node:
             chosen = await self._nemesis.select(step.target, own)

@@ -216,6 +216,7 @@ class Maintenance:
         BOOLEAN, "make the run inconclusive unless a fault interrupts the task's work", False
     )
     all_pods: bool = option(BOOLEAN, "for evict: then also replace each other pod in turn", False)
+    spare: Target | None = option(TARGET, "for drain: pods that stay on their nodes", None)
 
     def __attrs_post_init__(self) -> None:
         if self.all_pods and self.task != EVICT:
@@ -229,6 +230,9 @@ class Maintenance:
             raise Invalid(f"must be at most {DELAY_SECONDS_MAX:g}s", "propagationDelay")
         if self.app_only and self.task != DRAIN:
             raise Invalid(f"applies only to {DRAIN}", "appOnly")
+        spares_pods = all(isinstance(part, Pods) for part in parts_of(self.spare))
+        if self.spare and not (self.task == DRAIN and spares_pods):
+            raise Invalid(f"applies only to {DRAIN}, and must be like pods:default/app=db", "spare")
         names_pods = all(isinstance(each, Pods) for each in parts_of(self.target))
         if self.task == DRAIN and not (self.node or names_pods):
             raise Invalid("must be one node, such as node-1, or a pod on it", "target")

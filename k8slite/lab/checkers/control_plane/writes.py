@@ -23,7 +23,7 @@ from k8slite.lab.checkers.control_plane.lost_writes import (
     loss_violation,
 )
 from k8slite.lab.checkers.control_plane.programs import foreign_programs
-from k8slite.lab.journal import Journal, Op
+from k8slite.lab.journal import Journal, Op, measures
 from k8slite.lab.journal.cluster_records import QuorumForced
 from k8slite.lab.journal.verdict import Check, Measurement, Subject, Violation
 
@@ -56,8 +56,8 @@ class Writes(Checker):
         ]
         claim = "no write that k8slite acknowledged was lost"
         measured = [
-            Measurement("acknowledged", acknowledged),
-            Measurement("lost", len(lost), limit=0),
+            Measurement(measures.ACKNOWLEDGED, acknowledged),
+            Measurement(measures.LOST, len(lost), limit=0),
         ]
         if journal.of(QuorumForced):
             claim = "no write that the survivor of the forced quorum had was lost"

@@ -71,6 +71,8 @@ class Deployed:
 
     own: Backends
     dependencies: Sequence[Backends] = ()
+    proxy: Backends | None = None
+    """The Service of --via, unless it is a dependency too. No test hits its pods."""
     zones: Mapping[str, str]
     """The zone of each schedulable node."""
     timings: Timings
@@ -235,6 +237,9 @@ class _Planner:
                 caveats.append(_spared_text(self.deployed))
             else:
                 evicted = [*pods, *self.deployed.neighbors]
+                if proxy := self.deployed.proxy:
+                    task["spare"] = f"pods:{proxy.selection}"
+                    caveats.append(_spared_proxy_text(proxy, self.deployed))
         per_pod = waits.grace_seconds(evicted) + waits.start_seconds(evicted)
         per_pod += min_ready_seconds(self.deployed.workloads)
         task["propagationDelay"] = duration_text(delay)
@@ -358,6 +363,12 @@ def _spared_text(deployed: Deployed) -> str:
         f"the drain spared {len(deployed.neighbors)} of the other pods on these nodes{which}; "
         "to evict them too, test in a temporary cluster with -f"
     )
+
+
+def _spared_proxy_text(proxy: Backends, deployed: Deployed) -> str:
+    if {*proxy.pods}.isdisjoint(deployed.neighbors):
+        return ""
+    return f"the drain spared the proxy; to evict it too, add --depends-on {proxy.service}"
 
 
 def _kill(target: str, seconds: float) -> dict[str, Any]:

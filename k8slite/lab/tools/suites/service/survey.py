@@ -247,10 +247,12 @@ class Survey:
         try:
             async with world.open_api(2) as client:
                 own, *others = await self._backends(client)
+                entry = (await self._backends(client, self._entry))[-1]
                 nodes = [e for e in (await client.list(NODES)).items if _is_usable(e, own)]
                 return Deployed(
                     own=own,
                     dependencies=others,
+                    proxy=entry if entry.pods and entry not in (own, *others) else None,
                     zones={meta.name(each): meta.labels(each).get(ZONE, "") for each in nodes},
                     timings=self.timings,
                     keeps_data=self.keeps_data,

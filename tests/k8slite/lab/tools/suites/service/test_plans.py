@@ -9,6 +9,7 @@ from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.service.placement import HOSTNAME, ZONE
 from k8slite.lab.tools.suites.service.results import ServiceRow
 from k8slite.lab.tools.suites.service.scenarios import Backends, Demands, plan_tests, selected
+from k8slite.lab.tools.suites.shared.plans import scenario_of
 from tests.k8slite.lab.tools.suites.service.test_simulated import (
     DEPLOYED,
     LABELS,
@@ -144,3 +145,15 @@ def test_only_selects_a_test_by_the_name_that_the_results_print(words, names):
     assert [test.name for test in selected(tests, words)] == names
     with pytest.raises(Invalid, match="rollout-cache"):
         selected(tests, ["rollout-cache"])
+
+
+def test_a_drain_spares_the_proxy_and_says_so():
+    proxy = attrs.evolve(DATABASE, service="default/edge")
+    found = attrs.evolve(deployed(), proxy=proxy, neighbors=proxy.pods)
+    (test,) = plan_tests(found, {"service": "web"}, ["drain"])
+    assert (
+        scenario_of("drain", test.spec)
+        .steps[1]
+        .spare.matches(attrs.evolve(proxy.pods[0], labels={"app": "db"}))
+    )
+    assert any("--depends-on default/edge" in text for text in test.caveats)
