@@ -51,5 +51,16 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     "raftkv.server.leases": {"Leasing": "LeaseManager"},
     "raftkv.server.main": {"open_server": "raftkv.server.running:open_server"},
     "raftkv.server.reporting": {"Reporter.look": "check"},
+    "raftkv.etcd.translate": {
+        "range_operation": "raftkv.former:range_operation",
+        "put_command": "raftkv.former:put_command",
+        "delete_command": "raftkv.former:delete_command",
+        "txn_command": "raftkv.former:txn_command",
+    },
+    "raftkv.etcd.users": {"user_methods": "raftkv.former:user_methods"},
+    "raftkv.mvcc.sizes": {"check_answer": "raftkv.former:check_answer"},
+    "raftkv.mvcc.snapshot": {"additions_of": "raftkv.former:additions_of"},
+    "raftkv.mvcc.txn": {"check_operations": "raftkv.former:check_operations"},
+    "raftkv.server.peer": {"read_greeting": "raftkv.former:read_greeting"},
 }
 """By present module, the present name for each former one."""

@@ -19,16 +19,12 @@ from raftkv.etcd.outcomes import lease_provided, value_provided
 from raftkv.etcd.ranges import arranged, check_sorting, needs_all
 
 __all__ = [
-    "delete_command",
     "delete_response",
     "event",
     "pair_parts",
-    "put_command",
     "put_response",
-    "range_operation",
     "range_parts",
     "range_response",
-    "txn_command",
     "txn_response",
     "writes",
 ]
@@ -250,27 +246,3 @@ def _part(operation: Any, row: OperationResult) -> Any:
 
 
 # --- released names, which return lists instead of typed tuples ---------------------------------
-
-
-def _as_list(row: Iterable[Any]) -> list[Any]:
-    return [_as_list(each) if isinstance(each, tuple | list) else each for each in row]
-
-
-def range_operation(request: Any) -> list[Any]:
-    """Return the result of `to_range` as a list."""
-    return _as_list(to_range(request))
-
-
-def put_command(request: Any) -> list[Any]:
-    """Return the result of `to_put` as a list."""
-    return _as_list(to_put(request))
-
-
-def delete_command(request: Any) -> list[Any]:
-    """Return the result of `to_delete` as a list."""
-    return _as_list(to_delete(request))
-
-
-def txn_command(request: Any) -> list[Any]:
-    """Return the result of `to_txn` as a list."""
-    return _as_list(to_txn(request))

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
-from raftkv.base.grpc.etcd_messages import MESSAGES
-from raftkv.base.grpc.protocol import GrpcError, Status
-from raftkv.base.grpc.service import Method
-
-__all__ = ["NO_USERS", "USER_ROUTES", "user_methods"]
+__all__ = ["NO_USERS", "USER_ROUTES"]
 
 NO_USERS: Final = (
     "raftkv has no users and roles: to restrict access, require client certificates with "
@@ -22,14 +18,3 @@ USER_ROUTES: Final = (
     "auth/role/grant:RoleGrantPermission auth/role/revoke:RoleRevokePermission"
 )
 """Each path of the JSON gateway with its method."""
-
-
-def user_methods() -> dict[str, Method]:
-    """Build methods that reject every request with `NO_USERS`. Kept for release 1.0 callers."""
-
-    async def refuse(call: Any, request: Any) -> Any:
-        raise GrpcError(Status.UNIMPLEMENTED, NO_USERS)
-
-    # Any request can be read as a message without fields.
-    method = Method(MESSAGES["AuthStatusRequest"], refuse)
-    return {f"/etcdserverpb.Auth/{each.partition(':')[2]}": method for each in USER_ROUTES.split()}

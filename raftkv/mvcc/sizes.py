@@ -16,10 +16,10 @@ from raftkv.base.kv.results import KEY, VALUE, Result, TxnResult
 from raftkv.errors import RequestTooLarge
 from raftkv.mvcc.commands import Command, Kv, unwrapped
 from raftkv.mvcc.ranges import pairs_at
-from raftkv.mvcc.steps import Steps, finish
+from raftkv.mvcc.steps import Steps
 from raftkv.mvcc.store import Store
 
-__all__ = ["check_answer", "fitting", "has_pairs"]
+__all__ = ["fitting", "has_pairs"]
 
 ANSWER_BYTES_MAX: Final = 16 * 1024 * 1024
 """Part of the log's format: replicas with different values would refuse different commands."""
@@ -35,11 +35,6 @@ def fitting(pairs: Sequence[Kv]) -> int:
         if left < 0:
             return max(number, 1)
     return len(pairs)
-
-
-def check_answer(store: Store, operations: Sequence[Operation]) -> None:
-    """Raise RequestTooLarge if the ranges returned by these operations are too large."""
-    finish(check_answer_in_steps(store, operations, store.revision))
 
 
 def check_answer_in_steps(

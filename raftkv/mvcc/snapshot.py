@@ -45,7 +45,6 @@ __all__ = [
     "MAGIC",
     "Reader",
     "Verifier",
-    "additions_of",
     "checksum",
     "hash_kv",
     "loading",
@@ -302,8 +301,3 @@ def loading(reader: Reader) -> Steps[tuple[Store, LeaseTable, MemberTable, Sessi
 def unpack(data: bytes) -> tuple[Store, LeaseTable, MemberTable, SessionTable]:
     """Decode a snapshot after verifying its checksum. Raises SnapshotDamaged."""
     return finish(loading(Reader(pieces_of(data))))
-
-
-def additions_of(data: bytes) -> Any:
-    """The additions in a snapshot that `unpack` has accepted; None if it has none."""
-    return Reader(iter([data])).additions

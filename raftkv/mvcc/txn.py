@@ -24,7 +24,7 @@ from raftkv.mvcc.sizes import check_answer_in_steps
 from raftkv.mvcc.steps import Steps, finish
 from raftkv.mvcc.store import Store
 
-__all__ = ["Plan", "check_kept", "check_operations", "comparison", "flattened", "holds", "planned"]
+__all__ = ["Plan", "check_kept", "comparison", "flattened", "holds", "planned"]
 
 FIELDS: Final = {"value": 1, "create": 2, "mod": 3, "version": 4, "lease": 5}
 OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {
@@ -109,15 +109,6 @@ def check_kept(store: Store, put: Put) -> None:
     _, key, value, lease, _ = put
     if (value is None or lease is None) and key not in store.index.live:
         raise KeyNotFound
-
-
-def check_operations(store: Store, leases: LeaseTable, operations: Sequence[Operation]) -> None:
-    """Check all operations before the first write.
-
-    Raises KeyNotFound, LeaseNotFound, Compacted, FutureRevision, RequestTooLarge. The result does
-    not depend on what `sweep` has freed, so it is the same on every replica.
-    """
-    finish(check_in_steps(store, leases, operations))
 
 
 def check_in_steps(

@@ -27,7 +27,6 @@ __all__ = [
     "Self",
     "TlsInstead",
     "greeting",
-    "read_greeting",
     "receive_greeting",
 ]
 
@@ -196,8 +195,3 @@ async def receive_greeting(stream: trio.abc.Stream, reader: FrameReader | None =
             case [message, *_]:
                 return Greeting(message, 1, None)
     raise trio.BrokenResourceError("closed before its first message")
-
-
-async def read_greeting(stream: trio.abc.Stream, reader: FrameReader) -> tuple[list[Any], int]:
-    """Receive a greeting, and return only its message and the sender's version."""
-    return (await receive_greeting(stream, reader))[:2]
