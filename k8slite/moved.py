@@ -559,7 +559,6 @@ NAMES: Final[dict[str, dict[str, str]]] = {
     },
     "k8slite.lab.tools.suites.shared.base": {
         "UNWRAPPED": "k8slite.lab.tools.suites.shared.output:UNWRAPPED",
-        "in_world": "k8slite.lab.tools.suites.shared.clusters:in_world",
     },
     "k8slite.lab.tools.suites.leader.scenarios": {"Replicas.service": "workload"},
     "k8slite.lab.worlds.light": {

@@ -47,7 +47,7 @@ class ClusterTasks:
             return ""
         if name == tasks.FORCE_QUORUM:
             return await self._force_quorum()
-        if target is not None:
+        if target is not None and name in (tasks.REMOVE, tasks.REPLACE):
             return await self._change_named(name, target)
         status = await self._world.status()
         for size in _sizes(name, len(_planes(status))):

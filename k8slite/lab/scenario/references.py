@@ -30,7 +30,7 @@ from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.apps import OF_LEADER, RESERVED, AppPods
 from k8slite.lab.targets.notation import Named, Pods, Role, parts_of
 from k8slite.lab.targets.resolution import NoTarget, NotNow, Snapshot, resolve_target
-from k8slite.lab.targets.tasks import CLUSTER_TASKS, REMOVE, REPLACE
+from k8slite.lab.targets.tasks import CLUSTER_TASKS, FORCE_QUORUM, REMOVE, REPLACE
 from k8slite.lab.workloads.application.load import ApplicationLoad
 
 __all__ = ["check_references", "check_targets"]
@@ -125,8 +125,10 @@ def _check_apps(scenario: Scenario) -> None:
 
 def _check_control_planes(step: Maintenance) -> None:
     """Check the target of a task that changes k8slite's own control plane."""
-    if step.target and step.task not in (REMOVE, REPLACE):
+    if step.target and step.task == FORCE_QUORUM:
         raise Invalid(f"{step.task} takes no target", "target")
+    if step.task not in (REMOVE, REPLACE):
+        return  # released scenarios may give the other tasks a target, which has no effect
     for part in parts_of(step.target):
         match part:
             case Named(role="control-plane" | "raftkv"):

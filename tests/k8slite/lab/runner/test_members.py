@@ -51,7 +51,6 @@ def test_only_the_leaders_voters_count_and_a_removed_member_has_not_crashed():
         ("remove-control-plane", "node-1"),
         ("replace-control-plane", "raft-all"),
         ("replace-control-plane", "pod:default/a"),
-        ("add-control-plane", "control-plane-4"),
         ("force-new-quorum", "raftkv-1"),
     ],
 )
@@ -60,3 +59,10 @@ def test_a_target_that_a_task_would_ignore_is_refused(task, target):
     header = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "drill"}}
     with pytest.raises(Invalid, match=r"must be a control plane|takes no target"):
         scenario_from({**header, "spec": {"steps": steps}})
+
+
+@pytest.mark.parametrize("task", ["add-control-plane", "backup"])
+def test_a_released_scenario_may_still_give_any_task_a_target(task):
+    steps = [{"maintenance": {"task": task, "target": "node-1"}}]
+    header = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "drill"}}
+    assert scenario_from({**header, "spec": {"steps": steps}}).steps[0].task == task
