@@ -41,7 +41,7 @@ def jobs_max(per_cpu: float, job_bytes: int) -> int:
     return max(1, int(min(per_cpu * usable_cpus(), available_memory() / job_bytes)))
 
 
-def clusters_max(per_cpu: int, *, is_upstream: bool) -> int:
+def clusters_max(per_cpu: float, *, is_upstream: bool) -> int:
     """Return how many clusters of real processes fit."""
     return jobs_max(per_cpu, UPSTREAM_BYTES if is_upstream else CLUSTER_BYTES)
 

@@ -18,7 +18,8 @@ from k8slite.lab.tools.suites.shared.results import Row
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes.series import Series
 
-JOBS_PER_CPU: Final = 3
+JOBS_PER_CPU: Final = 2.5
+"""The longest tests decide a suite's duration, so the shortest can wait for a free place."""
 
 
 @attrs.frozen
