@@ -282,10 +282,10 @@ what is sent to the wrong place:
 
 applied twice said:
   - - "PATCH:apply configmaps/a?fieldManager=me&fieldValidation=Strict"
-    - "apiVersion: v1\nkind: ConfigMap\ndata:\n  a: x\n  a: y\n"
+    - "apiVersion: v1\nkind: ConfigMap\ndata:\n  a: x\n  a: z\n"
     - 400
     - "error strict decoding YAML: error converting YAML to JSON: yaml: unmarshal errors:\n  line 5: key \"a\" already set in map"
   - - "PATCH:apply configmaps/a?fieldManager=me"
-    - "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  a: x\n  a: y\n"
+    - "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  a: x\n  a: z\n"
     - 201
     - ""
