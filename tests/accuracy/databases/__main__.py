@@ -10,6 +10,7 @@ and the verdict's count of lost writes must equal the acknowledged writes that n
 import argparse
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -23,6 +24,7 @@ from k8slite.lab.scenario.values import WantedCluster
 from k8slite.lab.tools.suites.database.scenarios import LOAD
 from k8slite.lab.worlds.processes import clusters
 from raftkv.base.python import module_command
+from tests.accuracy.databases import truth
 from tests.accuracy.databases.cases import CASES, image_command, manifests_of
 from tests.accuracy.services.cases import mistakes_of
 
@@ -31,6 +33,19 @@ def output_of(*words, check=True, **options):
     ran = subprocess.run(list(map(str, words)), capture_output=True, text=True, **options)
     assert ran.returncode == 0 or not check, ran.stderr + ran.stdout
     return ran.stdout
+
+
+def data_of(pod, engine, kubectl):
+    """Return the numbers that a member stores, or None if it cannot be read."""
+    command = [*kubectl, "port-forward", "--address", truth.HOST, pod, f":{truth.PORTS[engine]}"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as forwarder:
+        try:
+            if not (port := re.search(r":(\d+) ->", forwarder.stdout.readline())):
+                return None
+            reader = [sys.executable, truth.__file__, engine, port[1]]
+            return json.loads(output_of(*reader, check=False, timeout=120) or "null")
+        finally:
+            forwarder.terminate()
 
 
 def run_case(case, directory):
@@ -53,9 +68,8 @@ def run_case(case, directory):
         (directory / "log").write_text(
             output_of(*k8slite, "chaos", "run", path, *flags, check=False)
         )
-        addresses = output_of(*kubectl, "get", "pods", "-o", "jsonpath={..podIP}").split()
-        truth = module_command("tests.accuracy.databases.truth", case.engine)
-        members = [json.loads(output_of(*truth, ip, check=False) or "null") for ip in addresses]
+        pods = output_of(*kubectl, "get", "pods", "-o", "name").split()
+        members = [data_of(pod, case.engine, kubectl) for pod in pods]
     with (directory / "report" / "journal.jsonl").open("rb") as file:
         return read_journal(file), members
 

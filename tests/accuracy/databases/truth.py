@@ -1,6 +1,6 @@
 """Prints the numbers that one member stores, without any of k8slite's client code.
 
-python -m tests.accuracy.databases.truth ENGINE ADDRESS
+python -m tests.accuracy.databases.truth ENGINE LOCAL_PORT
 """
 
 import base64
@@ -9,12 +9,14 @@ import sys
 import urllib.request
 
 PREFIX = "k8slite-load-"
+HOST = "127.0.0.1"
+PORTS = {"redis": 6379, "postgresql": 5432, "mysql": 3306, "etcd": 2379}
 
 
-def redis_values(host):
+def redis_values(port):
     import redis
 
-    server = redis.Redis(host, socket_timeout=10, protocol=2)
+    server = redis.Redis(HOST, port, socket_timeout=10, protocol=2)
     return [value for key in server.keys(f"{PREFIX}*") for value in server.smembers(key)]
 
 
@@ -31,24 +33,24 @@ def sql_values(connection, quote):
     return values
 
 
-def postgresql_values(host):
+def postgresql_values(port):
     import psycopg2
 
-    return sql_values(psycopg2.connect(host=host, user="postgres", connect_timeout=10), '"')
+    return sql_values(psycopg2.connect(host=HOST, port=port, user="postgres"), '"')
 
 
-def mysql_values(host):
+def mysql_values(port):
     import pymysql
 
-    return sql_values(pymysql.connect(host=host, user="root"), "`")
+    return sql_values(pymysql.connect(host=HOST, port=port, user="root"), "`")
 
 
-def etcd_values(host):
+def etcd_values(port):
     bounds = {"key": PREFIX, "range_end": f"{PREFIX}~"}
     request = {name: base64.b64encode(key.encode()).decode() for name, key in bounds.items()}
     body = json.dumps({**request, "serializable": True}).encode()
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"http://{host}:2379/v3/kv/range", body, timeout=10) as reply:
+    with opener.open(f"http://{HOST}:{port}/v3/kv/range", body, timeout=10) as reply:
         return [base64.b64decode(pair["value"]) for pair in json.load(reply).get("kvs", [])]
 
 
@@ -60,4 +62,4 @@ READERS = {
 }
 
 if __name__ == "__main__":
-    print(json.dumps([int(value) for value in READERS[sys.argv[1]](sys.argv[2])]))
+    print(json.dumps([int(value) for value in READERS[sys.argv[1]](int(sys.argv[2]))]))
