@@ -11,7 +11,7 @@ spec:
     - change.yaml
     setup:
     - crd.yaml
-    directory: ../../../campaign/operators
+    directory: ../../../../campaign/operators
     settle: 400ms
     patience: 6s
   plan:

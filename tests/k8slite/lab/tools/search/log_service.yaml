@@ -29,4 +29,4 @@ spec:
   apps:
   - {name: db, pods: default/app=db}
   load:
-  - set: {app: db, rate: 20, client: {run: python3 ../../../../examples/pysyncobj/client.py}}
+  - set: {app: db, rate: 20, client: {run: python3 ../../../../../examples/pysyncobj/client.py}}
