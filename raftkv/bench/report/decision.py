@@ -170,7 +170,8 @@ def _tables(clusters: Sequence[tuple[str, list[Row]]], results: Row) -> list[str
     stores = [labels.store_name(row, results) for row in rows]
     title, lines = stores[0], lines_of(rows)
     if len(set(stores)) > 1:
-        title, lines = "", [Line("", stores), *lines]
+        title = ""
+        lines = [Line("", stores), *lines]
     width = max(len(line.label) for line in lines)
     cells = [[line.label.ljust(width), *line.cells] for line in lines]
     text = format_table([title.ljust(width), *names], cells, right=True)

@@ -69,7 +69,8 @@ def placements(rows: Sequence[Row]) -> list[str]:
 
 def latency(results: Row) -> str:
     """Describe the latency that `--latency` added, or return an empty string."""
-    least, jitter = results.get("latency_ms", 0), results.get("jitter_ms", 0)
+    least = results.get("latency_ms", 0)
+    jitter = results.get("jitter_ms", 0)
     if not (least or jitter):
         return ""
     more = " more" if "placement" in results["results"][0] else ""

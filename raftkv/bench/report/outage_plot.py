@@ -34,7 +34,8 @@ class _Axis(NamedTuple):
 
     def x(self, value: float) -> float:
         scale = math.log if self.is_logarithmic else float
-        low, high = scale(self.ticks[0]), scale(self.ticks[-1])
+        low = scale(self.ticks[0])
+        high = scale(self.ticks[-1])
         return LEFT + PLOT_WIDTH * (scale(max(value, self.ticks[0])) - low) / (high - low)
 
 

@@ -58,7 +58,8 @@ def distribution(gaps_ms: Sequence[float]) -> Row:
 
 def median_interval(values: Sequence[float]) -> tuple[float, float]:
     """Return two of the values that enclose the true median with 95% confidence, if any do."""
-    ordered, size = sorted(values), len(values)
+    ordered = sorted(values)
+    size = len(values)
     chances = itertools.accumulate(math.comb(size, below) / 2**size for below in range(size))
     rank = max(sum(chance <= 0.025 for chance in chances) - 1, 0)
     return ordered[rank], ordered[-1 - rank]

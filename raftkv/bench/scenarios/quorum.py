@@ -405,7 +405,8 @@ def _remote(given: argparse.Namespace) -> Remote | None:
             f"cannot load the TLS files {', '.join(files)}: {error.strerror}"
         ) from None
     protocol = "etcd" if given.target == "all" else given.protocol
-    endpoints, targets_leader = endpoints_of(given.endpoints), given.target == "leader"
+    endpoints = endpoints_of(given.endpoints)
+    targets_leader = given.target == "leader"
     return Remote(endpoints, protocol, tls, *credentials_of(given), targets_leader)
 
 

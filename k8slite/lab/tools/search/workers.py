@@ -115,7 +115,8 @@ class TrialWorkers:
     def _adapt_width(self, trial: Trial, began: float) -> None:
         if trial.result is Result.ERROR or trial.is_unfit or trial.starved > STARVED_HIGH:
             if began > self._narrowed:  # an older trial reflects the previous width
-                self.width, self._narrowed = max(self.least, self.width - 1), time.monotonic()
+                self.width = max(self.least, self.width - 1)
+                self._narrowed = time.monotonic()
         # A survey, or the run without faults, needs much less than a trial.
         elif (
             trial.starved < STARVED_LOW
