@@ -97,7 +97,7 @@ demo:
 soak: setup
 	.venv/bin/python -m tests.campaign --seconds 0
 
-# These two targets install their tools on demand, because CI runs neither. See docs/testing.md.
+# These two targets install their tools on demand, because CI runs neither. See docs/development/testing.md.
 mutants: setup
 	.venv/bin/python -m pip install -q "cosmic-ray>=8.9,<9" $(COVERAGE)
 	exec env $(WITH_VENV) python -m tests.mutants $(ARGS)

@@ -1,6 +1,6 @@
 """Divides the seeds and variants of tests between the three suites.
 
-Besides the variables in docs/testing.md, these choose seeds:
+Besides the variables in docs/development/testing.md, these choose seeds:
 
     RESHAPING_SEEDS  0:100  adding and removing members under faults
     OPERATING_SEEDS  0:40   an administrator reconfigures and restores a store, and makes mistakes

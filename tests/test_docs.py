@@ -32,7 +32,7 @@ FENCED = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 SPAN = re.compile(r"`([^`]+)`")
 COMMAND = re.compile(r"(?:^\s*(?:\$ )?|\$\((?!which)|\| |&& )((?:k8slite|raftkv) (?:[a-z]|--).*)")
 PLACEHOLDER = re.compile(r"[A-Z]{2,}|\.\.\.")
-DEVELOPERS_PAGES = ("testing.md", "reliability.md", "queues.md")
+DEVELOPERS_PAGES = ("accuracy.md",)
 WRITTEN = ("failure.yaml", "crash.yaml", "history.txt")
 """The files that a search, a lesson and Jepsen write."""
 EXAMPLES = ROOT / "examples"
@@ -223,7 +223,8 @@ def test_scenarios_are_accepted_by_their_reader(tmp_path: Path) -> None:
 
 def test_the_index_links_to_every_page() -> None:
     linked = set(LINK.findall((ROOT / "docs/README.md").read_text()))
-    assert {page.name for page in ROOT.glob("docs/*.md")} - linked == {"README.md"}
+    manual = {str(page.relative_to(ROOT / "docs")) for page in ROOT.glob("docs/**/*.md")}
+    assert manual - linked == {"README.md"}
 
 
 def test_users_pages_name_no_source_files_and_no_tests() -> None:

@@ -37,8 +37,8 @@ def test_every_page_of_the_manual_is_in_the_menu_once(tmp_path: Path) -> None:
     menu = json.dumps(navigation((ROOT / INDEX).read_text(), []))
     listed = re.findall(r'"([^"]+\.md)"', menu)
     assert all((tmp_path / name).is_file() for name in listed)
-    in_docs = sorted(Path(name).name for name in listed if name.startswith("docs/"))
-    assert in_docs == sorted(page.name for page in ROOT.glob("docs/*.md"))
+    in_docs = sorted(ROOT / name for name in listed if name.startswith("docs/"))
+    assert in_docs == sorted(ROOT.glob("docs/**/*.md"))
 
 
 @pytest.mark.slow

@@ -60,7 +60,7 @@ def machine() -> str:
 
 def pages_with_results(root: Path) -> dict[Path, str]:
     """Return the text of each page of a checkout, with the current results inserted."""
-    pages = [root / "bench/README.md", *sorted(root.glob("docs/*.md"))]
+    pages = [root / "bench/README.md", *sorted(root.glob("docs/**/*.md"))]
     return {page: with_results(page.read_text(), root / "bench/results") for page in pages}
 
 

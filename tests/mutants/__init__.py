@@ -1,1 +1,1 @@
-"""Mutation testing of the safety-critical code: `make mutants`. See docs/testing.md."""
+"""Mutation testing of the safety-critical code: `make mutants`. See docs/development/testing.md."""
