@@ -5,14 +5,16 @@ from __future__ import annotations
 import argparse
 import contextlib
 import shlex
+import signal
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import IO, TYPE_CHECKING, Any, Final
 
-from k8slite.cli.common import add_command, add_name, existing
+from k8slite.cli.common import DEFAULT_NAME, add_command, existing
 from k8slite.cli.image_store import open_store
 from k8slite.cli.output import CommandFailed, UsageError, error_message
+from raftkv.base.cli.parser import check_writable, keep_abbreviations
 
 if TYPE_CHECKING:
     from k8slite.kubelet.images.build import Recipe
@@ -27,6 +29,7 @@ libraries, interpreters, Java runtimes and conda or virtual environments, and ar
   k8slite image build-rootfs mine:1 ./rootfs --entrypoint /bin/server
   k8slite image build-rootfs tools:1 --program openssl --program curl
   k8slite image build-rootfs redis:1 --program ~/envs/redis/bin/redis-server
+  k8slite image build-rootfs web:1 --program nginx --archive web.tar
 """
 PYTHON: Final = """\
 Build an image of a Python program, with its interpreter and the packages that it uses.
@@ -36,9 +39,12 @@ without hidden files and environments; its __main__.py, main.py or app.py is run
 the packages that the program imports or names, with their dependencies, plugins and drivers.
 
   k8slite image build-python hello:1 hello.py
+  k8slite image build-python hello:1 hello.py --archive hello.tar
   k8slite image build-python shop:1 ./shop --python ~/envs/shop --module shop.server
   k8slite image build-python operator:1 handlers.py --entrypoint "kopf run -A handlers.py"
 """
+STDOUT: Final = ("-", "/dev/stdout")
+COMPRESSED: Final = (".gz", ".tgz", ".zst", ".xz", ".bz2")
 
 
 def add_commands(actions: Any) -> None:
@@ -66,7 +72,18 @@ def add_commands(actions: Any) -> None:
     also = "include this package in addition to the detected ones (repeatable)"
     for parser, package in ((rootfs, only), (python, also)):
         _add_settings(parser, package)
-        add_name(parser)
+        _add_destination(parser)
+        keep_abbreviations(parser, "--archive")
+
+
+def _add_destination(parser: argparse.ArgumentParser) -> None:
+    add = parser.add_mutually_exclusive_group().add_argument
+    add("--name", default=DEFAULT_NAME, help="name of the cluster (default: %(default)s)")
+    words = (
+        "write the image to this tar file, or - for standard output, instead of into a cluster; "
+        "`image load` and --load-image read it"
+    )
+    add("--archive", metavar="FILE", help=words)
 
 
 def _add_settings(parser: argparse.ArgumentParser, package: str) -> None:
@@ -125,7 +142,9 @@ def _build_rootfs(arguments: argparse.Namespace) -> int:
     if arguments.root is None and not arguments.program and not arguments.include:
         raise UsageError("either a PATH or a --program is needed")
     _check_exists(arguments.root)
-    return _build(arguments, _recipe(arguments, arguments.root))
+    recipe = _recipe(arguments, arguments.root)
+    _check_destination(arguments, recipe)
+    return _build(arguments, recipe)
 
 
 def _build_python(arguments: argparse.Namespace) -> int:
@@ -138,7 +157,7 @@ def _build_python(arguments: argparse.Namespace) -> int:
     if arguments.all_packages and arguments.package:
         raise UsageError("--all-packages includes every --package: give only one of them")
     _check_exists(arguments.source)
-    existing(arguments.name)
+    _check_destination(arguments, _recipe(arguments))
     with _explained(arguments.image):
         python = find_python(arguments.python, arguments.source)
         program = (python, arguments.source, arguments.module)
@@ -152,26 +171,90 @@ def _check_exists(path: Path | None) -> None:
         raise CommandFailed(f"{path} does not exist")
 
 
+def _check_destination(arguments: argparse.Namespace, recipe: Recipe) -> None:
+    """Fail before the slow part if the image has nowhere to go."""
+    if arguments.archive is not None:
+        _check_archive(arguments.archive, recipe)
+        return
+    try:
+        existing(arguments.name)
+    except CommandFailed as error:
+        raise CommandFailed(f"{error}. To build without a cluster, add --archive FILE") from None
+
+
+def _check_archive(file: str, recipe: Recipe) -> None:
+    from k8slite.kubelet.images.build import CannotBuild
+    from k8slite.kubelet.images.build_archive import check_target
+
+    if file in STDOUT:
+        if sys.stdout.isatty():
+            raise UsageError("--archive: standard output is a terminal: give a file, or add a pipe")
+        return
+    if file.endswith(COMPRESSED):
+        raise UsageError(
+            "--archive writes an uncompressed tar file: "
+            "name it .tar, or pipe `--archive -` to a compressor"
+        )
+    try:
+        check_writable(file)
+        check_target(Path(file), recipe)
+    except (ValueError, CannotBuild, OSError) as error:
+        raise UsageError(f"--archive: {error_message(error)}") from None
+
+
+def _report(step: str) -> None:
+    if sys.stderr.isatty():
+        sys.stderr.write(f"{step}...\n")
+
+
+def _note(sentence: str) -> None:
+    sys.stderr.write(f"note: {sentence}\n")
+
+
 def _build(arguments: argparse.Namespace, recipe: Recipe) -> int:
+    with _explained(arguments.image):
+        if arguments.archive is None:
+            _build_into_cluster(arguments, recipe)
+        else:
+            _build_into_archive(arguments.image, recipe, arguments.archive)
+    return 0
+
+
+def _build_into_cluster(arguments: argparse.Namespace, recipe: Recipe) -> None:
     from k8slite.kubelet.images.build import build
     from k8slite.kubelet.images.cache import BYTES_MAX, user_cache
 
-    def report(step: str) -> None:
-        if sys.stderr.isatty():
-            sys.stderr.write(f"{step}...\n")
-
-    def note(sentence: str) -> None:
-        sys.stderr.write(f"note: {sentence}\n")
-
-    with _explained(arguments.image):
-        store = open_store(arguments)
-        cache = user_cache()
-        builds = cache.builds if cache else None
-        image = build(store, arguments.image, recipe, report, cache=builds, note=note)
-        if cache:
-            cache.prune(keep_bytes=BYTES_MAX)
+    store = open_store(arguments)
+    cache = user_cache()
+    builds = cache.builds if cache else None
+    image = build(store, arguments.image, recipe, _report, cache=builds, note=_note)
+    if cache:
+        cache.prune(keep_bytes=BYTES_MAX)
     print(f"built {', '.join(image.names)} ({image.size_bytes / 1e6:.1f} MB)")
-    return 0
+
+
+def _build_into_archive(image: str, recipe: Recipe, file: str) -> None:
+    from k8slite.kubelet.images.build_archive import build_archive, open_target, without_file
+    from k8slite.kubelet.images.cache import user_cache
+    from k8slite.kubelet.images.reference import parse_reference
+
+    name = str(parse_reference(image))
+    cache = user_cache()
+    builds = cache.builds if cache else None
+    with contextlib.ExitStack() as stack:
+        # A cancelled CI job sends SIGTERM, which must also remove the partial file.
+        handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
+        stack.callback(signal.signal, signal.SIGTERM, handler)
+        stream: IO[bytes] = sys.stdout.buffer
+        if file not in STDOUT:
+            recipe = without_file(recipe, Path(file))
+            stream = stack.enter_context(open_target(Path(file)))
+        size = build_archive(stream, name, recipe, _report, cache=builds, note=_note)
+    built = f"built {name} ({size / 1e6:.1f} MB)"
+    if file in STDOUT:
+        sys.stderr.write(f"{built}\n")
+    else:
+        print(f"{built} into {file}")
 
 
 @contextlib.contextmanager

@@ -27,11 +27,12 @@ from typing import IO, Any, Final
 import attrs
 
 from k8slite.kubelet.ids import own_ids
-from k8slite.kubelet.images.archive import architecture, blob_path
+from k8slite.kubelet.images.archive import IMAGE_NAME, REF_NAME, architecture, blob_path
 from k8slite.kubelet.images.build_cache import BuildCache
 from k8slite.kubelet.images.builtin import make_base
 from k8slite.kubelet.images.fingerprints import digest_of, fingerprint
 from k8slite.kubelet.images.host_files import CannotBuild, HostFiles, add_to_tar, walk
+from k8slite.kubelet.images.layers import measure_layer
 from k8slite.kubelet.images.programs import Programs, find_program
 from k8slite.kubelet.images.python_uses import Uses
 from k8slite.kubelet.images.reference import parse_reference
@@ -114,6 +115,29 @@ def build(
         layout = Path(directory)
         layout.joinpath("blobs/sha256").mkdir(parents=True)
         return builder.assemble(layout, name, collected)
+
+
+def build_layout(
+    work: Path,
+    name: str,
+    recipe: Recipe,
+    report: Callable[[str], Any],
+    *,
+    note: Callable[[str], Any],
+) -> Path:
+    """Like `build`, but write a complete OCI layout below `work`, and return its directory.
+
+    All layers are written anew, because the cache has them only unpacked.
+    """
+    full_name = str(parse_reference(name))
+    builder = _Builder(ImageStore(work / "store"), recipe, report, cache=None)
+    collected = builder.collect()
+    for sentence in collected.notes:
+        note(sentence)
+    layout = work / "layout"
+    layout.joinpath("blobs/sha256").mkdir(parents=True)
+    builder.write_layout(layout, full_name, collected)
+    return layout
 
 
 class _Builder:
@@ -235,6 +259,16 @@ class _Builder:
             return None
         return noted["digest"], noted["tar_bytes"]
 
+    def write_layout(self, layout: Path, name: str, collected: _Collected) -> None:
+        """Write all layers and the image's name into an empty layout."""
+        blobs = []
+        raw = layout / "layer"
+        for number, layer in enumerate(self._layers(collected)):
+            self._report(f"writing layer {number + 1}")
+            layer.write(raw)
+            blobs.append(_keep(layout, raw))
+        _describe(layout, blobs, attrs.evolve(self._recipe, env=tuple(collected.env)), name)
+
     def assemble(self, layout: Path, name: str, collected: _Collected) -> StoredImage:
         """Write the layers that the cache lacks into an empty layout, and load the image."""
         blobs: list[tuple[str, int]] = []
@@ -310,7 +344,7 @@ def _pack_root(root: Path, raw: Path) -> None:
     """Write a directory or tar file as an uncompressed tar, whose digest is also its diff ID."""
     if root.is_dir():
         with _append_to(raw) as tar:
-            tar.add(root.resolve(), arcname=".")
+            tar.add(root.resolve(), arcname=".", filter=_owned_as_in_cluster)
         return
     try:
         with tarfile.open(root) as tar, open(raw, "wb") as target:
@@ -320,6 +354,23 @@ def _pack_root(root: Path, raw: Path) -> None:
             shutil.copyfileobj(stream, target)
     except (tarfile.TarError, EOFError) as error:
         raise CannotBuild(f"{root} is neither a directory nor a tar file") from error
+    try:
+        with open(raw, "rb") as file:
+            measure_layer(file)
+    except tarfile.TarError as error:
+        raise CannotBuild(f"{root} is damaged: {error}") from error
+
+
+def _owned_as_in_cluster(entry: tarfile.TarInfo) -> tarfile.TarInfo:
+    """Give a non-root user's files to root, as the user namespace of their clusters does."""
+    if os.geteuid() != 0:
+        if entry.uid == os.geteuid():
+            entry.uid = 0
+            entry.uname = "root"
+        if entry.gid == os.getegid():
+            entry.gid = 0
+            entry.gname = "root"
+    return entry
 
 
 def _keep(layout: Path, raw: Path) -> tuple[str, int]:
@@ -331,7 +382,7 @@ def _keep(layout: Path, raw: Path) -> tuple[str, int]:
     return digest, size
 
 
-def _describe(layout: Path, layers: list[tuple[str, int]], recipe: Recipe) -> None:
+def _describe(layout: Path, layers: list[tuple[str, int]], recipe: Recipe, name: str = "") -> None:
     """Write configuration, manifest and index of the layout."""
     settings: dict[str, Any] = {
         "Env": [*recipe.env],
@@ -352,7 +403,10 @@ def _describe(layout: Path, layers: list[tuple[str, int]], recipe: Recipe) -> No
         "config": {"mediaType": CONFIG, **_blob(layout, config)},
         "layers": [{"mediaType": LAYER, "digest": d, "size": size} for d, size in layers],
     }
-    index = {"schemaVersion": 2, "manifests": [{"mediaType": MANIFEST, **_blob(layout, manifest)}]}
+    entry = {"mediaType": MANIFEST, **_blob(layout, manifest)}
+    if name:
+        entry["annotations"] = {IMAGE_NAME: name, REF_NAME: name}
+    index = {"schemaVersion": 2, "manifests": [entry]}
     (layout / "index.json").write_text(json.dumps(index))
     (layout / "oci-layout").write_text('{"imageLayoutVersion": "1.0.0"}')
 

@@ -63,7 +63,7 @@ class BuildCache:
 
     def put(self, key: str, notes: dict[str, Any], layer: Path | None = None) -> None:
         """Add or replace an entry, if the disk allows it."""
-        with contextlib.suppress(OSError), self._temporary() as temporary:
+        with contextlib.suppress(OSError), self.temporary() as temporary:
             listing = _listing(layer) if layer else []
             # Outside of the user namespace, its user could not remove the files of other owners.
             if not own_ids().is_whole and any(row[2] != os.geteuid() for row in listing):
@@ -95,13 +95,14 @@ class BuildCache:
 
     def remove(self, entry: Path) -> bool:
         """Remove one of `entries`. Returns False if it has gone already."""
-        with contextlib.suppress(OSError), self._temporary() as trash:
+        with contextlib.suppress(OSError), self.temporary() as trash:
             entry.rename(trash / "old")
             return True
         return False
 
     @contextlib.contextmanager
-    def _temporary(self) -> Iterator[Path]:
+    def temporary(self) -> Iterator[Path]:
+        """Provide an empty directory. If this process is killed, pruning removes it later."""
         # Only the user may enter, as images have private files and setuid programs.
         self._entries.mkdir(mode=0o700, parents=True, exist_ok=True)
         path = tempfile.mkdtemp(prefix=TEMPORARY, dir=self._entries)
