@@ -32,7 +32,6 @@ FENCED = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 SPAN = re.compile(r"`([^`]+)`")
 COMMAND = re.compile(r"(?:^\s*(?:\$ )?|\$\((?!which)|\| |&& )((?:k8slite|raftkv) (?:[a-z]|--).*)")
 PLACEHOLDER = re.compile(r"[A-Z]{2,}|\.\.\.")
-DEVELOPERS_PAGES = ("accuracy.md",)
 WRITTEN = ("failure.yaml", "crash.yaml", "history.txt")
 """The files that a search, a lesson and Jepsen write."""
 EXAMPLES = ROOT / "examples"
@@ -229,8 +228,20 @@ def test_the_index_links_to_every_page() -> None:
 
 def test_users_pages_name_no_source_files_and_no_tests() -> None:
     internal = re.compile(r"\b(?:tests[/.]\w|(?:k8slite|raftkv|netsim)/[\w/]+\.py).*")
-    users = [page for page in ROOT.glob("docs/*.md") if page.name not in DEVELOPERS_PAGES]
+    users = ROOT.glob("docs/*.md")  # The developers' pages are in a subfolder.
     assert [found for page in users for found in internal.findall(page.read_text())] == []
+
+
+def test_the_readme_counts_every_first_attempt() -> None:
+    section = (ROOT / "docs/accuracy.md").read_text().split("## First attempts")[1].split("\n#")[0]
+    lines = re.findall(r"^\| .*", section, re.MULTILINE)[1:]
+    *rows, total = ([int(cell) for cell in line.split("|")[-5:-1]] for line in lines)
+    assert [row for row in rows if row[0] != sum(row[1:])] == []
+    assert total == [sum(column) for column in zip(*rows, strict=True)]
+    tests, right, wrong, inconclusive = total
+    readme = " ".join((ROOT / "README.md").read_text().split())
+    assert f"{right} of {tests} tests ({right / tests:.0%})" in readme
+    assert f"{wrong} were wrong and {inconclusive} were inconclusive" in readme
 
 
 def test_generated_parts_are_up_to_date():

@@ -12,12 +12,15 @@ README = (ROOT / "README.md").read_text()
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 # CI runs `make test` itself, so a dry run is enough here.
 DRY_RUN_OF_TESTS = 'make() { [ "$1" != test ] || set -- --dry-run test; command make "$@"; }\n'
-# The service tests take minutes, and the example fails on purpose. The tutorial's test runs them.
-SERVICE_HELP = 'k8slite() { [ "$2" != service ] || set -- "$@" --help; command k8slite "$@"; }\n'
+# The suites take minutes, and their examples fail on purpose. The tutorials' tests run them.
+SUITE_HELP = (
+    "k8slite() { case $2 in service | database) "
+    'set -- "$@" --help;; esac; command k8slite "$@"; }\n'
+)
 
 
-def test_every_code_block_is_one_that_the_test_pastes():
-    assert {language for language, _ in BLOCK.findall(README)} == {"sh"}
+def test_every_code_block_is_pasted_or_marked_as_output():
+    assert {language for language, _ in BLOCK.findall(README)} - {"text"} == {"sh"}
     assert re.findall(r"^    .*", BLOCK.sub("", README), re.MULTILINE) == []
 
 
@@ -25,7 +28,8 @@ def test_every_code_block_is_one_that_the_test_pastes():
 @pytest.mark.machine
 @pytest.mark.skipif(not (ROOT / ".venv/.setup").exists(), reason="needs `make setup`")
 def test_the_commands_work_in_a_clean_shell():
-    script = DRY_RUN_OF_TESTS + SERVICE_HELP + "".join(block for _, block in BLOCK.findall(README))
+    blocks = [block for language, block in BLOCK.findall(README) if language == "sh"]
+    script = DRY_RUN_OF_TESTS + SUITE_HELP + "".join(blocks)
     # The paths of pytest's directories are too long for a cluster's sockets.
     with tempfile.TemporaryDirectory() as home:
         (clone := Path(home, "clone")).mkdir()

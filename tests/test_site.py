@@ -41,6 +41,12 @@ def test_every_page_of_the_manual_is_in_the_menu_once(tmp_path: Path) -> None:
     assert in_docs == sorted(ROOT.glob("docs/**/*.md"))
 
 
+def test_a_subsection_of_the_index_becomes_a_submenu() -> None:
+    index = "# Manual\n\n## Use\n\n- [A](a.md)\n\n### More\n\n- [B](more/b.md): text\n"
+    submenu = {"More": [{"B": "docs/more/b.md"}]}
+    assert navigation(index, [])[-1] == {"Use": [{"A": "docs/a.md"}, submenu]}
+
+
 @pytest.mark.slow
 def test_links_that_leave_the_manual_lead_to_pages_of_the_site(tmp_path: Path) -> None:
     guide = "[a](../README.md#quick-start) [b](../examples) `x[0](y)`\n\n| A |\n|---|\n| `a\\|b` |"

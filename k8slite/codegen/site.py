@@ -78,14 +78,22 @@ def write_api(root: Path, pages: Path) -> list[dict[str, str]]:
     return [{module: f"docs/{module}.md"} for module in modules]
 
 
+def menu_entries(text: str) -> list[object]:
+    """A menu entry for each page that starts a list item of this part of the index."""
+    items = re.findall(r"(?m)^(?:-|\d+\.) \[(.+?)\]\((\S+?\.md)\)", text)
+    return [{title: os.path.normpath(f"docs/{path}")} for title, path in items]
+
+
 def navigation(index: str, api: list[dict[str, str]]) -> list[object]:
-    """The menu: each section of the manual's index, with the pages that start its list items."""
+    """The menu: each section of the manual's index, with a submenu for each subsection."""
     menu: list[object] = [{"Home": "README.md"}, {"Contents": str(INDEX)}]
     for section in index.split("\n## ")[1:]:
-        items = re.findall(r"(?m)^(?:-|\d+\.) \[(.+?)\]\((\S+?\.md)\)", section)
-        entries = [{title: os.path.normpath(f"docs/{path}")} for title, path in items]
-        has_api = "](api.md)" in section
-        menu.append({section.partition("\n")[0]: entries + api if has_api else entries})
+        opening, *subsections = section.split("\n### ")
+        entries = menu_entries(opening)
+        entries += [{part.partition("\n")[0]: menu_entries(part)} for part in subsections]
+        if "](api.md)" in section:
+            entries.append({"Python modules": api})
+        menu.append({section.partition("\n")[0]: entries})
     return menu
 
 
