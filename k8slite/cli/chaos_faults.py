@@ -19,6 +19,7 @@ import attrs
 
 from k8slite.cli.common import add_name, ask, running
 from k8slite.cli.output import CommandFailed, UsageError, print_json, print_table
+from k8slite.cli.target_help import narrowed, targets_help
 from k8slite.cluster.health.reasons import fault_words, listed
 from k8slite.cluster.messages import Json, Request, to_json
 from k8slite.cluster.requests import Status
@@ -87,7 +88,7 @@ def _add(
 
 def _add_fault(actions: Any, cls: type[Fault]) -> None:
     words = inspect.getdoc(cls) or help_of(cls)
-    epilog = None if "target" not in attrs.fields_dict(cls) else TARGETS_HELP
+    epilog = None if "target" not in attrs.fields_dict(cls) else targets_help(cls)
     parser = _add(actions, cls.kind, words, _inject, aliases=cls.aliases, epilog=epilog)
     for option in options_of(cls):
         dest = f"fault_{option.attribute}"
@@ -123,6 +124,12 @@ def _add_fault(actions: Any, cls: type[Fault]) -> None:
 def _help_of(option: Option, cls: type[Fault]) -> str:
     if option.key == "for":
         return cls.for_help
+    if option.key == "target":
+        return narrowed(option.help, cls)
+    if option.key == "direction" and cls.kind == "delay":
+        return f"{option.help} (default: to for pods, otherwise both)"
+    if option.key == "direction" and cls.kind == "reset":
+        return "must be both, because a reset ends both directions of a connection"
     text = option.help + (" (repeatable)" if option.is_list else "")
     if option.type is OFFSET:
         return f"{text}, as in --{option.key}=-30s"

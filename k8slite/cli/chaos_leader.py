@@ -59,7 +59,8 @@ def add_commands(actions: Any) -> None:
     add("--work-log", metavar="PATTERN", help=words)
     words = (
         "the longest time without a leader, except in slow-api and control-plane (default: the "
-        "Lease's duration plus the longest of that duration, 10s and five retry periods)"
+        "Lease's duration plus the longest of that duration, 10s and five retry periods; a slow "
+        "start adds to it if a new pod must take over)"
     )
     add("--max-failover", metavar="TIME", type=seconds, help=words)
     words = "a limit below the Lease's duration on how long a frozen leader works after waking"

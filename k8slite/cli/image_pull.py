@@ -15,8 +15,15 @@ from raftkv.base.cli.parser import seconds
 __all__ = ["add_commands"]
 
 PULL: Final = """\
-Pull an image from its registry, with the credentials in ~/.docker/config.json. A registry on this
-machine (localhost:5000/...) needs no TLS. An interrupted pull continues where it stopped.
+Pull an image from its registry. A registry on this machine (localhost:5000/...) needs no TLS. An
+interrupted pull continues where it stopped.
+
+Stored logins are tried in this order:
+  $XDG_RUNTIME_DIR/containers/auth.json   from `podman login`; $REGISTRY_AUTH_FILE replaces it
+  ~/.config/containers/auth.json          $XDG_CONFIG_HOME replaces ~/.config
+  $DOCKER_AUTH_CONFIG                     a variable that holds the JSON itself
+  ~/.docker/config.json                   from `docker login`; $DOCKER_CONFIG replaces ~/.docker
+  ~/.dockercfg                            Docker's former file
 """
 PRUNE: Final = """\
 Remove downloads and builds from the cache that all your clusters share ($K8SLITE_CACHE, default:

@@ -35,7 +35,18 @@ def facts_of(command: str, parser: argparse.ArgumentParser) -> Iterator[Fact]:
             if action.default is not argparse.SUPPRESS:
                 values.update(dict.fromkeys(names, action.default))
             if action.required and not count.startswith("0"):
-                required.append(names[-1])
+                required.append(next((n for n in names if n.startswith("--")), names[0]))
     yield Fact(command)
     yield Fact(command, "(required)", " ".join(["requires", *required]))
     yield Fact(command, "(defaults)", defaults.written(values))
+
+
+def parsers_below(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
+    """Yield a parser and those of all its subcommands, including the ones that are built late."""
+    if deferred := parser.get_default("full_parser"):
+        parser = deferred()
+    yield parser
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for child in dict.fromkeys(action.choices.values()):
+                yield from parsers_below(child)

@@ -57,7 +57,7 @@ def _work_directory(cache: BuildCache | None) -> Iterator[Path]:
 def check_target(path: Path, recipe: Recipe) -> None:
     """Raise CannotBuild or OSError if the archive would replace a user's file or contain itself."""
     target = Path(os.path.realpath(path))
-    for source in filter(None, (recipe.root, *recipe.includes)):
+    for source in filter(None, (str(recipe.root or ""), *recipe.includes)):
         if target.is_relative_to(os.path.realpath(source)):
             raise CannotBuild(f"{source} goes into the image: write the archive outside of it")
     check_replaceable(path, "an image archive", _is_image_archive)

@@ -27,19 +27,51 @@ _ROLES: Final = (*CONTROL_ROLES, "control-plane", "node", "kubelet", "proxy", "f
 _BY_ELECTION: Final = ("leader", "follower", "followers")
 _BY_NUMBER: Final = ("any", "all", "minority", "majority")
 
-TARGETS_HELP: Final = """\
-A TARGET is one of these, or several joined by commas:
-  raftkv-1, apiserver-2, kubelet-1   a component, as `k8slite status` names it
-  raft-leader, raft-follower         also scheduler-leader and controller-manager-leader
-  control-plane-1                    its store member, API server, scheduler and controller manager
-  node-1                             its kubelet, proxy and pods
-  kind-worker, host:big              the same, for a node with a custom name
-  node-any, apiserver-all            one at random, or all; also -minority and -majority
-  zone:local-a                       the nodes and control planes of a zone
-  pod:default/web-0                  a pod
-  pods:default/app=web               pods by label; add :1 or :50% to pick some at random
-  lease:default/my-operator          the pod or component that holds a Lease
+TARGET_FORMS: Final = {
+    "raftkv": {
+        "raftkv-1, raft-leader": "a store member, by its number or its role",
+        "raft-follower, raft-followers": "one member that does not lead, or all of them",
+    },
+    "apiserver": {"apiserver-2": "an API server"},
+    "scheduler": {"scheduler-1, scheduler-leader": "a scheduler; also -follower and -followers"},
+    "controller-manager": {
+        "controller-manager-leader": "a controller manager; also -1, -follower and -followers"
+    },
+    "kubelet": {"kubelet-1, proxy-1": "a part of a node; fleet-1 runs the fake nodes"},
+    "control-plane": {
+        "control-plane-1": "its store member, API server, scheduler and controller manager",
+        "control-plane-leader": "that of the store's leader; also -follower and -followers",
+    },
+    "node": {
+        "node-1": "its kubelet, proxy and pods",
+        "kind-worker, host:big": "the same, for a node with a custom name",
+    },
+    "zone": {"zone:local-a": "the nodes and control planes of a zone"},
+    "pods": {
+        "pod:default/web-0": "a pod",
+        "pods:default/app=web": "pods by label; add :1 or :50% to pick some at random",
+        "lease:default/my-operator": "the holder of a Lease",
+    },
+}
+"""Examples of targets with their meanings, grouped by what they hit."""
 
+
+def describe_targets(forms: Sequence[str]) -> str:
+    """Write the help for these keys of TARGET_FORMS."""
+    lines = [
+        "A TARGET is one of these, or several joined by commas (by + if one selects by label):"
+    ]
+    for form in forms:
+        lines += [f"  {text:<35}{meaning}" for text, meaning in TARGET_FORMS[form].items()]
+    if any(form in _ROLES for form in forms):
+        lines.append(
+            "Instead of a number, write -any for one at random, -all, -minority or -majority."
+        )
+    return "\n".join(lines) + "\n"
+
+
+TARGETS_HELP: Final = f"""\
+{describe_targets(list(TARGET_FORMS))}
 In a scenario that declares an application in `apps`, a TARGET can also be:
   leader:redis, followers:redis      pods by role; also follower:redis, any:redis and app:redis
   minority:redis, majority:redis     a minority with the leader, or a majority without it
