@@ -6,6 +6,8 @@ import argparse
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from itertools import groupby
+from typing import Any, NamedTuple
 
 __all__ = ["reference"]
 
@@ -13,22 +15,53 @@ INTRODUCTION = """\
 # Command reference
 
 Every command and flag of `k8slite` and `raftkv`. `make docs` writes this page from the parsers.
-`--help` shows the same for one command, with examples.
+`--help` shows the same for one command.
 Options that many commands share are explained once, at the top of their program's section.
 """
 SHARED_COMMANDS_MIN = 5
+REPEATED_LINES_MAX = 3
+"""A longer text that several commands have is printed once, and the others link to it."""
+
+
+class _Command(NamedTuple):
+    name: str
+    purpose: str
+    parser: argparse.ArgumentParser
+    aliases: tuple[str, ...] = ()
 
 
 def reference(*programs: argparse.ArgumentParser) -> str:
     """The page: for each program its commands, their shared options, and a section for each."""
+    commands = {program: list(_commands(program, program.prog)) for program in programs}
+    # Both programs have the store's benchmarks. The later one documents them.
+    homes = {_identity(each): each.name for some in commands.values() for each in some}
+    printed: dict[str, str] = {}
     parts = [INTRODUCTION]
-    for program in programs:
-        commands = list(_commands(program, program.prog))
-        shared = _shared_rows(parser for _, _, parser in commands)
-        parts += [f"## {program.prog}\n", _index(name for name, _, _ in commands)]
+    for program, own in commands.items():
+        shared = _shared_rows(each.parser for each in own)
+        runnable = (each.name for each in own if not _subcommands(each.parser))
+        parts += [f"## {program.prog}\n", _index(runnable)]
+        parts += _body(_Command(program.prog, "", program), [], printed)
         parts.append("\n".join(["| Shared option | Meaning |", "|---|---|", *shared, ""]))
-        parts += [_section(*command, shared) for command in commands]
+        for command in own:
+            parts.append(f"### {command.name}\n")
+            if (home := homes[_identity(command)]) != command.name:
+                parts.append(f"The same as {_link(home)}.\n")
+            else:
+                parts += _body(command, shared, printed)
     return "\n".join(parts)
+
+
+def _identity(command: _Command) -> tuple[object, ...]:
+    """What is equal if two programs offer the same command."""
+    parser = command.parser
+    rows = map(_row, _arguments(parser))
+    words = command.name.partition(" ")[2]
+    return words, parser.get_default("run") or command.name, parser.description, *rows
+
+
+def _link(name: str) -> str:
+    return f"[`{name}`](#{name.replace(' ', '-')})"
 
 
 def _index(names: Iterable[str]) -> str:
@@ -50,36 +83,80 @@ def _shared_rows(parsers: Iterable[argparse.ArgumentParser]) -> list[str]:
     return list(shared.values())
 
 
-def _commands(
-    parser: argparse.ArgumentParser, prefix: str
-) -> Iterator[tuple[str, str, argparse.ArgumentParser]]:
-    """The name, purpose and parser of each command that can be run."""
-    for action in parser._actions:
-        if isinstance(action, argparse._SubParsersAction):
-            for choice in action._choices_actions:
-                child, name = action.choices[choice.dest], f"{prefix} {choice.dest}"
-                if deferred := child.get_default("full_parser"):  # Its flags are imported late.
-                    child = deferred()
-                yield from list(_commands(child, name)) or [(name, choice.help or "", child)]
+def _subcommands(parser: argparse.ArgumentParser) -> list[argparse._SubParsersAction[Any]]:
+    return [each for each in parser._actions if isinstance(each, argparse._SubParsersAction)]
 
 
-def _section(name: str, purpose: str, parser: argparse.ArgumentParser, shared: list[str]) -> str:
-    summary, _, rest = (parser.description or purpose).strip().partition("\n\n")
-    parts = [f"### {name}", _cell(summary)]
-    arguments = _arguments(parser)
-    if rest and (not summary.endswith(".") or any(each.help == "see above" for each in arguments)):
-        parts.append(f"```text\n{rest}\n```")
-    if rows := [_row(each) for each in arguments if _row(each) not in shared]:
-        parts.append("\n".join(["| Argument | Meaning |", "|---|---|", *rows]))
-    if flags := [_spelling(each).split(", ")[-1] for each in arguments if _row(each) in shared]:
+def _commands(parser: argparse.ArgumentParser, prefix: str) -> Iterator[_Command]:
+    """Yield all commands and groups of commands, including those that the help does not list."""
+    for action in _subcommands(parser):
+        purposes = {choice.dest: choice.help or "" for choice in action._choices_actions}
+        for child in dict.fromkeys(action.choices.values()):
+            word, *aliases = (word for word, each in action.choices.items() if each is child)
+            name = f"{prefix} {word}"
+            deferred = child.get_default("full_parser")  # Its flags are imported late.
+            full = deferred() if deferred else child
+            yield _Command(name, purposes.get(word, ""), full, tuple(aliases))
+            yield from _commands(full, name)
+
+
+def _body(command: _Command, shared: list[str], printed: dict[str, str]) -> list[str]:
+    """Render a command's whole help. `printed` maps each long text to its first command."""
+    name, purpose, parser, aliases = command
+    parts = list(_paragraphs(parser.description or purpose))
+    if aliases:
+        parts.append(f"Also available as {', '.join(f'`{each}`' for each in aliases)}.")
+    parts += _tables(parser, shared)
+    flags = [
+        re.sub(r"^-\w, ", "", _spelling(each))
+        for each in _arguments(parser)
+        if _row(each) in shared
+    ]
+    if flags:
         links = ", ".join(f"`{flag}`" for flag in flags)
         parts.append(f"[Shared options](#{name.split()[0]}): {links}")
-    return "\n\n".join(parts) + "\n"
+    epilog = parser.epilog or ""
+    if epilog.count("\n") > REPEATED_LINES_MAX and printed.setdefault(epilog, name) != name:
+        subject = "targets" if "TARGET" in epilog else "closing notes"
+        parts.append(f"The {subject} are the same as for {_link(printed[epilog])}.")
+    else:
+        parts += _paragraphs(epilog)
+    return [f"{part}\n" for part in parts]
+
+
+def _paragraphs(text: str) -> Iterator[str]:
+    """Render help text. Paragraphs with indented lines keep their layout."""
+    paragraphs = filter(None, text.strip("\n").split("\n\n"))
+    for is_laid_out, run in groupby(paragraphs, lambda each: "\n " in f"\n{each}"):
+        if is_laid_out:
+            yield "```text\n" + "\n\n".join(run) + "\n```"
+        else:
+            yield from map(_cell, run)
+
+
+def _tables(parser: argparse.ArgumentParser, shared: list[str]) -> Iterator[str]:
+    """Render a table of the ungrouped arguments, and then one for each titled group."""
+    arguments = [each for each in _arguments(parser) if _row(each) not in shared]
+    groups = parser._action_groups[2:]  # after argparse's own two
+    grouped = [action for group in groups for action in group._group_actions]
+    if rows := [_row(each) for each in arguments if each not in grouped]:
+        yield _table(rows)
+    for group in groups:
+        if rows := [_row(each) for each in arguments if each in group._group_actions]:
+            title = _cell(group.title or "")
+            yield f"**{title[:1].upper()}{title[1:]}**"
+            yield from _paragraphs(group.description or "")
+            yield _table(rows)
+
+
+def _table(rows: list[str]) -> str:
+    return "\n".join(["| Argument | Meaning |", "|---|---|", *rows])
 
 
 def _arguments(parser: argparse.ArgumentParser) -> list[argparse.Action]:
     shown = (action for action in parser._actions if action.help != argparse.SUPPRESS)
-    return [action for action in shown if not isinstance(action, argparse._HelpAction)]
+    structural = (argparse._HelpAction, argparse._SubParsersAction)
+    return [action for action in shown if not isinstance(action, structural)]
 
 
 def _row(action: argparse.Action) -> str:

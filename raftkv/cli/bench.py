@@ -22,10 +22,15 @@ def add_command(commands: Any) -> None:
         "words",
         nargs="*",
         metavar="BENCH",
-        help="a benchmark of the store, and its flags (default: `k8slite bench quorum`, which "
-        "takes --sizes and --failures)",
+        help="a benchmark of the store, and its flags (default: quorum)",
     )
-    parser.set_defaults(run=run)
+    parser.set_defaults(run=run, full_parser=_full_parser)
+
+
+def _full_parser() -> argparse.ArgumentParser:
+    from raftkv.bench.__main__ import build_parser
+
+    return build_parser()
 
 
 def run(arguments: argparse.Namespace) -> int:

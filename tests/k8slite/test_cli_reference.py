@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import re
 
+from k8slite.cli.command import parser
 from k8slite.codegen.cli_reference import SHARED_COMMANDS_MIN, reference
+from raftkv.cli.command import build_parser
+from tests.release.commands import parsers_below
 
 
 def test_a_shared_option_is_explained_once_and_named_by_each_of_its_commands() -> None:
@@ -22,3 +26,22 @@ def test_a_shared_option_is_explained_once_and_named_by_each_of_its_commands() -
     assert all("`--name NAME`" in each and "the usual" not in each for each in usual)
     assert "| `--name NAME` | another meaning |" in odd
     assert "Shared options" not in odd + bare
+
+
+def letters(text):
+    return re.sub(r"\W", "", text or "")
+
+
+def test_the_reference_has_every_command_flag_group_and_paragraph_of_the_help() -> None:
+    programs = (parser(), build_parser())
+    page = reference(*programs)
+    sections = dict(part.split("\n", 1) for part in re.split(r"\n###? ", page)[1:])
+    for command in (each for program in programs for each in parsers_below(program)):
+        text = sections[command.prog]
+        text += "".join(sections[name] for name in re.findall(r"same as (?:for )?\[`(.*?)`", text))
+        for paragraph in f"{command.description or ''}\n\n{command.epilog or ''}".split("\n\n"):
+            assert letters(paragraph) in letters(text), command.prog
+        shown = [each for each in command._actions[1:] if each.help != argparse.SUPPRESS]
+        for flag in (flag for action in shown for flag in action.option_strings):
+            assert flag in text or not flag.startswith("--"), command.prog
+    assert "**Members on other machines**" in sections["raftkv bench quorum"]
