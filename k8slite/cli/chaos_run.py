@@ -29,6 +29,8 @@ examples:
 exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error
 """
 REALISTIC: Final = "use a cluster that fails as a kubeadm HA cluster does, whatever the file says"
+UPSTREAM: Final = "use the real etcd and Kubernetes control plane from the PATH"
+UPSTREAM_DIR: Final = "like --upstream, with the programs in this directory"
 SEED_MAX: Final = 2**63 - 1
 
 
@@ -63,7 +65,7 @@ def setting(text: str) -> tuple[str, str]:
     return name, value
 
 
-def add_cluster_switch(parser: argparse.ArgumentParser, name: str, words: str) -> None:
+def add_cluster_switch(parser: argparse._ActionsContainer, name: str, words: str) -> None:
     """Add --NAME as the short form of --set NAME=true."""
     parser.add_argument(
         f"--{name}", dest="set", action="append_const", const=(name, "true"), help=words
@@ -106,15 +108,14 @@ def add_commands(actions: Any) -> None:
     add("--name", metavar="CLUSTER", help="use this running cluster instead of creating one")
     add("--simulate", action="store_true", help="run a deterministic simulation in virtual time")
     add_cluster_switch(parser, "realistic", REALISTIC)
-    words = "use the real etcd and Kubernetes control plane from the PATH"
-    add_cluster_switch(parser, "upstream", words)
+    add_cluster_switch(parser, "upstream", UPSTREAM)
     add(
         "--upstream-dir",
         metavar="DIR",
         dest="set",
         action="append",
         type=lambda text: ("upstreamDir", str(Path(text).expanduser().absolute())),
-        help="like --upstream, with the programs in this directory",
+        help=UPSTREAM_DIR,
     )
     seeds = parser.add_mutually_exclusive_group()
     seeds.add_argument(

@@ -7,14 +7,8 @@ import math
 from pathlib import Path
 from typing import Any, Final
 
-from k8slite.cli.chaos_run import (
-    REALISTIC,
-    add_cluster_switch,
-    seed_number,
-    setting,
-    shard_of,
-    whole_number,
-)
+from k8slite.cli import cluster_flags
+from k8slite.cli.chaos_run import seed_number, setting, shard_of, whole_number
 from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError, error_message, print_json
 from k8slite.lab.targets.tasks import KUBERNETES_TASKS
@@ -158,17 +152,11 @@ def add_commands(actions: Any) -> None:
         default=(1, 1),
         help="run shard K of N; merge the shards' directories with `chaos report`",
     )
-    add(
-        "-j",
-        "--jobs",
-        metavar="N",
-        type=whole_number,
-        help="number of parallel trials, each on its own cluster (default: adapts to CPU load)",
+    usual = "as in the scenario"
+    where = cluster_flags.add_flags(
+        parser, nodes=usual, zones=usual, realistic=usual, jobs="adapts to CPU load"
     )
-    where = parser.add_mutually_exclusive_group()
     where.add_argument("--simulate", action="store_true", help="use a simulated cluster")
-    where.add_argument("--name", metavar="CLUSTER", help="use this running cluster")
-    add_cluster_switch(parser, "realistic", REALISTIC)
     add(
         "--set",
         metavar="NAME=VALUE",
@@ -185,6 +173,29 @@ def add_commands(actions: Any) -> None:
     )
 
 
+def _settings(arguments: argparse.Namespace) -> dict[str, str]:
+    """Add the cluster flags to --set, whose values failure.yaml keeps.
+
+    Raises UsageError and BadFile.
+    """
+    from k8slite.lab.scenario.files import read_scenarios
+    from k8slite.lab.scenario.parameters import text_of
+
+    settings = dict(arguments.set or ())
+    fields = cluster_flags.given_fields(arguments)
+    if not fields:
+        return settings
+    settings = {field: text_of(value) for field, value in fields.items()} | settings
+    (scenario, _), *_ = read_scenarios(arguments.file, settings=settings)
+    for key, field in cluster_flags.FIELDS.items():
+        if field in fields and getattr(scenario.cluster, key) != fields[field]:
+            raise UsageError(
+                f"{cluster_flags.flag_of(key)} would have no effect, because --set or the "
+                f"scenario's `parameters` also have `{field}`"
+            )
+    return settings
+
+
 def _run(arguments: argparse.Namespace) -> int:
     from k8slite.cluster.layout import NoSuchCluster
     from k8slite.grammar.documents import BadFile
@@ -193,6 +204,7 @@ def _run(arguments: argparse.Namespace) -> int:
     from k8slite.lab.tools.search.run import plan_search
     from k8slite.lab.tools.search.terminal import TerminalProgress, summary
 
+    cluster_flags.check_flags(arguments)
     progress = TerminalProgress()
     is_interrupted = False
     try:
@@ -206,7 +218,7 @@ def _run(arguments: argparse.Namespace) -> int:
             jobs=arguments.jobs,
             simulate=arguments.simulate,
             name=arguments.name,
-            parameters=dict(arguments.set or ()),
+            parameters=_settings(arguments),
             points=not arguments.no_points,
             keep_going=arguments.keep_going,
             until_covered=arguments.until_covered,

@@ -1,4 +1,4 @@
-"""The flags and the error handling that `k8slite chaos service` and `chaos leader` share."""
+"""The flags and the error handling that `chaos service`, `leader` and `database` share."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from k8slite.cli.chaos_run import whole_number
+from k8slite.cli import cluster_flags
 from k8slite.cli.output import UsageError, print_json
 from raftkv.base.cli.parser import seconds
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 EXIT_CODES: Final = (
     "exit codes: 0 pass, 1 fail, 2 bad file or usage, 3 inconclusive, 4 internal error"
 )
-TEMPORARY: Final = ("filename", "recursive", "load_image", "setup", "nodes", "zones", "upstream")
+TEMPORARY: Final = ("filename", "recursive", "load_image", "setup", *cluster_flags.FIELDS)
 """The flags that describe the temporary cluster."""
 
 
@@ -67,27 +67,26 @@ def add_cluster_flags(
     words = "how long each command and the pods' start may take (default: 2m plus probe delays)"
     add("--setup-timeout", metavar="TIME", type=seconds, help=words)
     add("--dry-run", action="store_true", help="only check the manifests, without a cluster")
-    words = f"nodes of the temporary cluster (default: {nodes})"
-    add("--nodes", metavar="N", type=whole_number, help=words)
-    words = "zones of the temporary cluster (default: 3)"
-    add("--zones", metavar="N", type=whole_number, help=words)
-    words = "use the real etcd and Kubernetes control plane from the PATH"
-    add("--upstream", action="store_true", help=words)
-    add("--name", metavar="CLUSTER", help="test in this running cluster instead")
     words = "run only these tests"
     add("--only", metavar="TEST", type=test_names, nargs="+", action="extend", help=words)
-    words = (
-        "run so many tests at once, each on a fresh cluster (default: as many as CPU and memory "
-        "allow; but with your own commands, all in turn on one cluster)"
+    jobs = "as many as CPU and memory allow; but with your own commands, all in turn on one cluster"
+    cluster_flags.add_flags(
+        parser,
+        nodes=f"{nodes}, or more if the zones or the pods need them",
+        zones="3, but at most one per node",
+        realistic="always, for a temporary cluster",
+        jobs=jobs,
     )
-    add("--jobs", metavar="N", type=whole_number, help=words)
 
 
 def add_output_flags(parser: argparse.ArgumentParser) -> None:
     add = parser.add_argument
     words = "write report.html, junit.xml, summary.md and each test's report to this directory"
     add("--report", metavar="DIR", type=Path, help=words)
-    words = "write each test as a scenario file instead of running it"
+    words = (
+        "write each test as a scenario file instead of running it; without --name, this still "
+        "starts a cluster and deploys into it, because the tests depend on what runs there"
+    )
     add("--save", metavar="DIR", type=Path, help=words)
     add("-o", "--output", choices=("text", "json"), default="text", help="default: text")
     add("-v", "--verbose", action="store_true", help="print every step of every test")
@@ -95,13 +94,11 @@ def add_output_flags(parser: argparse.ArgumentParser) -> None:
 
 def check_flags(arguments: argparse.Namespace, noun: str) -> None:
     """Raise UsageError if the shared flags contradict each other. `noun` is what is tested."""
-    given = [f"--{flag.replace('_', '-')}" for flag in TEMPORARY if getattr(arguments, flag)]
-    if arguments.name and given:
+    cluster_flags.check_flags(arguments, TEMPORARY)
+    if arguments.name and "realistic" in dict(arguments.set or ()):
         raise UsageError(
-            f"{given[0]} is for a temporary cluster, and cannot be combined with --name"
+            "--realistic is for a temporary cluster, and cannot be combined with --name"
         )
-    if arguments.name and (arguments.jobs or 1) > 1:
-        raise UsageError("--jobs must be 1 with --name, because all tests use that cluster")
     if not (arguments.name or arguments.filename or arguments.setup):
         raise UsageError(f"give the {noun}'s manifests with -f, or its running cluster with --name")
     if arguments.dry_run and (arguments.name or not arguments.filename):
@@ -118,7 +115,7 @@ def check_flags(arguments: argparse.Namespace, noun: str) -> None:
 def repeated_flags(arguments: argparse.Namespace, own: Iterable[str]) -> Iterator[str]:
     """Rebuild the shared flags and a command's `own`, except those for tests and outputs."""
     for key in (*TEMPORARY, "name", "namespace", "setup_timeout", "jobs", *own):
-        flag = f"--{key.replace('_', '-')}"
+        flag = cluster_flags.flag_of(key)
         given = getattr(arguments, key)
         for value in given if isinstance(given, list) else [given]:
             if value is True:
@@ -137,10 +134,11 @@ def suite_fields(
         "kinds": [test for test in dict.fromkeys([*tests, *wanted]) if test in wanted],
         "name": arguments.name or "",
         "cluster": {
-            "upstream" if arguments.upstream else "realistic": True,
+            "upstream" if arguments.upstream or arguments.upstream_dir else "realistic": True,
             "controlPlanes": control_planes,
             "nodes": nodes,
-            "zones": arguments.zones or min(3, nodes),
+            "zones": min(3, nodes),
+            **cluster_flags.given_fields(arguments),
         },
         "commands": arguments.setup or (),
         "files": arguments.filename or (),

@@ -37,6 +37,7 @@ from k8slite.cli import (
 )
 from k8slite.cli.help_groups import group_commands
 from k8slite.cli.output import CommandFailed, Parser, UsageError, error_message
+from k8slite.cli.spellings import add_spellings
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.layout import NoSuchCluster
 from k8slite.cluster.spec import InvalidSpec
@@ -98,6 +99,7 @@ def parser(called: str = "bench") -> argparse.ArgumentParser:
     bench.add_commands(commands, called=called == "bench")
     completion.add_command(commands, "k8slite")
     group_commands(made, commands, GROUPS, rest="other commands")
+    add_spellings(made)
     return made
 
 

@@ -14,7 +14,7 @@ from typing import IO, TYPE_CHECKING, Any, Final
 from k8slite.cli.common import DEFAULT_NAME, add_command, existing
 from k8slite.cli.image_store import open_store
 from k8slite.cli.output import CommandFailed, UsageError, error_message
-from raftkv.base.cli.parser import check_writable, keep_abbreviations
+from raftkv.base.cli.parser import check_writable
 
 if TYPE_CHECKING:
     from k8slite.kubelet.images.build import Recipe
@@ -73,7 +73,6 @@ def add_commands(actions: Any) -> None:
     for parser, package in ((rootfs, only), (python, also)):
         _add_settings(parser, package)
         _add_destination(parser)
-        keep_abbreviations(parser, "--archive")
 
 
 def _add_destination(parser: argparse.ArgumentParser) -> None:

@@ -7,6 +7,8 @@ import importlib
 from collections.abc import Collection, Mapping
 from typing import Any, Final, NamedTuple
 
+from raftkv.base.cli.spellings import add_usual_aliases
+
 __all__ = ["BENCHMARKS", "Benchmark", "add_benchmarks"]
 
 
@@ -60,4 +62,5 @@ def add_benchmarks(
             **listing,
         )
         module.add_arguments(command)
+        add_usual_aliases(command)
         command.set_defaults(run=module.run)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
+from raftkv.base.cli.spellings import add_usual_aliases
 from raftkv.cli.bench import NOTHING_IS_A_FLAG
 from raftkv.cli.flags import Parser
 
@@ -31,6 +32,7 @@ def build_parser() -> argparse.ArgumentParser:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     command.add_arguments(parser)
+    add_usual_aliases(parser)
     return parser
 
 

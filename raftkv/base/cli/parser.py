@@ -25,20 +25,6 @@ class Parser(argparse.ArgumentParser):
         self.exit(2, f"{self.error_prefix}: {message}\nSee `{self.prog} --help`.\n")
 
 
-def keep_abbreviations(parser: argparse.ArgumentParser, *newer: str) -> None:
-    """Keep the abbreviations that the `newer` flags would make ambiguous, such as --up.
-
-    Call it when the parser has all its flags. The abbreviations do not appear in the help.
-    """
-    actions = {flag: action for action in parser._actions for flag in action.option_strings}
-    for flag in newer:
-        for length in range(len("--x"), len(flag)):
-            prefix = flag[:length]
-            older = [each for each in actions if each.startswith(prefix) and each not in newer]
-            if len(older) == 1:
-                parser._option_string_actions.setdefault(prefix, actions[older[0]])
-
-
 def seconds(text: str, *, unit: str = "s", endless: bool = False) -> float:
     """Parse a duration argument for argparse. See `seconds_of` for the options."""
     try:

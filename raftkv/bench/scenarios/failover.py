@@ -25,6 +25,7 @@ from typing import Any
 import trio
 
 from raftkv.base.cli.progress import open_progress
+from raftkv.base.cli.spellings import keep_abbreviations
 from raftkv.base.host import parse_address
 from raftkv.base.linux.host import OsHost
 from raftkv.base.own_files import ForeignFile
@@ -198,6 +199,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         help=f"also run N real failovers per line, at least {CHECKS_MIN}, and compare the medians",
     )
     add_output(parser, csv=True)
+    keep_abbreviations(parser, "--check")
 
 
 def run(arguments: argparse.Namespace) -> int:

@@ -26,6 +26,7 @@ import trio
 
 from raftkv.base.cli.credentials import add_credentials, credentials_of
 from raftkv.base.cli.parser import UsageError, seconds
+from raftkv.base.cli.spellings import add_alias
 from raftkv.base.own_files import ForeignFile
 from raftkv.bench.cells import LoadOptions
 from raftkv.bench.command import (
@@ -152,6 +153,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         "--rounds)",
     )
     add_output(parser, csv=True)
+    add_alias(parser, "--workload", "--request-mix")
 
 
 def _add_failures(group: argparse._ArgumentGroup) -> None:

@@ -1,0 +1,72 @@
+"""The flags with which the suites and the search choose their clusters."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Iterable
+from typing import Any, Final
+
+from k8slite.cli.chaos_run import UPSTREAM, UPSTREAM_DIR, add_cluster_switch, whole_number
+from k8slite.cli.output import UsageError
+
+FIELDS: Final = {
+    "nodes": "nodes",
+    "zones": "zones",
+    "upstream": "upstream",
+    "upstream_dir": "upstreamDir",
+}
+"""Maps each flag of the temporary cluster to its field in a scenario's `cluster`."""
+
+
+def _directory(text: str) -> str:
+    """Make the path absolute, so that saved scenarios and printed commands work anywhere."""
+    path = os.path.expanduser(text)
+    if not os.path.isdir(path):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a directory")
+    return os.path.abspath(path)
+
+
+def add_flags(
+    parser: argparse.ArgumentParser, *, nodes: str, zones: str, realistic: str, jobs: str
+) -> argparse._MutuallyExclusiveGroup:
+    """Add the flags, given the words for their defaults. Returns the alternatives to --name."""
+    group = parser.add_argument_group("cluster")
+    add = group.add_argument
+    words = f"nodes of the temporary cluster (default: {nodes})"
+    add("--nodes", metavar="N", type=whole_number, help=words)
+    words = f"zones of the temporary cluster (default: {zones})"
+    add("--zones", metavar="N", type=whole_number, help=words)
+    words = f"use a cluster that fails as a kubeadm HA cluster does (default: {realistic})"
+    add_cluster_switch(group, "realistic", words)
+    add("--upstream", action="store_true", help=UPSTREAM)
+    add("--upstream-dir", metavar="DIR", type=_directory, help=UPSTREAM_DIR)
+    words = f"run up to N tests at once, each on its own cluster (default: {jobs})"
+    add("-j", "--jobs", metavar="N", type=whole_number, help=words)
+    where = group.add_mutually_exclusive_group()
+    words = "use this running cluster instead of a temporary one"
+    where.add_argument("--name", metavar="CLUSTER", help=words)
+    return where
+
+
+def check_flags(arguments: argparse.Namespace, temporary: Iterable[str] = FIELDS) -> None:
+    """Raise UsageError if --name would leave --jobs or a `temporary` flag without effect."""
+    if not arguments.name:
+        return
+    for key in temporary:
+        if getattr(arguments, key):
+            raise UsageError(
+                f"{flag_of(key)} is for a temporary cluster, and cannot be combined with --name"
+            )
+    if (arguments.jobs or 1) > 1:
+        raise UsageError("--jobs must be 1 with --name, because all tests use that cluster")
+
+
+def given_fields(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Translate the flags that were given into fields of a scenario's `cluster`."""
+    values = {field: getattr(arguments, key) for key, field in FIELDS.items()}
+    return {field: value for field, value in values.items() if value}
+
+
+def flag_of(key: str) -> str:
+    return f"--{key.replace('_', '-')}"

@@ -1,0 +1,43 @@
+"""Other spellings of flags: aliases, and the abbreviations that earlier releases accepted."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Final
+
+from raftkv.base.cli.spellings import add_alias, add_usual_aliases, keep_abbreviations
+
+ALIASES: Final = {
+    "chaos service": {"--setup": "--setup-command"},
+    "chaos leader": {"--setup": "--setup-command"},
+    "chaos database": {"--setup": "--setup-command"},
+    "chaos operator": {"--setup": "--setup-files", "--workload": "--workload-files"},
+    "chaos run": {"--keep": "--keep-cluster"},
+    "chaos power-loss": {"--keep": "--keep-unsynced"},
+    "image prune": {"--keep": "--keep-size"},
+    "bench pods": {"--repeats": "--samples"},
+}
+"""An unambiguous name for each flag that means something else in another command."""
+NEWER_FLAGS: Final = {
+    "chaos service": ("--realistic", "--upstream-dir"),
+    "chaos leader": ("--realistic", "--upstream-dir"),
+    "chaos database": ("--realistic", "--upstream-dir"),
+    "chaos search": ("--nodes", "--zones", "--upstream", "--upstream-dir"),
+    "chaos stall-leases": ("--no-allow-idle",),
+    "up": ("--heartbeat-interval",),
+    "image build-python": ("--archive",),
+}
+"""The flags that begin like a flag of an earlier release, which keeps its abbreviations."""
+
+
+def add_spellings(parser: argparse.ArgumentParser) -> None:
+    """Add the spellings to a complete parser and to all its subcommands."""
+    command = parser.prog.partition(" ")[2]
+    keep_abbreviations(parser, *NEWER_FLAGS.get(command, ()))
+    for flag, alias in ALIASES.get(command, {}).items():
+        add_alias(parser, flag, alias)
+    add_usual_aliases(parser)
+    for action in parser._actions:
+        if isinstance(action, argparse._SubParsersAction):
+            for child in action.choices.values():
+                add_spellings(child)
