@@ -83,12 +83,18 @@ def replaces(hook: Obj, earlier: Obj) -> bool:
     return is_task(hook) and "before-hook-creation" in policies and _key(hook) == _key(earlier)
 
 
+def is_recreated(hook: Obj) -> bool:
+    """Whether `helm upgrade` deletes this object and creates it again."""
+    return bool(events_of(hook) & {"pre-upgrade", "post-upgrade"})
+
+
 def upgrade_caveat(workloads: Sequence[Obj]) -> str:
     """Name a workload that `helm upgrade` would not roll, or return ""."""
     for workload in workloads:
-        if events := events_of(workload):
-            is_recreated = events & {"pre-upgrade", "post-upgrade"}
-            outcome = "deletes and recreates it" if is_recreated else "leaves it unchanged"
+        if events_of(workload):
+            outcome = (
+                "deletes and recreates it" if is_recreated(workload) else "leaves it unchanged"
+            )
             return (
                 f"the {workload['kind']} {meta.name(workload)} is a Helm hook, so `helm upgrade` "
                 f"{outcome} instead of rolling it: remove its helm.sh/hook annotation"

@@ -160,7 +160,7 @@ class Maintainer:
         own = chosen = app.among(pods) if app else pods
         if step.target and not step.node:
             chosen = await self._nemesis.select(step.target, own)
-        counts = Counter(pod.node for pod in chosen)
+        counts = Counter(pod.node for pod in (pods if step.whole_cluster else chosen))
         node = step.node or max(counts, key=counts.__getitem__, default="")
         nodes = set(counts) if step.all_nodes else {node}
         if not (found := [pod for pod in (own if step.app_only else pods) if pod.node in nodes]):

@@ -217,12 +217,17 @@ class Maintenance:
     )
     all_pods: bool = option(BOOLEAN, "for evict: then also replace each other pod in turn", False)
     spare: Target | None = option(TARGET, "for drain: pods that stay on their nodes", None)
+    whole_cluster: bool = option(
+        BOOLEAN, "with allNodes: also drain the nodes that run only other pods", False
+    )
 
     def __attrs_post_init__(self) -> None:
         if self.all_pods and self.task != EVICT:
             raise Invalid(f"applies only to {EVICT}", "allPods")
         if self.all_nodes and (self.task != DRAIN or self.target):
             raise Invalid(f"applies only to a {DRAIN} without a target", "allNodes")
+        if self.whole_cluster and not self.all_nodes:
+            raise Invalid("needs allNodes", "wholeCluster")
         if self.must_finish and self.task not in (ROLLING_RESTART, *CLUSTER_TASKS):
             tasks = ", ".join(CLUSTER_TASKS)
             raise Invalid(f"applies only to {ROLLING_RESTART} and to {tasks}", "mustFinish")

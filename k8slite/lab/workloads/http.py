@@ -113,6 +113,9 @@ class HttpLoad(w.Workload):
     via: str = option(_SERVICE, "the Service of a proxy through which the requests go", "")
     protocol: str = option(choice(*PROTOCOLS), "default: http; grpcs is gRPC over TLS", "http")
     grpc_method: str = option(_GRPC_METHOD, "default: the standard health check", HEALTH_CHECK)
+    depends_on: tuple[str, ...] = option(
+        list_of(_SERVICE), "the Services to suspect first if several were down at once", ()
+    )
 
     def __attrs_post_init__(self) -> None:
         if self.via and self.entry[:2] == self.address[:2]:
@@ -172,6 +175,9 @@ class HttpLoad(w.Workload):
         options: dict[str, Any] = {"service": "/".join(self.address[:2]), TRACKS_PODS: True}
         if self.via:
             options["via"] = "/".join(self.entry[:2])
+        if self.depends_on:
+            addresses = (_split(service, self.address[0]) for service in self.depends_on)
+            options["dependsOn"] = ["/".join(address[:2]) for address in addresses]
         if self.status:
             options["status"] = list(self.status)
         return record._replace(options=options)

@@ -127,9 +127,11 @@ def _of_requests(
     key = load.options.get("service", "") if load else name  # a probe is named after its Service
     service = journal.derived(services_of).get(key, ServiceHistory(key, ()))
     ops = journal.ops.get(name, offending)
-    traffic = Traffic(journal, service, ops, blames_others=blames_others and load is not None)
+    blames_others = blames_others and load is not None
+    needed = load.options.get("dependsOn", ()) if load else ()
+    traffic = Traffic(journal, service, ops, blames_others=blames_others, needed=needed)
     via = load.options.get("via", "") if load else ""
-    upstreams = Upstreams(traffic, via, blames_others=blames_others and load is not None)
+    upstreams = Upstreams(traffic, via, blames_others=blames_others)
     first = dict[str, Diagnosis]()
     counts = Counter[str]()
     unexplained = 0

@@ -44,11 +44,21 @@ RECONNECT_SECONDS: Final = 10.0
 
 
 class Traffic:
-    """The requests of one load. `blames_others`: any other Service may be a dependency."""
+    """The requests of one load. `blames_others`: any other Service may be a dependency.
+
+    If several are in trouble at once, as in a drain, those in `needed` are suspected first.
+    """
 
     def __init__(
-        self, journal: Journal, service: ServiceHistory, ops: Sequence[Op], *, blames_others: bool
+        self,
+        journal: Journal,
+        service: ServiceHistory,
+        ops: Sequence[Op],
+        *,
+        blames_others: bool,
+        needed: Sequence[str] = (),
     ) -> None:
+        self.needed = needed
         self.journal = journal
         self.service = service
         self.ops = ops
@@ -77,6 +87,16 @@ class Traffic:
             fitting = {pod: _unnamed(pod, causes) for pod, causes in fitting.items()}
         distinct = set(map(tuple, fitting.values()))
         return distinct.pop() if len(distinct) == 1 else ()
+
+    def lost_needed_pod(self, t: float) -> bool:
+        """Whether a pod of a known dependency was shutting down at this time."""
+        services = self.journal.derived(services_of)
+        pods = {pod for name in self.needed if name in services for pod in services[name].pods}
+        return any(
+            shutdown.pod in pods and shutdown.deleted.t <= t <= stop.exit + ROUTED_SECONDS
+            for shutdown in self.journal.derived(turnover.shutdowns)
+            for stop in shutdown.stops
+        )
 
     def _candidates(self, op: Op) -> set[str]:
         """The pods that may have got a request whose pod is unknown."""
@@ -200,10 +220,13 @@ class Pod:
         suspects = [
             o for o in self._traffic.dependencies if o.start <= began <= o.stop + ROUTED_SECONDS
         ]
+        suspects = [o for o in suspects if o.service in self._traffic.needed] or suspects
         if not suspects or op.failure is Failure.REFUSED:
             return None
         if any(other.pods.isdisjoint(suspects[0].pods) for other in suspects):
             return []  # nothing tells which of them the request needed
+        if suspects[0].service not in self._traffic.needed and self._traffic.lost_needed_pod(began):
+            return []  # the outage may be that of an unrelated Service on the same node
         own = [o for o in self._traffic.dependencies if o.service == suspects[0].service]
         outage = [o for o in own if o.start <= op.end][-1]
         down_again = min((o.start for o in own if o.start > op.end), default=math.inf)

@@ -128,17 +128,18 @@ class Upstreams:
         return [Diagnosis("ignoredSigterm", text, fix)]
 
     def _of_dependency(self, op: Op) -> list[Diagnosis]:
-        if not (departure := self._blamed(op, self._dependencies)):
+        suspects = self._suspects(op)
+        if not (departure := self._blamed(op, suspects)):
             return []
         name = departure.service.name
-        if self._persists(op, self._dependencies):
+        if self._persists(op, suspects):
             text = f"requests kept failing after the pods of {name} had been replaced"
             fix = f"set timeouts on calls to {name}, and after an error look up its name"
             return [Diagnosis("noReconnect", text, f"{fix} and connect again")]
         first = self._bursts[op][0]
         is_early = any(
             other.meets(first) and other.start < other.unrouted and first.sent < other.unrouted
-            for other in self._dependencies
+            for other in suspects
         )
         if is_early or name == self._via:
             return self._of_shutdown(op, departure)
@@ -148,6 +149,18 @@ class Upstreams:
         fix = f"if a connection to {name} is closed, retry the call on a new connection"
         return [Diagnosis("staleConnection", text, fix)]
 
+    def _suspects(self, op: Op) -> list[_Departure]:
+        """Return the departures of the dependency that a request needed, if only one fits."""
+        if op not in self._bursts:
+            return []
+        first = self._bursts[op][0]
+        met = [departure.service for departure in self._dependencies if departure.meets(first)]
+        met = [service for service in met if service.name in self._traffic.needed] or met
+        if any(service.pods.isdisjoint(met[0].pods) for service in met):
+            return []
+        names = {service.name for service in met}
+        return [departure for departure in self._dependencies if departure.service.name in names]
+
     def _of_shutdown(self, op: Op, departure: _Departure) -> list[Diagnosis]:
         def at_pod(request: Op) -> Op:
             failure = Failure.LOST if request.sent < departure.signal else Failure.REFUSED
@@ -155,7 +168,7 @@ class Upstreams:
 
         key = departure.shutdown.deleted
         if key not in self._failures:
-            rivals = self._backends if departure in self._backends else self._dependencies
+            rivals = self._backends if departure in self._backends else self._suspects(op)
             own = (other for other in self._bursts if self._blamed(other, rivals) == departure)
             self._failures[key] = list(map(at_pod, own))
         cause = turnover.explain(departure.shutdown, at_pod(op), self._failures[key])

@@ -29,12 +29,14 @@ def rollout(name, sleep):
     ]
 
 
-def causes(records, times, status=502, via="default/proxy", latency=0.01):
+def causes(records, times, status=502, via="default/proxy", latency=0.01, **options):
     error = error_text("failed", Reply(Failure.STATUS, status))
     ops = [Op(t, t, t + latency, "http", "request", "fail", error=error) for t in times]
     ops = [op.delivered_to(None if via else "default/web-1", reused=True) for op in ops]
     journal = Journal([*(endpoints(0, name, 1) for name in ("web", "db", "proxy")), *records, *ops])
-    traffic = Traffic(journal, services_of(journal)["default/web"], ops, blames_others=True)
+    traffic = Traffic(
+        journal, services_of(journal)["default/web"], ops, blames_others=True, **options
+    )
     upstreams = Upstreams(traffic, via, blames_others=True)
     return {diagnosis.cause for op in ops for diagnosis in upstreams.causes(op)}
 
@@ -102,3 +104,15 @@ def test_an_outage_of_the_proxy_is_not_blamed_on_the_service():
 )
 def test_an_error_during_a_dependencys_rollout_is_explained_by_its_pod(sleep, times, expected):
     assert causes(rollout("db", sleep), times, 500, via="") == expected
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_an_unrelated_service_that_stops_with_the_dependency_is_not_blamed(is_down):
+    other = [endpoints(0, "other", 1), *rollout("other", 0)]
+    other[1] = other[1]._replace(id=2)
+    if is_down:
+        other += [endpoints(10.05, "other"), endpoints(20, "other", 2)]
+    records = [*rollout("db", 2.5), *other]
+    assert causes(records, [12.6], 500, via="", needed=["default/db"]) == {"staleConnection"}
+    if not is_down:
+        assert causes(records, [12.6], 500, via="") == set()

@@ -13,7 +13,7 @@ from k8slite.cluster.timings import Timings
 from k8slite.grammar.fields import Invalid, duration_text, unknown
 from k8slite.lab.checkers.windows import PROPAGATION_SECONDS
 from k8slite.lab.objects.draining import controller_of, is_drained
-from k8slite.lab.objects.hooks import upgrade_caveat
+from k8slite.lab.objects.hooks import is_recreated, upgrade_caveat
 from k8slite.lab.objects.replacement import min_ready_seconds
 from k8slite.lab.objects.servers import has_ephemeral_data
 from k8slite.lab.targets.pods import PodInfo
@@ -28,7 +28,7 @@ QUESTIONS: Final = {
     "node": "Does the service serve again once Kubernetes has noticed the loss of a node?",
     "zone": "Does the service serve again once Kubernetes has noticed the loss of a zone?",
     "dependency": "Does the service recover, without restarts, from an outage of a dependency?",
-    "drain": "Does draining its nodes in turn drop requests, or never finish?",
+    "drain": "Does draining the nodes in turn drop requests, or never finish?",
     "rollout": "Does a rolling update drop requests?",
 }
 """The tests in their order on a shared cluster. Those that move pods come last, so that the others
@@ -83,7 +83,9 @@ class Deployed:
     budgets: Sequence[Obj] = ()
     """The PodDisruptionBudgets of the Service's namespace."""
     neighbors: Sequence[PodInfo] = ()
-    """The other pods that a drain of the Service's nodes would evict."""
+    """The other pods that a drain of all nodes would evict."""
+    hooks: Sequence[Obj] = ()
+    """The cluster's workloads that are Helm hooks."""
     lone_node: str = ""
     """The node that the `node` test would kill, if the `zone` test would kill only that node."""
     job_problem: str = ""
@@ -94,7 +96,7 @@ class Deployed:
     def workloads_of(self, pods: Sequence[PodInfo]) -> list[Obj]:
         """Return the workloads whose templates have the labels of these pods."""
         found = []
-        for workload in self.workloads:
+        for workload in (*self.workloads, *self.hooks):
             labels = workload["spec"].get("template", {}).get("metadata", {}).get("labels")
             if labels and any(labels.items() <= pod.labels.items() for pod in pods):
                 found.append(workload)
@@ -197,10 +199,13 @@ class _Planner:
     ) -> SuiteTest:
         own = self.deployed.own
         recovery = recovery or max(RECOVERY_SECONDS, waits.start_seconds(own.pods))
+        load = dict(self.load)
+        if kind == "drain" and self.deployed.dependencies:  # it stops unrelated Services too
+            load["dependsOn"] = [other.service for other in self.deployed.dependencies]
         spec = {
             "description": QUESTIONS[kind],
             "apps": [{"name": APP, "pods": own.selection}],
-            "load": [{"http": dict(self.load)}],
+            "load": [{"http": load}],
             "backgroundLoad": False,
             "steps": [{"wait": "2s"}, *steps],
             "recoveryTimeout": duration_text(recovery + self._http.timeout),
@@ -228,15 +233,17 @@ class _Planner:
         delay = self.demands.propagation_delay
         evicted = pods
         task = {"task": "rolling-restart", "mustFinish": True}
-        caveats = [self.deployed.job_problem, upgrade_caveat(self.deployed.workloads_of(pods))]
+        caveats = [self.deployed.job_problem, *_hook_texts(self.deployed)]
         if kind == "drain":
             task = {"task": "drain", "allNodes": True}
             caveats = [unenforced_budget(pods, self.deployed.budgets)]
+            caveats += map(_bare_pod_text, self.deployed.dependencies)
             if self.deployed.keeps_data:  # other pods of a user's cluster are not ours to evict
                 task["appOnly"] = True
                 caveats.append(_spared_text(self.deployed))
             else:
                 evicted = [*pods, *self.deployed.neighbors]
+                task["wholeCluster"] = True  # a dependency may be alone on its node
                 if proxy := self.deployed.proxy:
                     task["spare"] = f"pods:{proxy.selection}"
                     caveats.append(_spared_proxy_text(proxy, self.deployed))
@@ -351,6 +358,19 @@ class _Planner:
         return self._test("dependency", steps, expect, *caveats, recovery=recovery)
 
 
+def _hook_texts(deployed: Deployed) -> list[str]:
+    """Name the workloads that `helm upgrade` would not roll, or would take from the service."""
+    needed = [pod for other in deployed.dependencies if other != deployed.own for pod in other.pods]
+    recreated = list(filter(is_recreated, deployed.workloads_of(needed)))
+    return [upgrade_caveat(deployed.workloads_of(deployed.own.pods)), upgrade_caveat(recreated)]
+
+
+def _bare_pod_text(dependency: Backends) -> str:
+    if all(map(controller_of, dependency.pods)):
+        return ""
+    return f"the drain spared a pod of {dependency.service}, because no workload would replace it"
+
+
 def _spared_text(deployed: Deployed) -> str:
     """Say which pods a real drain would have evicted too, naming dependencies first."""
     if not deployed.neighbors:
@@ -360,7 +380,7 @@ def _spared_text(deployed: Deployed) -> str:
     ]
     which = f", including those of {', '.join(needed)}" if needed else ""
     return (
-        f"the drain spared {len(deployed.neighbors)} of the other pods on these nodes{which}; "
+        f"the drain spared {len(deployed.neighbors)} of the other pods{which}; "
         "to evict them too, test in a temporary cluster with -f"
     )
 

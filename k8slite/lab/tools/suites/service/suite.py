@@ -72,6 +72,7 @@ class Suite(BaseSuite):
         kinds = [self.row.kind_of(word) for word in self.kinds]
         tests = list(plan_tests(deployed, survey.options, kinds, self.demands))
         clusters.facts["Request"] = self.passwords.hide(survey.request)
+        clusters.facts["Requests per second"] = f"{survey.load.rate:g}"
         clusters.facts["Proxy"] = survey.load.via or "none"
         for backends in (deployed.own, *deployed.dependencies):
             clusters.facts[f"Replicas of {backends.service}"] = str(len(backends.pods))

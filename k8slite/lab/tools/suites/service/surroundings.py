@@ -10,7 +10,9 @@ from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.objects.draining import is_drained
+from k8slite.lab.objects.hooks import events_of
 from k8slite.lab.objects.routes import GATEWAYS, ROUTE_KINDS, Route, routes_to
+from k8slite.lab.objects.startup import list_all
 from k8slite.lab.runner.observers.availability import SERVICE_NAME, SLICES, ZONE
 from k8slite.lab.targets.places import nodes_to_hit
 from k8slite.lab.targets.pods import PodInfo
@@ -35,13 +37,14 @@ async def read_routes(service: str, client: Client) -> list[Route]:
 
 
 async def with_surroundings(deployed: Deployed, world: World) -> Deployed:
-    """Fill in `budgets`, `neighbors` and `lone_node`. Raises WorldError."""
+    """Fill in `budgets`, `neighbors`, `hooks` and `lone_node`. Raises WorldError."""
     try:
         async with world.open_api(2) as client:
             budgets = (await client.list(POD_DISRUPTION_BUDGETS, deployed.own.namespace)).items
             pods = PodInfo.of((await client.list(PODS)).items)
             nodes = (await client.list(NODES)).items
             slices = (await client.list(ENDPOINT_SLICES, labels=SLICES["labels"])).items
+            workloads = await list_all(client, ["deployments.apps", "statefulsets.apps"])
     except REQUEST_ERRORS as error:
         raise WorldError(f"the cluster cannot be read: {error}") from error
     services: dict[tuple[str, str], list[str]] = {}
@@ -55,10 +58,11 @@ async def with_surroundings(deployed: Deployed, world: World) -> Deployed:
     own = [pod.node for pod in deployed.own.pods]
     node = nodes_to_hit(zones, own, services.values(), whole_zone=False)
     zone = nodes_to_hit(zones, own, services.values(), whole_zone=True)
-    neighbors = [pod for pod in pods if pod.node in own and pod not in deployed.own.pods]
+    neighbors = [pod for pod in pods if pod not in deployed.own.pods]
     return attrs.evolve(
         deployed,
         neighbors=list(filter(is_drained, neighbors)),
+        hooks=list(filter(events_of, workloads)),
         budgets=budgets,
         lone_node=node[0] if node and node == zone else "",
     )

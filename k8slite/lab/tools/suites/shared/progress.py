@@ -54,7 +54,7 @@ class SuiteProgress:
     def start(self, name: str, *, is_repeat: bool = False) -> None:
         self._lines[name] = _Line(RUNNING, self._clock())
         if is_repeat:
-            self.say(f"{name}: repeating it on its own, because it lacked CPU time")
+            self.say(f"{name}: repeating it, because it lacked CPU time")
         elif not self._is_live:
             self.say(f"{name}: started")
         self.refresh()

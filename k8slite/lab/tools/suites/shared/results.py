@@ -95,7 +95,7 @@ class Row:
 
     def repeating(self, first: Row) -> Row:
         """Return this result as the second attempt, with a note about the first."""
-        note = f"repeated on its own, because the first run lacked CPU time: {first.finding}"
+        note = f"repeated, because the first run lacked CPU time: {first.finding}"
         verdict = attrs.evolve(self.verdict, caveats=[*self.verdict.caveats, note])
         first_report = first.report and f"{self.test.name}/{FIRST_ATTEMPT}/report.html"
         return attrs.evolve(self, verdict=verdict, is_repeat=True, first_report=first_report)

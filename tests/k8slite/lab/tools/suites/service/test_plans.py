@@ -112,6 +112,7 @@ def test_a_drain_evicts_the_dependencies_or_says_that_it_spared_them(is_users):
     found = attrs.evolve(deployed(), neighbors=DATABASE.pods, keeps_data=is_users)
     (test,) = plan_tests(found, {}, ["drain"])
     assert steps_of(test, "maintenance")[0].get("appOnly", False) == is_users
+    assert steps_of(test, "maintenance")[0].get("wholeCluster", False) != is_users
     assert any("including those of default/db" in text for text in test.caveats) == is_users
 
 
@@ -157,3 +158,22 @@ def test_a_drain_spares_the_proxy_and_says_so():
         .spare.matches(attrs.evolve(proxy.pods[0], labels={"app": "db"}))
     )
     assert any("--depends-on default/edge" in text for text in test.caveats)
+
+
+def test_a_drain_says_that_it_spared_a_dependencys_bare_pod():
+    bare = Backends("default/db", "app=db", [attrs.evolve(POD, name="db", obj={"metadata": {}})])
+    (test,) = plan_tests(attrs.evolve(deployed(), dependencies=[bare]), {}, ["drain"])
+    assert any("spared a pod of default/db" in text for text in test.caveats)
+
+
+@pytest.mark.parametrize(("events", "notes"), [("pre-install", 0), ("pre-install,pre-upgrade", 1)])
+def test_a_rollout_says_that_helm_would_recreate_a_dependency(events, notes):
+    database = attrs.evolve(DATABASE, pods=[attrs.evolve(POD, labels={"app": "db"})])
+    hook = {
+        "kind": "StatefulSet",
+        "metadata": {"name": "db", "annotations": {"helm.sh/hook": events}},
+        "spec": {"template": {"metadata": {"labels": {"app": "db"}}}},
+    }
+    found = attrs.evolve(deployed(), dependencies=[database], hooks=[hook])
+    (test,) = plan_tests(found, {}, ["rollout"])
+    assert sum("StatefulSet db is a Helm hook" in text for text in test.caveats) == notes
