@@ -93,7 +93,7 @@ def scenario_of(case, truth_directory):
     if case.rule not in BY_LEASE:  # with a Lease, the checks that always apply must be enough
         expect.append({"twoLeaders": {"of": "ctl", "max": f"{case.overlap_limit}s"}})
     return {
-        "setup": list(_objects(case, truth_directory)),
+        "setup": list(objects_of(case, truth_directory)),
         "apps": [{"name": "ctl", "pods": f"default/app={case.name}", "leader": rules[case.rule]}],
         "steps": [{"wait": "3s"}, *FAULTS[case.fault]],
         "expect": expect,
@@ -101,7 +101,7 @@ def scenario_of(case, truth_directory):
     }
 
 
-def _objects(case, truth_directory):
+def objects_of(case, truth_directory):
     def obj(version, kind, name=case.name, **fields):
         return {"apiVersion": version, "kind": kind, "metadata": {"name": name}, **fields}
 

@@ -72,6 +72,10 @@ def touch(name):
 
 def set_leading(leads):
     (leading.set if leads else leading.clear)()
+    if VARIANT == "keeps-role" and not leads:
+        return
+    if RULE == "file":  # like a label, a file in a volume outlasts the process
+        Path(f"/truth/role-{POD}").write_text("leader" if leads else "")
     Path("/role").write_text("leader" if leads else "standby")
     if RULE == "label":
         labels = {"role": "leader" if leads else None}

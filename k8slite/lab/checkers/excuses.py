@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterator
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from k8slite.lab.checkers.processor_times import starved_samples
@@ -22,7 +23,7 @@ from k8slite.lab.journal.leadership.work import (
     bursts_of,
 )
 from k8slite.lab.journal.traits import Trait
-from k8slite.lab.journal.work_records import LEASES, InFlight, PodWrite
+from k8slite.lab.journal.work_records import LEASES, InFlight, PodProcess, PodWrite
 
 DELIVERY_SECONDS: Final = 1.0
 """How long a request or a log line may take to reach us if no fault delays it."""
@@ -122,12 +123,24 @@ EXCUSES: Final = (
 
 
 def excuse_of(late: LateWork, work: Work) -> Excuse | None:
-    # Perhaps only a sidecar has restarted, or the former process had already sent the requests.
-    for reading in filter(None, [late, work.without_restart(late)]):
+    for reading in filter(None, [late, _by_former_process(late, work)]):
         for excuse in EXCUSES:
             if excuse.applies(reading, work):
                 return excuse
     return None
+
+
+def _by_former_process(late: LateWork, work: Work) -> LateWork | None:
+    """Perhaps only a sidecar has restarted, or the former process had already sent the requests."""
+    former = work.without_restart(late)
+    if former is None or former.own_term is None:
+        return None
+    was_long_dead = any(
+        former.own_term.renewed < event.t < late.start - BACKLOG_SECONDS
+        for event in work.journal.of(PodProcess)
+        if (event.pod, event.event) == (late.pod, "stopped")
+    )
+    return None if was_long_dead and not any(_faults_on(former, work)) else former
 
 
 def real_late_work(work: Work) -> list[LateWork]:
@@ -144,7 +157,26 @@ def _acts_as_leader(late: LateWork, work: Work) -> bool:
     started = work.process_start(acts[0])
     earlier = (act for act in work.acts if act.pod == late.pod and started < act.t < late.start)
     bursts = bursts_of([*filter(work.is_by_leader, earlier), *acts])
-    return len(bursts) > START_UP_BURSTS_MAX or _follows_failed_renewal(acts[-1], work)
+    if len(bursts) > START_UP_BURSTS_MAX or _follows_failed_renewal(acts[-1], work):
+        return True
+    return _has_worked_before_renewing(late, work)
+
+
+def _has_worked_before_renewing(late: LateWork, work: Work) -> bool:
+    """Whether an earlier process of the pod kept working before it had renewed the Lease.
+
+    Its predecessor's Lease may have covered that work, but it shows how the program starts.
+    """
+    events = [e for e in work.journal.of(PodProcess) if e.pod == late.pod and e.t < late.start]
+    renewals = [u for lease in work.leases.values() for u in lease.renewals if u.pod == late.pod]
+    kinds = {act.kind for act in late.acts}
+    own = [act for act in work.acts if act.pod == late.pod and act.kind in kinds]
+    for stop, start in pairwise(events):
+        if (stop.event, start.event) == ("stopped", "started"):  # and not just a sidecar
+            renewed = min((u.end for u in renewals if u.t > start.t), default=start.t)
+            if len(bursts_of(a for a in own if start.t < a.t < renewed)) > START_UP_BURSTS_MAX:
+                return True
+    return False
 
 
 def _follows_failed_renewal(act: Act, work: Work) -> bool:

@@ -87,6 +87,10 @@ CAUSES: Final = {
         "{} has kept the label that marks the leader",
         "let each new leader remove the label from all other pods, and remove it at start-up",
     ),
+    "missingLabel": (
+        "the new leader lacks the label that marks the leader",
+        "set the label after each election, and retry until that succeeds",
+    ),
     "staleReadiness": (
         "{} is still ready, although only a leader should be",
         "fail the readiness probe or exit as soon as the leadership is lost",

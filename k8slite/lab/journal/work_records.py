@@ -133,6 +133,8 @@ class LeaderService(NamedTuple):
     by_label: bool
     """Whether a label kept the standbys out. Otherwise they were not ready."""
     pods: Sequence[str] = ()
+    selects_none: bool = False
+    """Whether no pod, ready or not, has the labels that it selects."""
 
 
 WorkRecord = (

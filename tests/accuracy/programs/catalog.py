@@ -37,6 +37,7 @@ FIXES = {
     "WATCHDOG": ("stopsLate", "exit from a timer when no renewal has succeeded"),
     "SUFFIX": ("workWithoutLease", "add a random suffix to the identity"),
     "CAMPAIGN": ("standbyIdle", "retry the election every few seconds"),
+    "PATIENT": ("givesUpEarly", "retry failed renewals until the renew deadline"),
     "STOP_FIRST": (
         "releasesEarly",
         "wait for the workers to stop, and only then release the Lease",
@@ -98,7 +99,7 @@ PROGRAMS = {
         *with_fixed_variant(RESTARTING, "SUFFIX"),
         *with_fixed_variant(THREADS, "WATCHDOG"),
         *with_fixed_variant(ASYNCIO, "WATCHDOG"),
-        *with_fixed_variant(NPM, "WATCHDOG", "CAMPAIGN", "STOP_FIRST", "SUFFIX"),
+        *with_fixed_variant(NPM, "WATCHDOG", "CAMPAIGN", "STOP_FIRST", "SUFFIX", "PATIENT"),
         *with_fixed_variant(NPM_RESTARTING, "SUFFIX"),
     )
 }

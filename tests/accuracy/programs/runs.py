@@ -26,11 +26,17 @@ class Run(NamedTuple):
 
 
 def _truth(program, test, journal, events):
-    """Of the journal, use only the times at which the test started and ended."""
-    first, *_, last = journal.read_text().splitlines()
+    """Of the journal, use only when the test started and ended, and what it injected."""
+    first, *others, last = journal.read_text().splitlines()
     start = datetime.fromisoformat(json.loads(first)["started"]).timestamp()
     events = [event._replace(t=event.t - start) for event in events]
-    return truth_of(events, test, program.lease_seconds, json.loads(last)["t"])
+    latencies = [
+        (fault["t"], int(named[1]) / 1000)
+        for fault in map(json.loads, others)
+        if fault["type"] == "faultStarted"
+        if (named := re.fullmatch(r"latency-(\d+)ms", fault.get("name", "")))
+    ]
+    return truth_of(events, test, program.lease_seconds, json.loads(last)["t"], latencies)
 
 
 def saved_runs(program, output):

@@ -17,3 +17,8 @@ def test_the_verdict_agrees_with_the_programs_log_and_prints_the_tested_fix(path
     with lzma.open(path.with_suffix(".jsonl.xz")) as file:
         answer = judged_again(file)
     assert score(PROGRAMS[known["program"]], Truth(**known["truth"]), answer) == "right", answer
+
+
+def test_giving_up_early_does_not_hide_work_before_a_slow_election():
+    with lzma.open(RECORDED / "npm-slow-api-two-bugs.jsonl.xz") as file:
+        assert judged_again(file).fixes.keys() == {"givesUpEarly", "workWithoutLease"}

@@ -61,11 +61,23 @@ def _vacancies(events, lease_seconds, test, end):
         yield following, "standbyIdle", following - renewed - limit
 
 
-def truth_of(events, test, lease_seconds, end):
-    """Judge the test that lasted from time 0 until `end`."""
+def _early_losses(events, lease_seconds, latencies):
+    """Yield the losses at a latency that a leader must survive, with the time that it had left."""
+    for lost in (event for event in events if event.kind == "lost"):
+        latency = max((seconds for start, seconds in latencies if start <= lost.t), default=0)
+        if 0 < latency <= lease_seconds / 5:
+            yield lost.t, "givesUpEarly", lease_seconds - latency
+
+
+def truth_of(events, test, lease_seconds, end, latencies=()):
+    """Judge the test that lasted from time 0 until `end`.
+
+    `latencies` has the start and the latency of each step of `slow-api`.
+    """
     events = [event for event in events if event.t <= end]
     findings = [*_foreign_releases(events, lease_seconds)]
     findings += _vacancies(events, lease_seconds, test, end)
+    findings += _early_losses(events, lease_seconds, latencies)
     for pod in {event.pod for event in events}:
         own = [event for event in events if event.pod == pod]
         findings += _late_work(own, lease_seconds, may_freeze=test == "freeze")

@@ -8,7 +8,7 @@ from k8slite.lab.checkers.leader_causes import diagnosis, name_of
 from k8slite.lab.journal import Readiness
 from k8slite.lab.journal.leadership.leases import holds
 from k8slite.lab.journal.leadership.work import Work
-from k8slite.lab.journal.leadership.work_items import unhandled_items
+from k8slite.lab.journal.leadership.work_items import is_handover_unjudged, unhandled_items
 from k8slite.lab.journal.verdict import Cause, Violation
 from k8slite.lab.journal.work_records import LeaderService
 
@@ -29,6 +29,24 @@ def handover_losses(work: Work) -> Iterator[Violation]:
             yield Violation(
                 service.t, f"{text}, which no longer leads", cause=Cause.BROKEN, diagnoses=causes
             )
+        elif service.app == work.app and service.selects_none:
+            text = (
+                f"the Service {service.service} selected the first leader, but now selects no pod"
+            )
+            yield Violation(
+                service.t, text, cause=Cause.BROKEN, diagnoses=[diagnosis("missingLabel")]
+            )
+
+
+def handover_caveats(work: Work) -> Iterator[str]:
+    if work.is_busy and is_handover_unjudged(work):
+        yield (
+            "lost work was not checked, because the leaders did not write to each new object, "
+            "or to an object that it owns"
+        )
+    for service in work.journal.of(LeaderService):
+        if service.app == work.app and not service.pods:
+            yield f"the Service {service.service} had no ready pod at the end"
 
 
 def former_leaders_in(service: LeaderService, work: Work) -> list[str]:
@@ -40,8 +58,13 @@ def former_leaders_in(service: LeaderService, work: Work) -> list[str]:
 
 
 def _has_ready_standby(work: Work) -> bool:
+    """Whether a pod was ready before it ever led. A ready former leader may be the bug itself."""
     return any(
-        seen.state == "ready" and not holds(work.terms, seen.name, seen.t)
+        seen.state == "ready" and not _has_led(seen.name, seen.t, work)
         for seen in work.journal.of(Readiness)
         if seen.kind == "pod" and seen.name in work.pods
     )
+
+
+def _has_led(pod: str, t: float, work: Work) -> bool:
+    return holds(work.terms, pod, t) or any(term.start <= t for term in work.terms_of(pod))

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from attrs import evolve
 
-from k8slite.lab.checkers.application.handover import handover_losses
+from k8slite.lab.checkers.application.handover import handover_caveats, handover_losses
 from k8slite.lab.checkers.application.work_notes import (
     contested_objects,
     kinds_text,
@@ -262,6 +262,7 @@ def _excused(work: Work) -> Iterator[str]:
 
 def _caveats(work: Work) -> Iterator[str]:
     yield from (f"nobody held {term.lease} at the end" for term in _vacant(work))
+    yield from handover_caveats(work)
     faults = work.journal.faults
     if faults and work.terms:
         since = max(faults[-1].start, work.terms[-1].start)
@@ -283,7 +284,9 @@ def _idle_leader(work: Work) -> Idle | None:
     last = done[-1].t
     tenure = leaders_of(work.states)[-1]
     since = max(tenure.start, *(span.end for span in journal.faults))
-    period = _period_of(bursts_of(act for act in done if act.t < work.calm_until), work.calm_until)
+    period = steady_period(
+        bursts_of(act for act in done if act.t < work.calm_until), work.calm_until
+    )
     patience = max(work.lease_seconds, MISSED_PERIODS_MAX * (period or 0.0))
     if last > since + LAG_SECONDS:
         has_stopped = work.is_busy and journal.duration - last > patience
@@ -298,7 +301,7 @@ def _idle_leader(work: Work) -> Idle | None:
     return Idle(tenure.pod, last, since, patience)
 
 
-def _period_of(bursts: list[float], end: float) -> float | None:
+def steady_period(bursts: list[float], end: float) -> float | None:
     """Return the usual pause between these bursts, if they were regular until `end`."""
     if len(bursts) < STEADY_BURSTS_MIN or bursts[-1] - bursts[0] < STEADY_SECONDS_MIN:
         return None

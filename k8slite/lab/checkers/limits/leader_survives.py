@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from attrs import evolve, frozen
 
-from k8slite.grammar.fields import BOOLEAN, NAME, TEXT, Invalid, list_of, option, unknown
+from k8slite.grammar.fields import BOOLEAN, NAME, PERCENT, TEXT, Invalid, list_of, option, unknown
+from k8slite.lab.checkers.application.work import MISSED_PERIODS_MAX, steady_period
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.leader_causes import diagnosis, name_of
 from k8slite.lab.faults.kinds.leases import StallLeases
@@ -15,10 +17,11 @@ from k8slite.lab.journal import FaultSpan, Journal, measures
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.leadership.elections import retry_period
 from k8slite.lab.journal.leadership.process_terms import ProcessTerm, process_terms
-from k8slite.lab.journal.leadership.work import Work, work_of
+from k8slite.lab.journal.leadership.work import Work, bursts_of, work_of
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
 from k8slite.lab.journal.work_records import PodWrite
 
+ROUNDING_SECONDS: Final = 0.05
 ENDURED_SHARE: Final = 0.9
 """A latency counts as survived after this share of the Lease's duration at it, or above it."""
 
@@ -41,6 +44,9 @@ class LeaderSurvives(Checker):
         list_of(TEXT, at_least=1), "the names or kinds of the faults that the leader must survive"
     )
     required: bool = option(BOOLEAN, "if false, a leader that gives up gets only a note", True)
+    max_latency: float | None = option(
+        PERCENT, "ignore faults that delay Lease writes by more than this share of the Lease", None
+    )
 
     def check_references(self, loads: Collection[str], faults: Collection[str]) -> None:
         for fault in self.faults:
@@ -51,9 +57,9 @@ class LeaderSurvives(Checker):
         work = journal.derived(work_of).get(self.of)
         if work is None or not work.lease or not work.leases[work.lease].is_audited:
             return self._untested(f"no pod of {self.of} was seen renewing a Lease")
-        terms = process_terms(work)
+        terms = [_until_work_stopped(term, work) for term in process_terms(work)]
         losses = [_Loss(term, span) for term in terms if (span := _cause_of(term, work))]
-        early = [loss for loss in losses if self._names(loss.span)]
+        early = [loss for loss in losses if self._applies(loss.span, work)]
         measured = [Measurement(measures.TERMS_LOST, len(early)), *_latencies(terms, losses, work)]
         if not early:
             claim = f"the leader of {self.of} survived {', '.join(self.faults)}"
@@ -71,13 +77,17 @@ class LeaderSurvives(Checker):
             return self.conclude("", doubt=why, cause=Cause.UNTESTED)
         return evolve(self.skip(why), caveat=f"it is unknown whether the leader survived: {why}")
 
-    def _names(self, span: FaultSpan) -> bool:
+    def _applies(self, span: FaultSpan, work: Work) -> bool:
+        # A Lease may state its duration only after the faults were planned.
+        share = (_latency_of(span) - ROUNDING_SECONDS) / work.lease_seconds
+        if self.max_latency is not None and share > self.max_latency:
+            return False
         return span.fault.name in self.faults or span.fault.kind in self.faults
 
     def _why_untested(self, terms: Sequence[ProcessTerm], work: Work) -> str:
-        spans = list(filter(self._names, work.journal.faults))
+        spans = [span for span in work.journal.faults if self._applies(span, work)]
         if not spans:
-            return "none of the faults was injected"
+            return "no fault that the Lease should outlast was injected"
         for span in spans:
             if not any(term.start <= span.start < term.end for term in terms):
                 return f"no pod led when {span.fault.text} began"
@@ -85,6 +95,24 @@ class LeaderSurvives(Checker):
         if _latency_of(slowest) and not any(_was_slowed(term, slowest, work) for term in terms):
             return f"no renewal was slowed by {slowest.fault.text}"
         return ""
+
+
+def _until_work_stopped(term: ProcessTerm, work: Work) -> ProcessTerm:
+    """End a term where its steady work paused for a whole Lease, while Lease writes were slow.
+
+    A leader whose requests time out steps down, although the API may still commit each renewal.
+    """
+    acts = [act for act in work.acts if act.pod == term.pod and act.t >= term.start]
+    period = steady_period(bursts_of(a for a in acts if a.t < work.calm_until), work.calm_until)
+    if period is None:
+        return term
+    slowed = [span for span in work.journal.faults if _latency_of(span)]
+    for last, resumed in pairwise(acts):
+        missed = last.t + period
+        is_long = resumed.t - last.t > max(work.lease_seconds, MISSED_PERIODS_MAX * period)
+        if is_long and slowed and slowed[0].start <= missed < slowed[-1].end:
+            return term._replace(end=min(term.end, missed))
+    return term
 
 
 def _cause_of(term: ProcessTerm, work: Work) -> FaultSpan | None:
@@ -143,11 +171,14 @@ def _loss_text(losses: Sequence[_Loss], work: Work) -> str:
         when = f"when Lease writes took {seconds(latency)}"
     text = f"{name_of(term.pod)} gave up leading {when}"
     more = f"; leaders gave up {len(losses)} times in all" if losses[1:] else ""
-    return f"{text}, which its Lease of {seconds(work.lease_seconds)} should outlast{more}"
+    lease = "its Lease" if work.has_duration else "an assumed Lease"
+    return f"{text}, which {lease} of {seconds(work.lease_seconds)} should outlast{more}"
 
 
 def _with_settings(cause: Diagnosis, work: Work) -> Diagnosis:
     """Add values that suit the observed Lease, in the proportions of client-go's defaults."""
+    if not work.has_duration:
+        return cause
     lease = work.lease_seconds
     retry = seconds(retry_period(work.leases[work.lease]))
     values = (

@@ -11,12 +11,15 @@ from k8slite.lab.journal import AppState, Journal
 from k8slite.lab.journal.leadership.leaders import leaders_of
 from k8slite.lab.journal.leadership.lease_updates import updates_of
 from k8slite.lab.journal.leadership.leases import Lease, Term, name_pattern
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.work_records import PodWrite
 
 DEFAULT_LEASE_SECONDS: Final = 15.0
 """client-go's Lease duration, which sets the limits where no Lease has one."""
 RETRY_SECONDS: Final = 10.0
 """Enough for standbys with client-go's default retry period to take an expired Lease."""
+COMMIT_SECONDS: Final = 0.2
+"""How long before its response a write may have been committed."""
 RETRIES_MAX: Final = 5
 """client-go's standbys poll up to 2.2 retry periods apart, which can delay a takeover twice."""
 
@@ -40,6 +43,24 @@ def leases_held_by(
     writes = (write for write in journal.of(PodWrite) if write.pod in pods)
     others = sorted({write.name for write in writes if write.renews(write.name)} - {named})
     return {key: Lease(updates_of(journal, key, duration), pods) for key in (named, *others)}
+
+
+def won_terms(lease: Lease, journal: Journal) -> list[Term]:
+    """Return a Lease's terms, each from the earliest moment at which its pod could have won.
+
+    That is usually when its request arrived. But `stall-leases` holds a request before the commit.
+    """
+    stalls = [span for span in journal.faults if span.has(Trait.STALLS_LEASES)]
+    commits = {
+        update.t: max(update.t, update.end - COMMIT_SECONDS)
+        for update in lease.renewals
+        for span in stalls
+        if span.start <= update.t < span.end and update.pod in span.fault.aims
+    }
+    return [
+        term._replace(start=min(term.end, commits.get(term.start, term.start)))
+        for term in lease.terms
+    ]
 
 
 def is_heartbeat(lease: Lease) -> bool:

@@ -20,8 +20,9 @@ new term, because any other pod could have led in between. An update that change
 renews nothing.
 
 Some libraries create the Lease without a duration, and write one only when they take it over.
-Replicas normally share their settings, so such a term expires by its successor's duration. A holder
-that never renewed may have been elected for life, so its term does not expire.
+Replicas normally share their settings, so such a term expires by its successor's duration, even if
+that is the same pod. A holder that never renewed may have been elected for life, so its term does
+not expire.
 
 A holder knows when its term expires or is released, so it must have stopped working by then. It
 cannot know at once that its Lease was cleared or taken, which is the mistake of whoever did that.
@@ -171,12 +172,12 @@ class Lease:
         term = self._current(update)
         if term is None:
             self.terms.append(new)
-        elif term.pod == pod and (pod or term.identity == new.identity):
-            self.terms[-1] = new._replace(start=term.start, early=term.early)
         elif self._reveals_expiry(term, update):
             expired = term.renewed + update.duration
             self.terms[-1] = term._replace(end=expired, duration=update.duration)
             self.terms.append(new)
+        elif term.pod == pod and (pod or term.identity == new.identity):
+            self.terms[-1] = new._replace(start=term.start, early=term.early)
         else:
             self.terms[-1] = term._replace(end=update.t, ending="taken", ended_by=pod)
             self.terms.append(new._replace(early=self._early(term, update)))

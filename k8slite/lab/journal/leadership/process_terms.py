@@ -32,7 +32,7 @@ def process_terms(work: Work) -> list[ProcessTerm]:
     """Return the terms of the application's named Lease, in order. Without a Lease, none."""
     if not work.lease:
         return []
-    return [found for term in work.terms for found in _split(term, work)]
+    return [found for term in work.leases[work.lease].terms for found in _split(term, work)]
 
 
 def _split(term: Term, work: Work) -> Iterator[ProcessTerm]:

@@ -27,6 +27,7 @@ from k8slite.lab.journal.leadership.elections import (
     is_heartbeat,
     leases_held_by,
     polled_terms,
+    won_terms,
 )
 from k8slite.lab.journal.leadership.leaders import states_of
 from k8slite.lab.journal.leadership.leases import (
@@ -133,15 +134,18 @@ class Work:
         self.app = watched.app
         self.lease = watched.lease
         self.lease_seconds = watched.duration or DEFAULT_LEASE_SECONDS
+        self.has_duration = bool(watched.duration)
+        """Whether `lease_seconds` was observed, and is not just our default."""
         self.is_busy = watched.busy
         self.states = states_of(journal).get(self.app, [])
         self.pods = {pod for state in self.states for pod in state.pods}
         self.leases: dict[str, Lease] = {}
         if self.lease:
             self.leases = leases_held_by(journal, self.pods, self.lease, watched.duration)
-        self.terms = self.leases[self.lease].terms if self.lease else polled_terms(self.states)
+        terms = {key: won_terms(lease, journal) for key, lease in self.leases.items()}
+        self.terms = terms[self.lease] if self.lease else polled_terms(self.states)
         self.elections = {self.lease: self.terms} | {
-            key: lease.terms for key, lease in self.leases.items() if not is_heartbeat(lease)
+            key: terms[key] for key, lease in self.leases.items() if not is_heartbeat(lease)
         }
         """The terms of each Lease for which the pods compete. Any of them makes a pod a leader."""
         self.serves_webhooks = any(record.app == self.app for record in journal.of(ServesWebhooks))
@@ -312,10 +316,11 @@ class Work:
     def _acts_without_lease(self, pod: str) -> Iterator[Act]:
         """A Lease for which nobody competes covers only the kinds of work that nobody else does."""
         shared = {act.kind for act in self.acts if act.pod != pod}
+        uncontested = [lease for key, lease in self.leases.items() if key not in self.elections]
         for act in self.acts:
             if act.pod != pod or self.is_by_leader(act):
                 continue
-            has_lease = any(holds(lease.terms, pod, act.t) for lease in self.leases.values())
+            has_lease = any(holds(lease.terms, pod, act.t) for lease in uncontested)
             if act.kind in shared or not has_lease:
                 yield act
 

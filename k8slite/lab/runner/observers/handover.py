@@ -34,6 +34,10 @@ LIST_SECONDS: Final = 10.0
 POLL_SECONDS: Final = 1.0
 PATIENCE_SECONDS_MIN: Final = 20.0
 """How long, at least, a new leader may make no progress with what its predecessor has left."""
+POD_LABELS: Final = frozenset(
+    {"statefulset.kubernetes.io/pod-name", "apps.kubernetes.io/pod-index"}
+)
+"""A Service that selects one of these labels is meant for one pod, whether or not that leads."""
 
 
 @attrs.define
@@ -47,7 +51,8 @@ class HandoverObserver:
     _work_with: Callable[[Sequence[Record]], Work | None]
     """Returns the application's work so far, with these further records."""
     _wall_origin: float
-    _selectors: dict[LeaderService, Obj] = attrs.Factory(dict)
+    _specs: dict[LeaderService, Obj] = attrs.Factory(dict)
+    """The spec of each Service that reached only the leader."""
 
     async def begin(self, leader: PodInfo) -> None:
         """Find the Services that reach only the leader, although it has standbys."""
@@ -57,12 +62,11 @@ class HandoverObserver:
                 selector = service["spec"].get("selector")
                 if not selector or meta.namespace(service) != leader.namespace:
                     continue
-                if service["spec"].get("publishNotReadyAddresses") and _among(standbys, selector):
-                    continue
-                if _ready(_among([leader, *standbys], selector)) == [leader.key]:
+                reached = _reached([leader, *standbys], service["spec"])
+                if reached == [leader.key] and POD_LABELS.isdisjoint(selector):
                     by_label = not _among(standbys, selector)
                     found = LeaderService(0.0, self._app, meta.key(service), by_label)
-                    self._selectors[found] = selector
+                    self._specs[found] = service["spec"]
 
     async def finish(self) -> None:
         """Wait while the new leader catches up, and record what is left."""
@@ -87,18 +91,22 @@ class HandoverObserver:
                 await trio.sleep(POLL_SECONDS)
         for item in items:
             self._journal.write(item)
-        for service, selector in self._selectors.items():
-            pods = tuple(_ready(_among(self._pods(), selector)))
-            self._journal.write(service._replace(t=self._journal.now(), pods=pods))
+        for service, spec in self._specs.items():
+            pods = tuple(_reached(self._pods(), spec))
+            selects_none = not _among(self._pods(), spec["selector"])
+            now = self._journal.now()
+            self._journal.write(service._replace(t=now, pods=pods, selects_none=selects_none))
 
     def _count_left(self, items: Sequence[WorkItem]) -> int:
-        """Count the unhandled objects, and the pods beside the leader that a Service may reach."""
-        work = self._work_with(items)
-        left = len(unhandled_items(work)) if work else 0
-        for service, selector in self._selectors.items():
-            # A restarted pod that has kept its label gets requests as soon as it is ready.
-            selected = _among(self._pods(), selector)
-            left += len(selected[1:] if service.by_label else _ready(selected)[1:])
+        """Count the unhandled objects, and the pods that a Service has yet to gain or lose."""
+        if (work := self._work_with(items)) is None:
+            return 0
+        left = len(unhandled_items(work))
+        leader = {term.pod for term in work.terms[-1:]}
+        for service, spec in self._specs.items():
+            left += len(leader ^ set(_reached(self._pods(), spec)))
+            if service.by_label:  # a restarted pod that has kept its label may yet become ready
+                left += len({pod.key for pod in _among(self._pods(), spec["selector"])} - leader)
         return left
 
     async def _list_items(self) -> list[WorkItem]:
@@ -171,5 +179,10 @@ def _among(pods: Collection[PodInfo], selector: Obj) -> list[PodInfo]:
     return [pod for pod in pods if pod.is_active and selector.items() <= pod.labels.items()]
 
 
-def _ready(pods: Collection[PodInfo]) -> list[str]:
-    return [pod.key for pod in pods if meta.condition_is(pod.obj, "Ready")]
+def _reached(pods: Collection[PodInfo], spec: Obj) -> list[str]:
+    """Return the pods to which a Service with this spec sends requests."""
+    return [
+        pod.key
+        for pod in _among(pods, spec["selector"])
+        if spec.get("publishNotReadyAddresses") or meta.condition_is(pod.obj, "Ready")
+    ]

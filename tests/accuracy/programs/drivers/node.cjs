@@ -5,7 +5,7 @@ const https = require("node:https");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { Elector, EVENTS } = require("@codedependant/kubernetes-leader-election");
 
-const { POD, LEASE, DEADLINE, RETRY, WATCHDOG, CAMPAIGN, STOP_FIRST, SUFFIX } = process.env;
+const { POD, LEASE, DEADLINE, RETRY, WATCHDOG, CAMPAIGN, STOP_FIRST, SUFFIX, PATIENT } = process.env;
 const ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount";
 const PATCH = {
   host: process.env.KUBERNETES_SERVICE_HOST,
@@ -74,6 +74,8 @@ for (const method of ["createNamespacedLease", "replaceNamespacedLease"]) {
     return lease;
   };
 }
+// The elector gives up at its first failed renewal. This leaves that decision to the watchdog.
+if (PATIENT) elector.loseLeadership = () => elector.scheduleLeaseRenewal();
 elector.on(EVENTS.LEADERSHIP_ACQUIRED, () => {
   isLeading = true;
 });

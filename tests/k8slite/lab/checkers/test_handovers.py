@@ -20,7 +20,9 @@ from tests.k8slite.lab.checkers.test_late_work import (
     A,
     B,
     checked,
+    holding,
     journal_of,
+    notes,
     outcome,
 )
 
@@ -86,11 +88,30 @@ def test_lost_work_is_counted():
         (True, [A], [], "staleLabel"),
         (False, [A, B], [], "staleReadiness"),
         (False, [A, B], [Readiness(3, "pod", B, "ready")], "pass"),
+        (False, [A, B], [Readiness(45, "pod", A, "ready")], "staleReadiness"),
     ],
 )
 def test_the_leaders_service_keeps_no_former_leader(by_label, pods, records, result):
     service = LeaderService(END - 1, "ctl", "x/webhook", by_label, pods)
     assert outcome(SUCCESSOR, [service], records) == result
+
+
+def test_a_new_leader_must_take_the_label_that_its_service_selects():
+    service = LeaderService(END - 1, "ctl", "x/webhook", by_label=True)
+    assert outcome(SUCCESSOR, [service._replace(selects_none=True)]) == "missingLabel"
+    assert "had no ready pod at the end" in notes(SUCCESSOR, [service])
+
+
+def test_a_leader_that_starts_watching_late_is_not_excused_by_what_else_it_skipped():
+    successor = [AppState(22, "ctl", (A, B), [B]), *holding(B, 22)]
+    assert outcome(successor, created(EVERY), handled([*BEFORE, *range(35, 70)])) == "missesWork"
+
+
+@pytest.mark.parametrize(("times", "is_noted"), [(EVERY, False), (OTHERS[::2], True), ([], True)])
+def test_a_pass_says_if_lost_work_could_not_have_been_seen(times, is_noted):
+    busy = [WorkWatched(1, "ctl", "x/lock", 10, busy=True)]
+    said = notes(SUCCESSOR, busy, created(EVERY), handled(times))
+    assert ("lost work was not checked" in said) == is_noted
 
 
 def test_failed_work_commands_are_counted():

@@ -429,3 +429,25 @@ def test_an_outage_that_no_fault_caused_is_not_blamed_on_the_program(records, fi
 def test_a_leader_may_exit_at_a_renew_deadline_far_below_the_duration(exited, is_right):
     journal = journal_of([PodProcess(exited, A, "stopped"), PodProcess(30, A, "started")])
     assert exited_without_lease(journal, A, 31) == is_right
+
+
+def slow_win(t, end):
+    return [
+        PodWrite(t, end, A, "update", LEASES, "x/lock"),
+        LeaseUpdated(t, end, "x/lock", "id0", 10, pod=A),
+    ]
+
+
+@pytest.mark.parametrize(("first_work", "result"), [(30, "stopsLate"), (36, "pass")])
+def test_a_request_for_the_lease_covers_no_work_while_a_fault_holds_it(first_work, result):
+    assert outcome(slow_win(30, 36), holding(A, 37), work(A, first_work)) == result
+
+
+@pytest.mark.parametrize(("first_work", "result"), [(12, "workWithoutLease"), (16, "pass")])
+def test_a_program_that_worked_before_renewing_has_no_allowance_at_its_next_start(
+    first_work, result
+):
+    restarts = [PodProcess(t, A, "stopped") for t in (11, 18)]
+    restarts += [PodProcess(t, A, "started") for t in (12, 30)]
+    second = [*work(A, first_work, 18), *slow_win(14, 17)]
+    assert outcome(restarts, second, slow_win(30, 36), holding(A, 37), work(A, 35)) == result

@@ -78,3 +78,30 @@ def test_a_fault_that_slowed_no_renewal_proves_nothing():
 def test_a_loss_is_only_noted_unless_survival_is_required():
     check = checked(journal_of(14), required=False)
     assert (check.result, "gave up leading" in check.caveat) == (Result.PASS, True)
+
+
+@pytest.mark.parametrize(
+    ("pause", "result"),
+    [
+        (range(12, 41), "fail"),
+        (range(32, 45), "pass"),
+        (range(12, 17), "pass"),
+        (range(12, END), "pass"),
+    ],
+    ids=["early", "at a high latency", "waits for a renewal", "its work is finished"],
+)
+def test_a_leader_that_suspends_its_work_has_given_up_although_it_renews(pause, result):
+    work = [PodWrite(t, t, A, "patch", "widgets", "x/w") for t in range(END) if t not in pause]
+    assert checked(journal_of(more=work)).result == result
+
+
+def test_a_latency_is_required_only_up_to_a_share_of_the_observed_lease():
+    journal = journal_of(14)
+    assert checked(journal, max_latency=0.2).result is Result.FAIL
+    assert checked(journal, max_latency=0.1).result is Result.PASS
+
+
+def test_a_default_duration_is_not_shown_as_the_leases_own():
+    check = checked(journal_of(14, more=[WorkWatched(1, "ctl", "x/lock")]))
+    assert "an assumed Lease of 15s" in check.text
+    assert "suit this Lease" not in check.violation.diagnoses[0].fix

@@ -88,6 +88,8 @@ class Controller:
     """The numbers of the control planes, by default from 1."""
     start_seconds: float = 0.0
     """How long its processes were seen to need before they take part in the election."""
+    has_duration: bool = True
+    """Whether the Lease stated `lease_seconds`. Otherwise that is only our default."""
 
     @property
     def slow_start(self) -> float:
@@ -129,7 +131,8 @@ def plan_tests(
             expect.append({"twoLeaders": {"of": APP, "max": duration_text(options.max_overlap)}})
         if kind == "slow-api":
             faults = [step.name for step in _latency_steps(controller) if step.is_required]
-            expect.append({"leaderSurvives": {"of": APP, "faults": faults}})
+            share = f"{LATENCY_SHARE_MIN:.0%}"
+            expect.append({"leaderSurvives": {"of": APP, "faults": faults, "maxLatency": share}})
         if kind == "control-plane":
             faults = [
                 name
@@ -149,7 +152,16 @@ def plan_tests(
         given: dict[str, Any] = {key: value for key, value in spec.items() if value}
         if kind != "control-plane":
             given["backgroundLoad"] = False
-        yield SuiteTest(kind, kind, given, needs_ha=kind == "control-plane")
+        caveats = tuple(_caveats(kind, controller))
+        yield SuiteTest(kind, kind, given, caveats=caveats, needs_ha=kind == "control-plane")
+
+
+def _caveats(kind: str, controller: Controller) -> Iterator[str]:
+    if not controller.has_duration:
+        assumed = duration_text(controller.lease_seconds)
+        yield f"the Lease stated no duration, so this test was planned for {assumed}"
+    if kind == "node":
+        yield "the node returned right after the takeover, without waiting to become NotReady"
 
 
 class _LatencyStep(NamedTuple):

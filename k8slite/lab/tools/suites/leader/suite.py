@@ -65,7 +65,10 @@ class LeaderSuite(BaseSuite):
             say(f"the pods of {controller.replicas.workload} hold {held}{first}")
         replicas = controller.replicas
         self.clusters.facts[f"Replicas of {replicas.workload}"] = str(len(replicas.pods))
-        self.clusters.facts["Lease duration"] = seconds(controller.lease_seconds)
+        duration = seconds(controller.lease_seconds)
+        if not controller.has_duration:
+            duration = f"not stated at the start, so the tests were planned for {duration}"
+        self.clusters.facts["Lease duration"] = duration
         options = self.options
         if self.save and options.work:
             options = attrs.evolve(options, work=from_directory(self.save, options.work))

@@ -143,6 +143,7 @@ class Survey:
             replicas=self._replicas,
             lease=self._lease,
             lease_seconds=duration,
+            has_duration=bool(lease.duration),
             retry_seconds=retry_period(lease),
             other_leases={
                 key: other.duration

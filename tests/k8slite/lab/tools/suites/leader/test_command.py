@@ -109,3 +109,8 @@ def test_a_finding_states_only_what_could_be_seen(kind, measured, words):
     check = Check("work/controller", Result.PASS, "", [Measurement(name, 3) for name in measured])
     test = next(plan_tests(CONTROLLER, Options(), [kind]))
     assert words in LeaderRow(test, Verdict(kind, [check]), Result.PASS).finding
+
+
+def test_a_pass_says_that_the_leases_duration_was_assumed():
+    (test,) = plan_tests(attrs.evolve(CONTROLLER, has_duration=False), Options(), ["slow-api"])
+    assert test.caveats == ("the Lease stated no duration, so this test was planned for 15s",)
