@@ -13,8 +13,9 @@ BLOCK = re.compile(r"^```(\w*)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 # CI runs `make test` itself, so a dry run is enough here.
 DRY_RUN_OF_TESTS = 'make() { [ "$1" != test ] || set -- --dry-run test; command make "$@"; }\n'
 # The suites take minutes, and their examples fail on purpose. The tutorials' tests run them.
+# The database's image needs Redis, which a clean shell may lack.
 SUITE_HELP = (
-    "k8slite() { case $2 in service | database) "
+    "k8slite() { case $2 in service | database | build-rootfs) "
     'set -- "$@" --help;; esac; command k8slite "$@"; }\n'
 )
 
