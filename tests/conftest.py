@@ -17,6 +17,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from tests import needs
+from tests.clock import use_steady_clock
 from tests.failures import Failures
 from tests.progress import Progress
 from tests.sharing import assign_groups
@@ -139,6 +140,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if others := set(left_out(config, items)):
         config.hook.pytest_deselected(items=list(others))
         items[:] = [item for item in items if item not in others]
+    use_steady_clock(items)
     if hasattr(config, "workerinput"):
         assign_groups(items)
 

@@ -160,13 +160,14 @@ async def test_what_is_told(tmp_path: Path) -> None:
         assert told() == []
 
         async with open_session(server) as watching:
-            watch = "/api/v1/services?watch=1&timeoutSeconds=1"
+            watch = "/api/v1/services?watch=1&timeoutSeconds=9"
             await watching.stream.send_all(
                 encode_request("GET", watch, None, "", "", watching.token)
             )
             watcher = Watcher(watching.stream)
             await watcher.start()
             assert [each["stage"] for each in told()] == ["RequestReceived", "ResponseStarted"]
+        trio.lowlevel.current_clock().jump(9)
         with trio.fail_after(10):
             while not (lines := told()):
                 await trio.sleep(0.01)

@@ -9,10 +9,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
 from tests.certificates import Authority
 from tests.k8slite.apiserver.hooks import CONFIGURATIONS, MAPS, RULE, Hooks, create, register
 from tests.k8slite.apiserver.support import ALICE, Session, open_session, open_test_apiserver
+from tests.waiting import until
 
 
 @asynccontextmanager
@@ -22,9 +24,14 @@ async def open_pair() -> AsyncIterator[Session]:
 
 
 async def test_nobody_is_kept_longer_than_they_want_to_wait(hooks: Hooks) -> None:
-    async with open_pair() as session:
-        await register(session, hooks, "validating", "a", "hang")
-        status, answer = await create(session, query="?timeout=200ms")
+    async def expire_once_the_hook_hangs() -> None:
+        await until(lambda: hooks.asked)
+        trio.lowlevel.current_clock().jump(8)
+
+    async with open_pair() as session, trio.open_nursery() as nursery:
+        await register(session, hooks, "validating", "a", "hang", timeoutSeconds=10)
+        nursery.start_soon(expire_once_the_hook_hangs)
+        status, answer = await create(session, query="?timeout=8000ms")
         assert (status, answer["reason"]) == (504, "Timeout")
         assert hooks.paths() == ["/hang"]
 

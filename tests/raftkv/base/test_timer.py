@@ -1,10 +1,12 @@
 import os
 
+import pytest
 import trio
 
 from raftkv.base.linux.timer import sleep_until
 
 
+@pytest.mark.real_clock
 async def test_it_never_wakes_early_and_leaves_no_descriptor():
     before = len(os.listdir("/proc/self/fd"))
     for seconds in (-1, 0, 0.0003, 0.002):

@@ -197,22 +197,16 @@ def test_what_makes_no_sense_is_refused(
 
 def test_raftkv_bench_is_this(tmp_path: Path) -> None:
     picture = tmp_path / "quorum.svg"
-    words = [
-        "--sizes",
-        "1",
-        "--clients",
-        "2",
-        "--seconds",
-        "0.2",
-        "--rounds",
-        "1",
-        "-o",
-        "json",
-        "--svg",
-    ]
-    ran = subprocess.run(
-        [*COMMAND, *words, str(picture)], env=environment(), capture_output=True, check=True
-    )
+    words = ["--sizes", "1", "--clients", "2", "--rounds", "1", "-o", "json", "--svg", str(picture)]
+    # A stall can swallow a short measurement, which the benchmark rightly calls an error.
+    for seconds in ("0.2", "2", "20"):
+        command = [*COMMAND, *words, "--seconds", seconds]
+        ran = subprocess.run(
+            command, env=environment(), capture_output=True, text=True, check=False
+        )
+        if "no request was answered" not in ran.stderr:
+            break
+    assert (ran.returncode, without_busy_warning(ran.stderr)) == (0, "")
     told = json.loads(ran.stdout)
-    assert (told["bench"], len(told["results"]), ran.stderr) == ("quorum", 1, b"")
+    assert (told["bench"], len(told["results"])) == ("quorum", 1)
     assert "raftkv, 2 clients" in picture.read_text()

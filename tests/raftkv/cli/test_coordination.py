@@ -134,7 +134,10 @@ def test_lock_is_held_by_one_and_fences(member: Member) -> None:
 
 
 def test_lost_lock_ends_the_command(member: Member) -> None:
-    holder = start(member, "lock", "--ttl", "2", "m", "--", "sh", "-c", "echo held; exec sleep 100")
+    # The lease outlasts the test, so only its revocation can end the command.
+    holder = start(
+        member, "lock", "--ttl", "90", "m", "--", "sh", "-c", "echo held; exec sleep 100"
+    )
     try:
         misplaced = raftkv("lock", "m", "--ttl", "2", endpoints=member.client)
         assert (misplaced.returncode, "must come before" in misplaced.stderr) == (2, True)

@@ -12,6 +12,7 @@ from raftkv.base.linux.host import OsHost
 from raftkv.client import open_client
 from tests.certificates import Authority
 from tests.raftkv.server.support import client_of, open_cluster
+from tests.waiting import until
 
 
 async def test_three_members_and_a_client(tmp_path: Path) -> None:
@@ -31,6 +32,20 @@ async def test_three_members_and_a_client(tmp_path: Path) -> None:
             assert (await kv.range(b"k")).kvs[0].version == 20
 
 
+async def assert_keeps_trying(kv, problem, request, *arguments):
+    """The request must neither return nor raise, although the client has met the problem."""
+
+    async def send():
+        pytest.fail(f"the request returned {await request(*arguments)!r}")
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(send)
+        await until(lambda: problem in kv.last_problem)
+        await trio.sleep(0.5)
+        nursery.cancel_scope.cancel()
+    assert problem in kv.last_problem
+
+
 @pytest.mark.parametrize("stranger", ["plain", "other authority"])
 async def test_strangers_get_nothing(tmp_path: Path, stranger: str) -> None:
     authority = Authority(tmp_path / "pki")
@@ -38,9 +53,7 @@ async def test_strangers_get_nothing(tmp_path: Path, stranger: str) -> None:
     async with open_cluster(tmp_path, 1, tls=authority.tls("member")) as cluster:
         host = OsHost()
         async with open_client(cluster.endpoints, host.net, tls=tls, rng=host.rng) as kv:
-            with pytest.raises(trio.TooSlowError), trio.fail_after(0.5):
-                await kv.get(b"k")
-            assert ("certificate" if tls else "TLS") in kv.last_problem
+            await assert_keeps_trying(kv, "certificate" if tls else "TLS", kv.get, b"k")
         async with client_of(cluster, authority.tls("client")) as kv:
             assert await kv.put(b"k", b"v") == 2
 
@@ -70,6 +83,4 @@ async def test_a_write_that_tls_refused_is_not_called_unknown(tmp_path: Path) ->
     async with open_cluster(tmp_path, 1, tls=authority.tls("member")) as cluster:
         host = OsHost()
         async with open_client(cluster.endpoints, host.net, tls=stranger, rng=host.rng) as kv:
-            with pytest.raises(trio.TooSlowError), trio.fail_after(0.5):
-                await kv.put(b"k", b"v")
-            assert "refused TLS" in kv.last_problem
+            await assert_keeps_trying(kv, "refused TLS", kv.put, b"k", b"v")

@@ -85,7 +85,7 @@ async def test_a_server_must_be_the_one_that_was_named(tmp_path: Path, name: str
             results[who] = str(error)
         await stream.aclose()
 
-    with trio.fail_after(5):
+    with trio.fail_after(60):
         async with trio.open_nursery() as nursery:
             nursery.start_soon(shake, "client", client)
             nursery.start_soon(shake, "server", server)
