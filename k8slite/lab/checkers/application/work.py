@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import pairwise
@@ -32,8 +33,10 @@ from k8slite.lab.checkers.leader_causes import (
 from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.windows import Interval, merged
 from k8slite.lab.journal import Health, Journal, LoadStarted, Op, measures
+from k8slite.lab.journal.leadership.elections import retry_period
 from k8slite.lab.journal.leadership.leaders import leaders_of, leases_of, node_of
 from k8slite.lab.journal.leadership.leases import Term, holds
+from k8slite.lab.journal.leadership.process_terms import MISSED_RENEWALS_MAX
 from k8slite.lab.journal.leadership.work import LOGGED, LateWork, Work, bursts_of, work_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
@@ -91,7 +94,7 @@ class LeaderWork(Checker):
     def _judge(self, work: Work) -> Check:
         found = [*_election_mistakes(work), *stuck_rollouts(work), *handover_losses(work)]
         found += [violation_of(late, work) for late in work.late_work if not excuse_of(late, work)]
-        doubt = _contest_after_takeover(work)
+        doubt = _contest_after_takeover(work) or _work_without_known_expiry(work)
         if (idle := _idle_leader(work)) and _has_recovered(work.journal):
             silence = work.journal.duration - max(idle.since, _healthy_since(work.journal))
             doubt = f"{name_of(idle.pod)} leads, but has done no work for {seconds(silence)}"
@@ -226,6 +229,25 @@ def _contest_after_takeover(work: Work) -> str:
             pods = " and ".join(sorted({name_of(act.pod) for act in acts}))
             return f"{pods} held different Leases, and it is unknown which of them covers {name}"
     return ""
+
+
+def _work_without_known_expiry(work: Work) -> str:
+    """Describe work after missed renewals, if the Lease never said how long a renewal lasts."""
+    if work.has_duration or not work.lease:
+        return ""
+    lease = work.leases[work.lease]
+    if not (retry := retry_period(lease)):
+        return ""  # its holder may have been elected for life
+    renewed = sorted(update.end for update in lease.renewals)
+    acts = (act for act in work.acts if act.t >= renewed[0] and holds(work.terms, act.pod, act.t))
+    ages = ((act.t - renewed[bisect_right(renewed, act.t) - 1], act.pod) for act in acts)
+    age, pod = max(ages, default=(0.0, ""))
+    if age <= MISSED_RENEWALS_MAX * retry + LAG_SECONDS:
+        return ""
+    return (
+        f"{name_of(pod)} still worked {seconds(age)} after a renewal, and its Lease states no "
+        "duration, so that may have been too late: set leaseDurationSeconds"
+    )
 
 
 def _ongoing(work: Work) -> LateWork | None:

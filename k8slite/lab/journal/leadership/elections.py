@@ -49,6 +49,7 @@ def won_terms(lease: Lease, journal: Journal) -> list[Term]:
     """Return a Lease's terms, each from the earliest moment at which its pod could have won.
 
     That is usually when its request arrived. But `stall-leases` holds a request before the commit.
+    A term also expires while its renewal is held for too long.
     """
     stalls = [span for span in journal.faults if span.has(Trait.STALLS_LEASES)]
     commits = {
@@ -57,10 +58,21 @@ def won_terms(lease: Lease, journal: Journal) -> list[Term]:
         for span in stalls
         if span.start <= update.t < span.end and update.pod in span.fault.aims
     }
-    return [
-        term._replace(start=min(term.end, commits.get(term.start, term.start)))
-        for term in lease.terms
+    lapses = [
+        (old, commits[new.t])
+        for old, new in pairwise(lease.renewals)
+        if old.duration and new.t in commits and old.end + old.duration < commits[new.t]
     ]
+    terms = []
+    for term in lease.terms:
+        rest = term._replace(start=min(term.end, commits.get(term.start, term.start)))
+        for old, committed in lapses:
+            if term.start <= old.t and committed <= min(term.renewed, term.end):
+                expired = rest._replace(end=old.end + old.duration, renewed=old.end)
+                terms.append(expired._replace(ending="expired", ended_by=""))
+                rest = rest._replace(start=committed, early=0.0)
+        terms.append(rest)
+    return terms
 
 
 def is_heartbeat(lease: Lease) -> bool:

@@ -451,3 +451,17 @@ def test_a_program_that_worked_before_renewing_has_no_allowance_at_its_next_star
     restarts += [PodProcess(t, A, "started") for t in (12, 30)]
     second = [*work(A, first_work, 18), *slow_win(14, 17)]
     assert outcome(restarts, second, slow_win(30, 36), holding(A, 37), work(A, 35)) == result
+
+
+@pytest.mark.parametrize(("answered", "result"), [(19, "pass"), (24, "stopsLate")])
+def test_a_lease_expires_while_a_fault_holds_its_renewal(answered, result):
+    assert outcome(slow_win(15, answered), holding(A, 25), work(A, 10)) == result
+
+
+@pytest.mark.parametrize(("stopped", "result"), [(12, "pass"), (30, "inconclusive")])
+def test_work_long_after_a_renewal_cannot_be_judged_if_the_lease_has_no_duration(stopped, result):
+    records = [WorkWatched(0, "ctl", "x/lock"), Phase(0, "steps"), Note(END, "")]
+    records += [*leading(A, 0, 10), *work(A, 10, stopped), *leading(A, 40)]
+    records = [r._replace(duration=0) if isinstance(r, LeaseUpdated) else r for r in records]
+    (check,) = LeaderWork().check(Journal(records))
+    assert check.result == result
