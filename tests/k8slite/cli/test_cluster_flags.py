@@ -7,6 +7,7 @@ import pytest
 
 from k8slite.cli import chaos_suites
 from k8slite.cli.main import main
+from k8slite.cluster.host import capabilities
 from k8slite.cluster.upstream.programs import PROGRAMS
 from k8slite.lab.tools.search.loop import Search
 from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
@@ -28,6 +29,8 @@ def programs(tmp_path, monkeypatch):
     monkeypatch.setenv("K8SLITE_HOME", str(tmp_path / "home"))
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(Search, "run", stop)
+    # --upstream needs containers, which this machine may lack.
+    monkeypatch.setattr(capabilities, "choose", lambda *_: capabilities.Choice("oci", "iptables"))
     directory = tmp_path / "programs"
     directory.mkdir()
     for name in PROGRAMS.values():
