@@ -95,11 +95,11 @@ def _most_telling(log: Sequence[str], messages: Sequence[int]) -> int:
 
 def fatal_error(log: Sequence[str]) -> str:
     """The error with which a log ends, in one line; "" if the log is blank."""
-    text = " ".join(_message(log[at]) for at in fatal_lines(log))
+    text = " ".join(message_of(log[at]) for at in fatal_lines(log))
     return text if len(text) <= QUOTE_LENGTH_MAX else f"{text[:QUOTE_LENGTH_MAX]}..."
 
 
-def _message(line: str) -> str:
+def message_of(line: str) -> str:
     """A line without its colours and its time. Of JSON, which may be cut short, only the words."""
     line = COLOUR.sub("", line).strip()
     if line.startswith("{"):

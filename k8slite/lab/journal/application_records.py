@@ -73,7 +73,9 @@ class MemberSettings(NamedTuple):
     """`redis`, `postgresql`, `mysql` or `etcd`."""
     settings: Mapping[str, str]
     persistent: bool = False
-    """Whether the pod has a PersistentVolumeClaim."""
+    """Whether its data outlives the pod, as far as the pod's volumes tell."""
+    unmounted: str = ""
+    """The data directory, if it is on no volume, so that it does not outlive the container."""
 
 
 class Replicated(NamedTuple):
@@ -83,6 +85,16 @@ class Replicated(NamedTuple):
     load: str
     values: Sequence[int]
     everywhere: bool = False
+
+
+class MemberRolledBack(NamedTuple):
+    """A member has gained these values while it lacked `missing` writes that all members had."""
+
+    t: float
+    load: str
+    pod: str
+    missing: int
+    values: Sequence[int]
 
 
 class MemberRead(NamedTuple):
@@ -112,5 +124,11 @@ class IndirectClients(NamedTuple):
 
 
 ApplicationRecord = (
-    LastError | DirectClient | MemberSettings | Replicated | MemberRead | IndirectClients
+    LastError
+    | DirectClient
+    | MemberSettings
+    | Replicated
+    | MemberRolledBack
+    | MemberRead
+    | IndirectClients
 )

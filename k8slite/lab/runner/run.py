@@ -180,7 +180,10 @@ async def _recover(scenario: Scenario, observers: Observers, loads: Loads) -> No
     # The load has already shown what is normal while the pods proved to stay ready.
     await trio.sleep(max(0.0, MARGIN_SECONDS - (observers.calm_seconds if scenario.apps else 0.0)))
     await observers.confirm_recovery()
+    stopped = trio.current_time()
     await loads.finish(observers.dead_loads)
+    if scenario.apps and trio.current_time() > stopped + MARGIN_SECONDS:
+        await observers.read_logs()  # they tell what the final reads had to wait for
 
 
 def _margin_before(steps: Sequence[ScenarioStep]) -> float:

@@ -6,12 +6,18 @@ from pathlib import Path
 import pytest
 
 from k8slite.lab.checkers import judge
-from k8slite.lab.journal import read_journal
+from k8slite.lab.checkers.histories.database_runs import DatabaseRun
+from k8slite.lab.checkers.histories.members import check_outage
+from k8slite.lab.journal import LoadStarted, read_journal
+
+
+def journal_of(name):
+    with lzma.open(Path(__file__).with_name("recorded") / f"{name}.jsonl.xz") as file:
+        return read_journal(file)
 
 
 def verdict_of(name):
-    with lzma.open(Path(__file__).with_name("recorded") / f"{name}.jsonl.xz") as file:
-        return judge(read_journal(file))
+    return judge(journal_of(name))
 
 
 @pytest.mark.parametrize(
@@ -29,6 +35,16 @@ def test_a_failure_names_its_cause_and_fix_and_quotes_the_resynchronization(name
     assert setting in diagnosis.fix
     assert "Flushing old data" in diagnosis.text
     assert any("Flushing old data" in line.text for line in violation.logs)
+
+
+@pytest.mark.parametrize(
+    ("name", "causes"), [("redis-node", ["slowFailover"]), ("redis-crash", [])]
+)
+def test_an_outage_is_blamed_on_a_failover_only_if_it_waited_for_one(name, causes):
+    journal = journal_of(name)
+    (load,) = journal.of(LoadStarted)
+    violation = check_outage(DatabaseRun(journal, load), 0.1).violation
+    assert [diagnosis.cause for diagnosis in violation.diagnoses] == causes
 
 
 def test_the_loss_of_a_returning_primary_passes_with_its_size():

@@ -6,21 +6,25 @@ quoted as evidence, except where a server refuses to start and says why.
 
 from __future__ import annotations
 
+import math
 import re
 from typing import Final
 
 from attrs import evolve
 
+from k8slite.lab.checkers.fatal_errors import message_of
 from k8slite.lab.checkers.histories.circumstances import pod_name
-from k8slite.lab.checkers.histories.database_runs import DatabaseRun
+from k8slite.lab.checkers.histories.database_runs import DatabaseRun, fencing_lag, is_galera
 from k8slite.lab.checkers.histories.losses import Loss
-from k8slite.lab.journal import LogLine
+from k8slite.lab.journal import AppState, LogLine
 from k8slite.lab.journal.application_records import MemberRead
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import EmptyDirLost
-from k8slite.lab.journal.verdict import Cause, Check
+from k8slite.lab.journal.verdict import Cause, Check, seconds
 
 QUOTE_MAX: Final = 160
+POLL_SECONDS: Final = 2.0
+"""A successor may acknowledge writes this long before its new role is seen."""
 DISCARDED: Final = re.compile(
     r"Flushing old data|running pg_rewind|rewinding from|initialized a new cluster"
     r"|[Ii]nitializing database|requires a full state transfer"
@@ -29,6 +33,16 @@ DISCARDED: Final = re.compile(
 PROMOTED: Final = re.compile(r"(MASTER|PRIMARY) MODE enabled|promoted self|became leader")
 ALARM: Final = re.compile(r"(?i)\b(error|fatal|panic|failed|unable|refused|timeout)\b")
 PERSIST: Final = "keep the data directory on a PersistentVolumeClaim instead of an emptyDir"
+APPEND: Final = "set `appendonly yes`"
+SYNC: Final = {
+    "redis": f"{APPEND} and `appendfsync always`",
+    "postgresql": "set `synchronous_commit = on`",
+    "mysql": "set `innodb_flush_log_at_trx_commit = 1`",
+}
+DETECT: Final = {
+    "redis": "lower Sentinel's `down-after-milliseconds`",
+    "postgresql": "lower the failover timeout: with Patroni `ttl`, `loop_wait` and `retry_timeout`",
+}
 FENCE: Final = {
     "redis": "set `min-replicas-to-write 1` and `min-replicas-max-lag 5`",
     "postgresql": "set `synchronous_standby_names`, or with Patroni `synchronous_mode: true`",
@@ -78,19 +92,25 @@ def _cause_of(loss: Loss) -> Diagnosis | None:
     primary = run.first_primary
     first = run.faults[0].start
     earlier = {call.invoked for call in run.adds if call.outcome == "ok" and call.end < first}
+    copied = " and its replicas copied it" if _have_copied(run) else ""
     if earlier and earlier <= {call.invoked for call in loss.calls}:
-        return _cause_of_wipe(run)
+        return _cause_of_rollback(run, f"empty{copied}")
+    if loss.rolled_back and not loss.replicated:
+        return _cause_of_rollback(run, "without its data, which only the other members kept")
     if run.promise:
         return None
     if loss.unfenced:
         text = f"{pod_name(loss.unfenced)} kept acknowledging writes while it was cut off"
-        is_set = primary.settings.get("min-replicas-to-write", "0") != "0"
+        is_set = fencing_lag(primary.settings)
         fix = "lower `min-replicas-max-lag`" if is_set else FENCE[primary.engine]
         return Diagnosis("unfencedPrimary", text, fix)
     if loss.replicated:
-        return _cause_of_restart(run, "from an old snapshot")
-    if loss.unexplained or len(run.members) == 1:
+        return _cause_of_rollback(run, f"from an old snapshot{copied}")
+    if loss.unexplained:
         return None
+    if len(run.members) == 1:
+        text = "the server acknowledged writes before they were on its disk"
+        return Diagnosis("unsyncedWrites", text, SYNC[primary.engine])
     fix = FENCE[primary.engine]
     if primary.engine == "redis":
         fix = "Redis always replicates asynchronously: have the application call `WAIT`"
@@ -98,33 +118,56 @@ def _cause_of(loss: Loss) -> Diagnosis | None:
     return Diagnosis("asynchronousReplication", text, fix)
 
 
-def _copied(run: DatabaseRun) -> str:
-    return " and its replicas copied it" if len(run.members) > 1 else ""
+def _have_copied(run: DatabaseRun) -> bool:
+    """Whether there are replicas, and none has kept a write that the primary lacks."""
+    return len(run.reads) > 1 and not any(read.extra or read.error for read in run.reads)
 
 
-def _cause_of_wipe(run: DatabaseRun) -> Diagnosis | None:
+def _cause_of_rollback(run: DatabaseRun, state: str) -> Diagnosis | None:
+    """Say why the primary started in this `state`, if a fault has restarted it."""
     primary = run.first_primary
-    if any(span.fault.kind == "lose-disk" for span in run.faults) and len(run.members) > 1:
-        text = "the primary came back with an empty disk before a replica had taken over"
-        fix = "let a member with an empty disk start only as the replica of another member"
-        if primary.engine == "redis":
-            fix += ", for example by delaying its start until Sentinel has failed over"
-        return Diagnosis("emptyPrimary", text, fix)
+    restarts = [span for span in run.faults if span not in run.partitions]
+    if not any(primary.pod in run.victims(span) for span in restarts):
+        return None
+    if any(span.fault.kind == "lose-disk" for span in restarts):
+        text = f"after the loss of its disk, the primary started {state}"
+        return Diagnosis("emptyPrimary", text, _fix_of_empty_primary(run))
+    text = f"the primary restarted {state}"
+    lacks_log = primary.settings.get("appendonly") == "no"
+    also = f", and {APPEND}" if lacks_log else ""
+    if directory := primary.unmounted:
+        fix = f"mount a PersistentVolumeClaim at {directory}{also}"
+        return Diagnosis("ephemeralData", f"{text}, because {directory} is on no volume", fix)
     deleted = {record.pod for record in run.journal.of(EmptyDirLost)}
     if primary.pod in deleted and not primary.persistent:
-        text = f"the primary was recreated without its data{_copied(run)}"
-        aof = ", and set `appendonly yes`" if primary.settings.get("appendonly") == "no" else ""
-        return Diagnosis("ephemeralData", text, PERSIST + aof)
-    return _cause_of_restart(run, "empty")
+        return Diagnosis(
+            "ephemeralData", f"{text}, because its emptyDir was deleted", PERSIST + also
+        )
+    return Diagnosis("noPersistence", text, APPEND) if lacks_log else None
 
 
-def _cause_of_restart(run: DatabaseRun, state: str) -> Diagnosis | None:
-    """Blame a missing append-only file, if the primary was restarted."""
-    is_restarted = any(span not in run.partitions for span in run.faults)
-    if not is_restarted or run.first_primary.settings.get("appendonly") != "no":
-        return None
-    text = f"the primary restarted {state}{_copied(run)}"
-    return Diagnosis("noPersistence", text, "set `appendonly yes`")
+def _fix_of_empty_primary(run: DatabaseRun) -> str:
+    primary = run.first_primary
+    if is_galera(primary.settings):
+        return "pass `--wsrep-new-cluster` only if no other member is running"
+    if primary.engine == "redis":
+        return (
+            "let Sentinel fail over first: if the data directory is empty, wait longer than "
+            "`down-after-milliseconds` before the pod chooses its role"
+        )
+    return "promote a replica, and start a member with an empty disk only as its replica"
+
+
+def outage_causes(run: DatabaseRun, began: float, ended: float) -> list[Diagnosis]:
+    """Blame a slow failover for an outage, if waiting for the successor took most of it."""
+    former = set(run.leaders_at(began))
+    states = (s for s in run.journal.of(AppState) if s.app == run.load.app and s.t > began)
+    promoted = next((state.t for state in states if set(state.leaders) - former), math.inf)
+    fix = DETECT.get(run.first_primary.engine)
+    if not (former and fix and (began + ended) / 2 < promoted < ended + POLL_SECONDS):
+        return []
+    text = f"a replica took over only after {seconds(min(promoted, ended) - began)}"
+    return [Diagnosis("slowFailover", text, fix)]
 
 
 def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
@@ -133,8 +176,19 @@ def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
     for pattern, cause, text, fix in REFUSALS:
         if line := next((line for line in reversed(lines) if pattern.search(line.text)), None):
             return [Diagnosis(cause, f"{text}; {_quote(line, pattern)}", fix)]
+    if run.members and read.extra and _has_started_afresh(run):
+        diagnosis = _cause_of_rollback(run, "without its data, apart from the other members")
+        if diagnosis:
+            return [diagnosis]
     errors = [line for line in lines if ALARM.search(line.text)]
     return [Diagnosis("unknownCause", f"unknown; {_quote(line)}") for line in errors[-1:]]
+
+
+def _has_started_afresh(run: DatabaseRun) -> bool:
+    """Whether the first primary has acknowledged writes while it lacked replicated data."""
+    pod = run.first_primary.pod
+    own = {call.value for call in run.adds if run.is_direct(call) and run.pod_of(call) == pod}
+    return any(record.pod == pod and own.intersection(record.values) for record in run.rollbacks)
 
 
 def _lines(run: DatabaseRun) -> list[LogLine]:
@@ -149,8 +203,12 @@ def _first_line(run: DatabaseRun, pattern: re.Pattern[str]) -> LogLine | None:
 
 
 def _quote(line: LogLine, pattern: re.Pattern[str] | None = None) -> str:
-    text = " ".join(line.text.split())
+    text = " ".join(message_of(line.text).split())
     match = pattern.search(text) if pattern else None
     end = max(QUOTE_MAX, match.end() if match else 0)
     excerpt = text[end - QUOTE_MAX : end]
+    if end > QUOTE_MAX:
+        excerpt = f"...{excerpt}"
+    if end < len(text):
+        excerpt = f"{excerpt}..."
     return f'at {line.t:.1f}s, {line.source.split("/")[1]} logged "{excerpt}"'

@@ -10,7 +10,13 @@ import attrs
 
 from k8slite.lab.checkers.histories.circumstances import faults_of, pod_name, pods_by_process
 from k8slite.lab.journal import AppState, Call, FaultSpan, Journal, LoadStarted, Readiness
-from k8slite.lab.journal.application_records import DirectClient, IndirectClients, MemberSettings
+from k8slite.lab.journal.application_records import (
+    DirectClient,
+    IndirectClients,
+    MemberRead,
+    MemberRolledBack,
+    MemberSettings,
+)
 from k8slite.lab.journal.traits import Trait
 
 
@@ -35,6 +41,12 @@ def promise_of(engine: str, settings: Mapping[str, str], members: int) -> str:
     return "appendfsync always" if is_alone and is_synced else ""
 
 
+def fencing_lag(settings: Mapping[str, str]) -> float:
+    """After how many seconds without replicas a Redis primary refuses writes, or 0 for never."""
+    needs_replicas = settings.get("min-replicas-to-write", "0") != "0"
+    return float(settings.get("min-replicas-max-lag", 0)) if needs_replicas else 0.0
+
+
 def is_galera(settings: Mapping[str, str]) -> bool:
     return settings.get("wsrep_on") == "ON"
 
@@ -49,6 +61,14 @@ class DatabaseRun:
     @cached_property
     def members(self) -> list[MemberSettings]:
         return [m for m in self.journal.of(MemberSettings) if m.load == self.load.load]
+
+    @cached_property
+    def reads(self) -> list[MemberRead]:
+        return [read for read in self.journal.of(MemberRead) if read.load == self.load.load]
+
+    @cached_property
+    def rollbacks(self) -> list[MemberRolledBack]:
+        return [r for r in self.journal.of(MemberRolledBack) if r.load == self.load.load]
 
     @cached_property
     def first_primary(self) -> MemberSettings:

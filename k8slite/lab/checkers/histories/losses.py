@@ -14,7 +14,7 @@ from k8slite.grammar.fields import DURATION, Invalid, Type, duration_text, shown
 from k8slite.lab.checkers.histories.circumstances import pod_name
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.journal import Call, FaultSpan
-from k8slite.lab.journal.application_records import Replicated
+from k8slite.lab.journal.application_records import MemberRolledBack, Replicated
 from k8slite.lab.journal.verdict import Check, seconds
 
 BOUNDED: Final = "bounded"
@@ -79,7 +79,30 @@ class Loss:
     @property
     def text(self) -> str:
         count = f"{len(self.calls):,} unreplicated write{'s' * (len(self.calls) != 1)}"
-        return f"lost {count}, from {seconds(self.seconds)}, as asynchronous replication allows"
+        lost = f"lost {count}, from {seconds(self.seconds)}"
+        if len(self.run.members) == 1:
+            return f"{lost}, as a server that does not sync each write may"
+        return f"{lost}, {self._two_primaries or 'as asynchronous replication allows'}"
+
+    @property
+    def _two_primaries(self) -> str:
+        """Name a member that acknowledged lost writes while another also took writes, if any."""
+        run = self.run
+        lost = [call for call in self.calls if call.outcome == "ok" and run.is_direct(call)]
+        if not lost:
+            return ""
+        pod = run.pod_of(lost[-1])
+        since = lost[-1].end
+        for call in reversed(lost):
+            if run.pod_of(call) == pod and since - call.end < BURST_SECONDS:
+                since = call.end
+        for call in run.adds:
+            is_rival = call.outcome == "ok" and run.is_direct(call) and run.pod_of(call) != pod
+            if is_rival and since < call.t and call.end < lost[-1].t:
+                names = f"{pod_name(pod)} and {pod_name(run.pod_of(call))}"
+                length = seconds(lost[-1].end - call.end)
+                return f"and {names} both acknowledged writes for {length}"
+        return ""
 
     @cached_property
     def replicated(self) -> list[Call]:
@@ -92,6 +115,17 @@ class Loss:
         first = min((span.start for span in run.faults), default=math.inf)
         safe = {value for r in records if r.everywhere or r.t < first for value in r.values}
         return [call for call in self.calls if call.value in safe]
+
+    @cached_property
+    def rolled_back(self) -> MemberRolledBack | None:
+        """A member that took the application's writes while it lacked replicated data.
+
+        A failover may bring that data back, but only if it happens before the replicas copy the
+        member. The verdict must not depend on who wins this race.
+        """
+        run = self.run
+        served = {call.value for call in self.calls if not run.is_direct(call)}
+        return next((r for r in run.rollbacks if served.intersection(r.values)), None)
 
     @cached_property
     def unfenced(self) -> str:
@@ -128,6 +162,9 @@ class Loss:
             return "including those from before the test"
         if self.replicated:
             return f"of which {len(self.replicated):,} had been replicated"
+        if record := self.rolled_back:
+            lacked = f"{record.missing:,} writes that had been replicated"
+            return f"while {pod_name(record.pod)} served clients without {lacked}"
         if self.unfenced:
             return "and the loss grows with the partition"
         if direct := [call for call in self.unexplained if self.run.is_direct(call)]:

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from k8slite.lab.checkers.checker import conclude
 from k8slite.lab.checkers.histories.circumstances import pod_name
-from k8slite.lab.checkers.histories.database_causes import member_causes
+from k8slite.lab.checkers.histories.database_causes import member_causes, outage_causes
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
 from k8slite.lab.journal import AppState, LoadEnded
 from k8slite.lab.journal.application_records import MemberRead
@@ -25,7 +25,7 @@ FAILOVER_SECONDS: Final = 10.0
 def check_members(run: DatabaseRun) -> Check | None:
     """Judge the direct reads at the end. Returns None if the load makes none."""
     name = f"members/{run.load.load}"
-    reads = [read for read in run.journal.of(MemberRead) if read.load == run.load.load]
+    reads = run.reads
     if not reads:
         unread = "the members could not be compared with the primary"
         return conclude(name, "", doubt=unread, cause=Cause.UNREAD) if run.members else None
@@ -83,7 +83,10 @@ def check_outage(run: DatabaseRun, limit: float) -> Check:
     began, ended = max(gaps, key=lambda gap: gap[1] - gap[0])
     outage = Measurement(OUTAGE, ended - began, "seconds", limit or None)
     text = f"no write was acknowledged for {seconds(outage.value)}"
-    violations = [] if outage.holds else [Violation(ended, f"{text} (limit {seconds(limit)})")]
+    violations = []
+    if not outage.holds:
+        causes = outage_causes(run, began, ended)
+        violations.append(Violation(ended, f"{text} (limit {seconds(limit)})", diagnoses=causes))
     check = conclude(f"{OUTAGE}/{run.load.load}", text, violations, [outage])
     return evolve(check, timed=True, notes=_without_failover(run))
 

@@ -269,7 +269,7 @@ class Observers:
         await self._realism.finish(pods_run=self._world.kind == "processes")
 
     async def read_logs(self) -> None:
-        """Record the logs of the pods that were hit, for a run that ends without `recover`."""
+        """Record the logs of the pods that were hit, as `recover` also does."""
         await self._pods.finish()
 
     @property

@@ -5,18 +5,25 @@ from __future__ import annotations
 import math
 from collections.abc import Awaitable, Callable
 from collections.abc import Set as AbstractSet
+from pathlib import PurePosixPath
 from typing import Any, Final
 
 import attrs
 import trio
 
 from k8slite.api import meta
-from k8slite.lab.journal.application_records import MemberRead, MemberSettings, Replicated
+from k8slite.api.meta import Obj
+from k8slite.lab.journal.application_records import (
+    MemberRead,
+    MemberRolledBack,
+    MemberSettings,
+    Replicated,
+)
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.application.load import for_each
 from k8slite.lab.workloads.application.pool import Client, Pool
 from k8slite.lab.workloads.application.protocol import Answer, Operation
-from k8slite.lab.workloads.application.status import STATUS
+from k8slite.lab.workloads.application.status import STATUS, Status
 from raftkv.base.starvation import stretched
 
 READ_SECONDS: Final = 15.0
@@ -26,6 +33,7 @@ REFUSED_SECONDS: Final = 0.5
 SEED_SECONDS: Final = 30.0
 UNREADABLE_SECONDS: Final = 3.0
 """How long to retry a pod that may run no member, such as a proxy among the application's pods."""
+PERSISTENT: Final = ("persistentVolumeClaim", "hostPath")
 GONE: Final = "its pod was not recreated"
 
 Values = AbstractSet[Any]
@@ -40,6 +48,7 @@ class Members:
     _expected: list[str] = attrs.Factory(list)
     """The pods before the first fault, if all of them are known to be members."""
     _holders: dict[int, set[str]] = attrs.Factory(dict)
+    _everywhere: set[int] = attrs.Factory(set)
     _stop: trio.Event = attrs.Factory(trio.Event)
     _running: trio.Lock = attrs.Factory(trio.Lock)
 
@@ -54,14 +63,19 @@ class Members:
                 if trio.current_time() > deadline:
                     break
                 await trio.sleep(REFUSED_SECONDS)
-            status = (await pool.peek(client, STATUS)).answer.value
+            status = (await pool.peek(client, STATUS)).answer.value or Status("denied")
             specs = (pod.obj["spec"] for pod in pool.listed if pod.key == client.pod)
-            volumes = (volume for spec in specs for volume in spec.get("volumes") or ())
-            is_persistent = any("persistentVolumeClaim" in volume for volume in volumes)
-            settings = status.settings if status else {}
-            now = pool.journal.now()
+            volumes = _data_volumes(next(specs, {}), status.directory)
             pool.journal.write(
-                MemberSettings(now, pool.load, client.pod, engine, settings, is_persistent)
+                MemberSettings(
+                    pool.journal.now(),
+                    pool.load,
+                    client.pod,
+                    engine,
+                    status.settings,
+                    persistent=any(kind in volume for volume in volumes for kind in PERSISTENT),
+                    unmounted="" if volumes else status.directory,
+                )
             )
 
         await for_each(map(pool.direct, pool.pods), wait_for_seed)
@@ -96,19 +110,24 @@ class Members:
             await trio.sleep(WRITE_SECONDS if is_accepted else REFUSED_SECONDS)
 
     async def _look(self, client: Client) -> Answer:
-        """Read a member, and record the writes that are thereby known to be replicated."""
+        """Read a member, and record which writes are thereby known to be replicated or undone."""
         answer = await self._ask(client)
         news: dict[int, list[int]] = {2: [], len(self._expected): []}
-        for value in (value for value in answer.value or () if isinstance(value, int)):
+        values = {value for value in answer.value or () if isinstance(value, int)}
+        gained = sorted(v for v in values if client.pod not in self._holders.get(v, ()))
+        for value in gained:
             holders = self._holders.setdefault(value, set())
-            if client.pod not in holders:
-                holders.add(client.pod)
-                news.get(len(holders), []).append(value)
+            holders.add(client.pod)
+            news.get(len(holders), []).append(value)
         journal = self._pool.journal
-        for count, values in news.items():
-            if values:
+        load = self._pool.load
+        if gained and (missing := self._everywhere - values):
+            journal.write(MemberRolledBack(journal.now(), load, client.pod, len(missing), gained))
+        self._everywhere.update(news[len(self._expected)])
+        for count, replicated in news.items():
+            if replicated:
                 is_everywhere = count == len(self._expected)
-                journal.write(Replicated(journal.now(), self._pool.load, values, is_everywhere))
+                journal.write(Replicated(journal.now(), load, replicated, is_everywhere))
         return answer
 
     async def _ask(self, client: Client) -> Answer:
@@ -171,6 +190,21 @@ class Members:
         if not self._expected:
             return state.ready and waited < UNREADABLE_SECONDS
         return pod is None or not _is_crash_looping(pod)
+
+
+def _data_volumes(spec: Obj, directory: str) -> list[Obj]:
+    """The volume that holds a pod's data directory, or all volumes if the directory is unknown."""
+    volumes = list(spec.get("volumes") or ())
+    if not directory:
+        return volumes
+    mounts = [
+        mount
+        for container in spec.get("containers", ())
+        for mount in container.get("volumeMounts") or ()
+        if PurePosixPath(directory).is_relative_to(mount["mountPath"])
+    ]
+    innermost = max(mounts, key=lambda mount: len(mount["mountPath"]), default=None)
+    return [volume for volume in volumes if innermost and volume["name"] == innermost["name"]]
 
 
 def _is_crash_looping(pod: PodInfo) -> bool:

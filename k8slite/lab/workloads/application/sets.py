@@ -35,6 +35,8 @@ DROP: Final = Operation("drop")
 CLEAN_SECONDS: Final = 20.0
 READ_SECONDS: Final = 15.0
 """The time allowed for reading the whole set, which may take longer than adding to it."""
+RECONNECT_SECONDS: Final = {"mysql": 60.0}
+"""How long a healthy replica waits by default before it tries to reach its primary again."""
 SERVED_SECONDS: Final = 3.0
 ROUND_SECONDS: Final = 1.0
 FIRST_ROUND_SECONDS: Final = 0.25
@@ -154,7 +156,9 @@ class _SetDriver(SettlingDriver):
         await super().read_final_state()
         has_replicas = bool(self.load.client.use) and len(self.pool.listed) > 1
         if has_replicas or self.load.direct:  # the load's own clients read only the primary
-            await self._members.compare(self._read_primary, self.limit)
+            retry = RECONNECT_SECONDS.get(READY_MADE[self.load.client.use].engine, 0.0)
+            seconds = self.load.settle_timeout or self.limit + retry
+            await self._members.compare(self._read_primary, seconds)
 
     async def _read_primary(self) -> set[int | str] | None:
         for client in sorted(self.one_for_each_pod(), key=lambda client: not client.works):

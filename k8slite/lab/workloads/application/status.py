@@ -34,6 +34,8 @@ class Status:
     databases: Sequence[str] = ()
     groups: Sequence[Mapping[str, str]] = ()
     """The groups that a Sentinel monitors, as in `SENTINEL MASTERS`."""
+    directory: str = ""
+    """The data directory, if the server tells it."""
 
 
 def _read_status(value: Any) -> Status:

@@ -22,6 +22,7 @@ DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
 HOSTS = [ENV["K8SLITE_POD_IP"]] if DIRECT else ENV.get("CLIENT_HOST", ",".join(PODS)).split(",")
 PORT = ENV.get("CLIENT_PORT", "3306")
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", PORT)
+SKIPS_REPLICAS = DIRECT or ENV.get("CLIENT_SKIP_REPLICAS") == "1"
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))
 LEASE = int(ENV.get("CLIENT_LEASE", 5))
 DATABASE = "`" + ENV.get("CLIENT_DATABASE", "k8slite").replace("`", "``") + "`"
@@ -50,7 +51,7 @@ SYSTEM_DATABASES = ("information_schema", "mysql", "performance_schema", "sys", 
 VARIABLES = (
     "read_only", "hostname", "wsrep_on", "group_replication_group_name", "sync_binlog",
     "innodb_flush_log_at_trx_commit", "rpl_semi_sync_master_enabled",
-    "rpl_semi_sync_source_enabled",
+    "rpl_semi_sync_source_enabled", "datadir",
 )  # fmt: skip
 
 CREATE = f"""CREATE TABLE IF NOT EXISTS {TABLE} (id bigint AUTO_INCREMENT PRIMARY KEY,
@@ -127,7 +128,7 @@ def source_of(cursor: Any) -> dict[str, Any]:
 def is_writable(cursor: Any) -> bool:
     cursor.execute("SELECT @@read_only")
     # Many charts leave their replicas writable, and a write there would stop replication.
-    return cursor.fetchone()[0] in (0, "OFF") and not (DIRECT and source_of(cursor))
+    return cursor.fetchone()[0] in (0, "OFF") and not (SKIPS_REPLICAS and source_of(cursor))
 
 
 def connect() -> Any:
@@ -138,7 +139,7 @@ def connect() -> Any:
             if is_writable(cursor):
                 prepare(cursor)
                 return cursor.connection
-            problems.append(f"{host} is read-only")
+            problems.append(f"{host} is read-only{' or a replica' * SKIPS_REPLICAS}")
         except pymysql.MySQLError as error:
             problems.append(describe(error))
     raise pymysql.OperationalError(0, "; ".join(dict.fromkeys(problems)))
@@ -226,6 +227,18 @@ def read_member(connection: Any) -> list[Any]:
     return [json.loads(row[0]) for row in cursor]
 
 
+def is_first_in_galera(cursor: Any, galera: dict[str, str]) -> bool:
+    """Whether this member stands in for the primary, which Galera does not have.
+
+    The first name is preferred, because start scripts let that member bootstrap a new cluster.
+    """
+    with contextlib.suppress(pymysql.MySQLError):  # the table needs Galera 4, and a privilege
+        cursor.execute("SELECT node_name, node_uuid FROM mysql.wsrep_cluster_members")
+        if members := cursor.fetchall():
+            return bool(min(members)[1] == galera.get("wsrep_gcomm_uuid"))
+    return galera.get("wsrep_local_index") == "0"
+
+
 def status_of(connection: Any) -> dict[str, Any]:
     cursor = connection.cursor()
     cursor.execute(f"SHOW GLOBAL VARIABLES WHERE Variable_name IN {VARIABLES}")
@@ -234,11 +247,10 @@ def status_of(connection: Any) -> dict[str, Any]:
     is_primary = settings.pop("read_only") == "OFF" and not source
     replicates = all(state == "Yes" for name, state in source.items() if name.endswith("_Running"))
     if settings.get("wsrep_on") == "ON":
-        # Every member of Galera takes writes. The first one stands in for the primary.
         cursor.execute("SHOW GLOBAL STATUS LIKE 'wsrep%'")
         galera = dict(cursor.fetchall())
         replicates = galera.get("wsrep_ready") == "ON"
-        is_primary = replicates and galera.get("wsrep_local_index") == "0"
+        is_primary = replicates and is_first_in_galera(cursor, galera)
     cursor.execute("SHOW DATABASES")
     names = [name for (name,) in cursor if name not in SYSTEM_DATABASES and name[0] != "#"]
     return {
@@ -246,6 +258,7 @@ def status_of(connection: Any) -> dict[str, Any]:
         "hostname": settings.pop("hostname"),
         "replicates": replicates,
         "databases": names,
+        "directory": settings.pop("datadir", ""),
         "settings": settings,
     }
 
@@ -286,7 +299,7 @@ def main() -> None:
         is_committing = False
         try:
             connection = connection or connect()
-            if DIRECT and not is_writable(connection.cursor()):  # root ignores read_only
+            if SKIPS_REPLICAS and not is_writable(connection.cursor()):  # root ignores read_only
                 raise pymysql.OperationalError(0, "the server has become a replica")
             began = time.monotonic()
             answer = execute(connection.cursor(), operation)

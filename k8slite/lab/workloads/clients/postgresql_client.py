@@ -68,7 +68,7 @@ STATEMENTS = {
         VALUES (%(key)s, jsonb_build_array(%(value)s::jsonb))
         ON CONFLICT (key) DO UPDATE SET value = old.value || excluded.value""",
 }
-SETTINGS = ("synchronous_commit", "synchronous_standby_names", "fsync", "wal_log_hints")
+SETTINGS = ("synchronous_commit", "synchronous_standby_names", "fsync", "data_directory")
 STATUS = f"""SELECT pg_is_in_recovery(), host(inet_server_addr()),
     EXISTS (SELECT FROM pg_stat_wal_receiver),
     EXISTS (SELECT FROM pg_extension WHERE extname = 'citus'),
@@ -192,6 +192,7 @@ def status_of(connection: Any) -> dict[str, Any]:
         "address": address or "",
         "replicates": receives or not is_standby,
         "sharded": is_sharded,
+        "directory": settings.pop("data_directory", ""),
         "settings": settings,
     }
 

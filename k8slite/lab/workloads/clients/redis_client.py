@@ -184,7 +184,7 @@ def status_of(connection: Any) -> dict[str, Any]:
         return {"role": "sentinel", "groups": groups}
     settings = {"appendonly": "yes" if info.get("aof_enabled") == "1" else "no"}
     with contextlib.suppress(redis.ResponseError):  # many charts disable CONFIG
-        for name in SETTINGS:
+        for name in (*SETTINGS, "dir"):
             settings |= pairs(call(connection, "CONFIG", "GET", name))
     address = ""
     with contextlib.suppress(redis.ResponseError):  # it needs Redis 6.2
@@ -195,6 +195,7 @@ def status_of(connection: Any) -> dict[str, Any]:
         "address": address.rpartition(":")[0].strip("[]"),
         "replicates": is_primary or info.get("master_link_status") == "up",
         "sharded": mode == "cluster",
+        "directory": settings.pop("dir", ""),
         "settings": settings,
     }
 

@@ -19,7 +19,7 @@ class Database(Application):
     """db-0 leads until the fault cuts it off. Then db-1 does, and db-0 copies it after healing."""
 
     def __init__(self, *, unfenced_writes=0, frozen=(), settings=None, wipes=False):
-        super().__init__(answer=Database.answer)
+        super().__init__(answer=type(self).answer)
         self.sets = {pod: set() for pod in PODS}
         self.primary = PRIMARY
         self.unfenced_writes = unfenced_writes
@@ -27,20 +27,21 @@ class Database(Application):
         self.settings = settings or {}
         self.wipes = wipes
         self.dropped = 0
+        self.spec = {"nodeName": "node-1"}
+        self.directory = ""
 
     async def list(self, *_, **__):
         pods = (await super().list()).items
         status = {"conditions": [{"type": "Ready", "status": "True"}]}
-        return SimpleNamespace(
-            items=[{**pod, "spec": {"nodeName": "node-1"}, "status": status} for pod in pods]
-        )
+        return SimpleNamespace(items=[{**pod, "spec": self.spec, "status": status} for pod in pods])
 
     async def answer(self, client, op):
         is_direct = "K8SLITE_DIRECT" in client.environment
         is_cut_off = self.is_faulty and client.pod == PRIMARY
         match op["f"]:
             case "status":
-                return {**OK, "value": {"role": "replica", "settings": self.settings}}
+                status = {"role": "replica", "settings": self.settings, "directory": self.directory}
+                return {**OK, "value": status}
             case "read-member":
                 return {**OK, "value": sorted(self.sets[client.pod])}
             case "drop":
@@ -69,9 +70,34 @@ class Database(Application):
 
     async def verdict(self, use="redis", env=None, **options):
         client = {"use": use, "env": env}
-        hooks = {"begin": Database.fail_over, "heal": Database.rejoin, "fault_seconds": 8}
+        hooks = {"begin": type(self).fail_over, "heal": type(self).rejoin, "fault_seconds": 8}
         await self.run("set", client=client, **hooks, **options)
         return judge(Journal(self.records))
+
+
+class RestartsEmpty(Database):
+    """db-0 restarts as an empty primary. The failover comes before the replicas can copy it."""
+
+    def __init__(self, *, serves_application=True, **options):
+        super().__init__(**options)
+        self.serves_application = serves_application
+
+    async def answer(self, client, op):
+        is_direct = "K8SLITE_DIRECT" in client.environment
+        reaches_it = client.pod == PRIMARY if is_direct else self.serves_application
+        if op["f"] == "add" and self.is_faulty and reaches_it:
+            self.sets[PRIMARY].add(op["value"])
+            return OK
+        return await super().answer(client, op)
+
+    def fail_over(self):
+        self.journal.write(FaultTraits.of(self.journal.now(), 1, Trait.CRASHES))
+        self.primary = SUCCESSOR
+        self.sets[PRIMARY].clear()
+
+    async def verdict(self):
+        self.lead(PRIMARY)
+        return await super().verdict(direct=True, maxLoss="bounded")
 
 
 def causes(check):
@@ -128,6 +154,42 @@ async def test_a_wipe_is_neither_tolerated_nor_worded_like_lag(autojump_clock):
     assert check.result == "fail"
     assert "had been replicated" in check.text
     assert check.text.endswith("writes from before `the fault` are gone")
+
+
+async def test_an_empty_primary_fails_even_if_a_failover_saves_the_data(autojump_clock):
+    check = (await RestartsEmpty(settings={"appendonly": "no"}).verdict()).check("set")
+    assert (check.result, causes(check)) == ("fail", ["noPersistence"])
+    assert "db-0 served clients without" in check.text
+
+
+async def test_an_empty_former_primary_that_the_application_has_left_passes(autojump_clock):
+    check = (await RestartsEmpty(serves_application=False).verdict()).check("set")
+    assert check.result == "pass"
+    assert "db-0 and db-1 both acknowledged writes for" in check.text
+
+
+@pytest.mark.parametrize(
+    ("directory", "fix"),
+    [
+        ("/data/redis", "set `appendonly yes`"),
+        ("/database", "mount a PersistentVolumeClaim at /database, and set `appendonly yes`"),
+    ],
+)
+async def test_the_fix_of_a_wipe_depends_on_the_data_directory(directory, fix, autojump_clock):
+    database = RestartsEmpty(settings={"appendonly": "no"})
+    database.directory = directory
+    mounts = [{"name": "data", "mountPath": "/data/"}]
+    database.spec["containers"] = [{"name": "db", "volumeMounts": mounts}]
+    database.spec["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    (diagnosis,) = (await database.verdict()).check("set").violation.diagnoses
+    assert diagnosis.fix == fix
+
+
+async def test_a_replica_lag_of_zero_turns_fencing_off(autojump_clock):
+    settings = {"min-replicas-to-write": "1", "min-replicas-max-lag": "0"}
+    database = Database(unfenced_writes=10**6, settings=settings)
+    check = (await database.verdict(direct=True, maxLoss="bounded")).check("set")
+    assert "`min-replicas-max-lag 5`" in check.violation.diagnoses[0].fix
 
 
 async def test_a_fault_that_misses_the_primary_is_inconclusive(autojump_clock):

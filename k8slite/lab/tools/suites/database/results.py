@@ -9,7 +9,9 @@ from typing import Any
 import attrs
 
 from k8slite.lab.checkers.application.leader import ApplicationLeader
+from k8slite.lab.checkers.run.load import EnoughLoad
 from k8slite.lab.journal import measures
+from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.verdict import Check, seconds
 from k8slite.lab.tools.suites.database.scenarios import APP, LOAD, QUESTIONS
 from k8slite.lab.tools.suites.shared.results import Row
@@ -45,10 +47,17 @@ class DatabaseRow(Row):
         return writes.text.removeprefix(f"{APP} ")
 
     @property
+    def diagnoses(self) -> list[Diagnosis]:
+        """Once a cause has a fix, leave out those that only quote the restarts that it led to."""
+        found = super().diagnoses
+        return [diagnosis for diagnosis in found if diagnosis.fix] or found
+
+    @property
     def notes(self) -> list[str]:
-        """Leave out a second pod that claims to lead: only writes that it loses would matter."""
-        leader = self._check(ApplicationLeader.name_for(APP))
-        told = (self.finding, leader and leader.caveat)
+        """Leave out pods that merely claim to lead, and a load that the outage has held up."""
+        checks = map(self._check, (ApplicationLeader.name_for(APP), EnoughLoad.kind))
+        told = [self.finding, *(check.caveat for check in checks if check)]
+        told += (diagnosis.text for diagnosis in super().diagnoses)
         return [note for note in super().notes if note not in told]
 
     def to_json(self) -> dict[str, Any]:

@@ -7,7 +7,9 @@ from typing import Any, Final
 
 import attrs
 
+from k8slite.api.meta import Obj
 from k8slite.grammar.fields import duration_text
+from k8slite.lab.checkers.histories.database_runs import fencing_lag
 from k8slite.lab.checkers.histories.losses import LossLimit
 from k8slite.lab.tools.suites.database.discovery import Database
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
@@ -81,10 +83,25 @@ def plan_tests(
             "apps": [app],
             "load": [{"set": load}],
             "steps": [_wait(BASELINE_SECONDS), *_steps(kind, database)],
-            "recoveryTimeout": duration_text(RECOVERY_SECONDS),
+            "recoveryTimeout": duration_text(RECOVERY_SECONDS + _probe_seconds(database)),
         }
         caveats = list(_crash_caveats(database)) if kind == "crash" else []
         yield SuiteTest(kind, kind, spec, caveats=caveats)
+
+
+def _probe_seconds(database: Database) -> float:
+    """How long the probes alone keep healthy members unready, if they start one after another."""
+
+    def delay(container: Obj) -> float:
+        probes = (container.get(name) or {} for name in ("startupProbe", "readinessProbe"))
+        return max(
+            float(probe.get("initialDelaySeconds", 0))
+            + float(probe.get("successThreshold", 1) * probe.get("periodSeconds", 0))
+            for probe in probes
+        )
+
+    specs = (member.pod.obj["spec"] for member in database.members)
+    return sum(max(map(delay, spec["containers"])) for spec in specs)
 
 
 def _crash_caveats(database: Database) -> Iterator[str]:
@@ -101,6 +118,8 @@ def _client(database: Database, login: Mapping[str, str]) -> dict[str, Any]:
         "CLIENT_PORT": str(endpoint.port),
         "CLIENT_MEMBER_PORT": str(database.primary.port),
     }
+    if database.primary.engine == "mysql":
+        env["CLIENT_SKIP_REPLICAS"] = "1"
     if endpoint.group:
         env["CLIENT_MASTER"] = endpoint.group["name"]
         env["CLIENT_SENTINEL_PASSWORD"] = endpoint.sentinels[0].login.password
@@ -136,7 +155,7 @@ def _steps(kind: str, database: Database) -> list[Step]:
         container = {"container": database.container} if database.container else {}
         return [{"kill": {"target": PRIMARY, **container}}]
     if kind == "replace":
-        timeout = duration_text(REPLACE_SECONDS * len(database.members))
+        timeout = duration_text(REPLACE_SECONDS * len(database.members) + _probe_seconds(database))
         return [{"maintenance": {"task": "evict", "allPods": True, "timeout": timeout}}]
     if kind == "node":
         kill = {"kill": {"target": f"leader-node:{APP}", "for": "inf"}}
@@ -168,10 +187,8 @@ def _until_failover(database: Database) -> list[Step]:
 
 def _fencing_seconds(database: Database) -> float:
     """How long to stay cut off after the failover, so that a primary with a limit has stopped."""
-    settings = database.primary.status.settings
-    if settings.get("min-replicas-to-write", "0") != "0":
-        return min(float(settings["min-replicas-max-lag"]), FAILOVER_SECONDS) + MARGIN_SECONDS
-    return FENCING_SECONDS + MARGIN_SECONDS
+    lag = fencing_lag(database.primary.status.settings) or FENCING_SECONDS
+    return min(lag, FAILOVER_SECONDS) + MARGIN_SECONDS
 
 
 def _delete(target: str) -> Step:

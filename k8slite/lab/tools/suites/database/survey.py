@@ -254,13 +254,14 @@ class Survey:
         logins.sort(key=lambda login: login != self._logins.get(place))
         denials = []
         for login in logins:
-            self._waiter.passwords.learn({"password": login.password})
             env = {**login.env, "CLIENT_MEMBER_PORT": str(server.port), "CLIENT_TIMEOUT": "5"}
             answer = await _ask_once(launcher, {**env, **hints.env}, server.pod, STATUS)
             if answer.outcome != "ok":
                 return []
             server = attrs.evolve(server, login=login, status=answer.value)
             if server.status.role != "denied":
+                # A wrong guess may be a plain word, such as the `yes` of ALLOW_EMPTY_PASSWORD.
+                self._waiter.passwords.learn({"password": login.password})
                 self._logins[place] = login
                 return [server]
             denials.append(server)

@@ -151,6 +151,19 @@ def test_each_test_is_a_valid_scenario_or_is_skipped(members, skipped):
     assert all(scenario_of(test.name, test.spec).steps for test in tests if not test.skipped)
 
 
+def test_the_delays_of_the_members_probes_extend_the_time_to_recover():
+    members = [server(f"db-{number}", volumes=[CLAIM]) for number in range(3)]
+    probe = {"initialDelaySeconds": 30, "periodSeconds": 15, "successThreshold": 3}
+    for member in members:
+        member.pod.obj["spec"]["containers"].append({"name": "sentinel", "readinessProbe": probe})
+    endpoint = discovery.Endpoint(port=6379)
+    database = discovery.Database(
+        members=members, selector="app=db", container="main", endpoint=endpoint, login=Login()
+    )
+    (test,) = plan_tests(database, Options(), ["outage"], nodes=3, runtime="oci")
+    assert scenario_of(test.name, test.spec).recovery_timeout == 120 + 3 * 75
+
+
 @pytest.mark.parametrize(
     ("flags", "message"),
     [

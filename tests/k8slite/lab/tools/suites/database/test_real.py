@@ -37,6 +37,7 @@ spec:
       - name: redis
         image: redis:local
         command: [redis-server, --dir, /data, --appendonly, "yes", --requirepass, $(PASSWORD)]
+        env: [{{name: ALLOW_EMPTY_ROOT_PASSWORD, value: "yes"}}]
         envFrom: [{{secretRef: {{name: db}}}}]
         volumeMounts: [{{name: data, mountPath: /data}}]
   volumeClaimTemplates:
@@ -66,6 +67,7 @@ def test_a_users_database_is_hit_only_on_request_and_keeps_its_data(tmp_path, mo
         assert refused.returncode == 2, refused.stdout + refused.stderr
         assert "data-db-0" in refused.stderr
         assert "--allow-data-loss" in refused.stderr
+        assert "appendonly=yes" in refused.stderr, "a wrong guess at the password hides no word"
 
         redis("set", "mine", "1")
         ran = k8slite("chaos", "database", "--allow-data-loss", "--only", "crash", "-o", "json")
