@@ -46,6 +46,7 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
     from k8slite.cluster.store.joining import join
     from k8slite.cluster.store.relay import open_relay
     from raftkv.base.linux.timeslice import set_low_priority
+    from raftkv.base.process_metrics import memory_bytes
     from raftkv.server import ServerConfig, open_server
 
     number, spec, place = context.component.number, context.spec, context.place
@@ -70,6 +71,7 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
         peer_tls=tls,
         campaign_at_start=id_ == 1,
         step_back=set_low_priority,
+        memory_bytes=memory_bytes,
     )
     config = tuning.member(config, context.timings)
     async with (

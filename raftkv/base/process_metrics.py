@@ -46,3 +46,12 @@ def process_text() -> str:
 
 def _family(name: str, kind: str, value: float) -> str:
     return format_family(name, kind, [format_sample(name, "", round(value, 2))], HELP[name])
+
+
+def memory_bytes() -> int:
+    """Resident memory of this process."""
+    try:
+        with open("/proc/self/statm") as statm:
+            return int(statm.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    except OSError:
+        return 0

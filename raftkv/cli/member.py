@@ -30,6 +30,7 @@ from raftkv.base.linux.host import OsDisk, OsHost
 from raftkv.base.linux.timeslice import set_low_priority
 from raftkv.base.memory import Freezer
 from raftkv.base.nursery import open_background
+from raftkv.base.process_metrics import memory_bytes
 from raftkv.base.starvation import Meter, stretching
 from raftkv.cli import joining, peer_tls
 from raftkv.cli.access_flags import signer_of
@@ -313,15 +314,6 @@ def _as_joined(config: ServerConfig, joined: joining.Joined) -> ServerConfig:
     # The flags give no address that others can use, so the one with which it was added holds.
     peers = {joined.id: parse_address(joined.peer_address)}
     return attrs.evolve(config, peer_address=listen, peers=peers)
-
-
-def memory_bytes() -> int:
-    """Resident memory of this process."""
-    try:
-        with open("/proc/self/statm") as statm:
-            return int(statm.read().split()[1]) * os.sysconf("SC_PAGE_SIZE")
-    except OSError:
-        return 0
 
 
 def run(arguments: argparse.Namespace) -> int:

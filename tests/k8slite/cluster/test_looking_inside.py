@@ -64,7 +64,9 @@ def test_a_node_shows_its_rules_and_runs_commands_even_without_its_kubelet(made)
 def test_raftkv_and_etcdctl_reach_every_member_also_after_a_restart(made):
     made.must("up", "--detach", "--api-only")
     made.write("seen-from-inside")
-    assert "raftkv-3" in made.must("store", "exec", "--", "raftkv", "status")
+    status = made.must("store", "exec", "--", "raftkv", "status")
+    assert "raftkv-3" in status
+    assert " 0 B" not in status, "each member reports its memory"
     keys = made.must("store", "exec", "--", "etcdctl", "get", "--prefix", "", "--keys-only", *SLOW)
     assert "seen-from-inside" in keys
 
