@@ -12,6 +12,7 @@ import attrs
 import trio
 
 from k8slite.api import meta
+from k8slite.api.kinds import by_gvk
 from k8slite.api.meta import Obj
 from k8slite.lab.journal.application_records import (
     MemberRead,
@@ -33,6 +34,8 @@ REFUSED_SECONDS: Final = 0.5
 SEED_SECONDS: Final = 30.0
 UNREADABLE_SECONDS: Final = 3.0
 """How long to retry a pod that may run no member, such as a proxy among the application's pods."""
+OPERATOR_SECONDS: Final = 120.0
+"""The time to recreate an operator's pods. The runner has waited only for built-in workloads."""
 PERSISTENT: Final = ("persistentVolumeClaim", "hostPath")
 GONE: Final = "its pod was not recreated"
 
@@ -140,6 +143,8 @@ class Members:
         pool = self._pool
         began = pool.journal.now()
         states: dict[str, MemberRead] = {}
+        if self._expected and any(map(_has_operator, pool.listed)):
+            seconds += OPERATOR_SECONDS
 
         async def ask(client: Client) -> tuple[str, Answer]:
             return client.pod, await self._ask(client)
@@ -205,6 +210,11 @@ def _data_volumes(spec: Obj, directory: str) -> list[Obj]:
     ]
     innermost = max(mounts, key=lambda mount: len(mount["mountPath"]), default=None)
     return [volume for volume in volumes if innermost and volume["name"] == innermost["name"]]
+
+
+def _has_operator(pod: PodInfo) -> bool:
+    owners = pod.obj["metadata"].get("ownerReferences") or ()
+    return any(not by_gvk(owner["apiVersion"], owner["kind"]) for owner in owners)
 
 
 def _is_crash_looping(pod: PodInfo) -> bool:

@@ -234,6 +234,13 @@ def selector_of(members: Sequence[Server], selectors: Sequence[Mapping[str, str]
     return ",".join(terms)
 
 
+def instances_of(resource: Obj) -> int:
+    """How many members a custom resource asks for, or 0. Operators may add them one at a time."""
+    spec = resource.get("spec") or {}
+    counts = (spec.get(field) for field in ("instances", "replicas", "size"))
+    return next((count for count in counts if isinstance(count, int)), 0)
+
+
 def container_of(server: Server) -> str:
     """The container that runs the server, by its declared port or else by its name, or ""."""
     containers = server.pod.obj["spec"]["containers"]

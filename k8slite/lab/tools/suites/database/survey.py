@@ -17,6 +17,7 @@ from k8slite.client.client import Client
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.apps import are_all_made, pods_of
+from k8slite.lab.objects.client import kind_named
 from k8slite.lab.objects.servers import job_of
 from k8slite.lab.objects.startup import list_all
 from k8slite.lab.objects.states import why_not_started
@@ -168,7 +169,8 @@ class Survey:
                 raise NotReady(f"{pod.name} does not answer on port {members[0].port}; {hint}")
             if not (pod.is_active and meta.condition_is(pod.obj, "Ready")):
                 raise NotReady(f"{pod.name} is not ready")
-        if not await are_all_made(pods, client):
+        wanted = discovery.instances_of(await _custom_owner_of(members[0].pod, client))
+        if len(pods) < wanted or not await are_all_made(pods, client):
             raise NotReady(f"{members[0].workload} has not created all its pods")
         return selector
 
@@ -287,6 +289,17 @@ async def _ask_once(
         contextlib.aclosing(Probe(launcher, env, nursery)) as probe,
     ):
         return await probe.ask(pod, operation)
+
+
+async def _custom_owner_of(pod: PodInfo, client: Client) -> Obj:
+    """Return the custom resource that owns a pod, or an empty object."""
+    for owner in pod.obj["metadata"].get("ownerReferences") or ():
+        if by_gvk(owner["apiVersion"], owner["kind"]):
+            continue
+        group = owner["apiVersion"].partition("/")[0]
+        if kind := await kind_named(client, f"{owner['kind']}.{group}"):
+            return await client.get(kind, owner["name"], pod.namespace if kind.namespaced else None)
+    return {}
 
 
 async def _workload_of(pod: PodInfo, client: Client) -> Obj:

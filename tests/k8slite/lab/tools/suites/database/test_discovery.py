@@ -151,6 +151,13 @@ def test_each_test_is_a_valid_scenario_or_is_skipped(members, skipped):
     assert all(scenario_of(test.name, test.spec).steps for test in tests if not test.skipped)
 
 
+@pytest.mark.parametrize(
+    ("spec", "count"), [({"instances": 3}, 3), ({"size": "1Gi"}, 0), ({"instances": [{}]}, 0)]
+)
+def test_a_custom_resource_may_say_how_many_members_to_wait_for(spec, count):
+    assert discovery.instances_of({"spec": spec}) == count
+
+
 def test_the_delays_of_the_members_probes_extend_the_time_to_recover():
     members = [server(f"db-{number}", volumes=[CLAIM]) for number in range(3)]
     probe = {"initialDelaySeconds": 30, "periodSeconds": 15, "successThreshold": 3}
