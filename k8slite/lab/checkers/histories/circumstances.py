@@ -153,7 +153,19 @@ def _tie_of_loss(
     functions = {call.f for call in lost}
     kept = [c for c in calls if c.f in functions and c.outcome == "ok" and c.invoked not in gone]
     ties = [*_during(faults, lost), *_before(faults, lost, kept)]
-    return ties[0] if len({tie.spans[0].fault.text for tie in ties}) == 1 else None
+    if len({tie.spans[0].fault.text for tie in ties}) == 1:
+        return ties[0]
+    if faults and (wipe := _wipe(faults[0], lost, kept)):
+        return _Tie(f"{wipe}; {_candidates(faults)}", faults)
+    return None
+
+
+def _wipe(span: FaultSpan, lost: Sequence[Call], kept: Sequence[Call]) -> str:
+    """Say that no write from before a fault has survived, or return ""."""
+    earlier = sum(call.end < span.start for call in lost)
+    if earlier < 2 or any(call.end < span.start for call in kept):
+        return ""
+    return f"all {earlier:,} writes from before `{span.fault.text}` are gone"
 
 
 def _share(count: int, lost: Sequence[Call]) -> str:
@@ -220,11 +232,7 @@ def _before(
             fault = f"each `{text}`" if len(ended) > 1 else f"`{text}`"
             when = f"in the last {seconds(longest)}" if longest >= INSTANT_SECONDS else "just"
             phrase = f"it acknowledged {_share(count, lost)} {when} before {fault}"
-            first = ended[0][0]
-            earlier = sum(call.end < first.start for call in lost)
-            if earlier > 1 and not any(call.end < first.start for call in kept):
-                phrase = f"all {earlier:,} writes from before `{text}` are gone"
-            yield _Tie(phrase, [span for span, _ in ended])
+            yield _Tie(_wipe(ended[0][0], lost, kept) or phrase, [span for span, _ in ended])
 
 
 def _runs(lost: Sequence[Call], kept: Sequence[Call]) -> Iterator[tuple[list[Call], float]]:

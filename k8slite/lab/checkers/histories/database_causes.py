@@ -152,8 +152,8 @@ def _fix_of_empty_primary(run: DatabaseRun) -> str:
         return "pass `--wsrep-new-cluster` only if no other member is running"
     if primary.engine == "redis":
         return (
-            "let Sentinel fail over first: if the data directory is empty, wait longer than "
-            "`down-after-milliseconds` before the pod chooses its role"
+            "use Sentinel, and let it fail over first: a pod with an empty data directory must "
+            "wait until another member is the primary, and start as its replica"
         )
     return "promote a replica, and start a member with an empty disk only as its replica"
 

@@ -316,11 +316,19 @@ class Pool:
 
         Its program is stopped too, since a late reply could answer the next request. One that
         reconnects goes on as the next process, unless it may own a lock or knows old addresses.
+        It is also stopped after any other error if it searches the pods at old addresses.
         """
-        if answer.outcome != "info":
+        if answer.outcome == "ok":
+            return
+        is_current = client.told_of == list(self._networks.values())
+        if answer.outcome == "fail":
+            searches = self.reconnects and not (
+                client.is_direct or "CLIENT_HOST" in self.environment
+            )
+            if searches and answer.error and not (is_current or client.holds):
+                await self._stop(client)
             return
         is_clean = self.reconnects and not client.trouble and operation.f not in OF_LOCKS
-        is_current = client.told_of == list(self._networks.values())
         if client.program and client.network and is_clean and is_current:
             self._begin_process(client, client.network, str(next(self._processes)))
         else:

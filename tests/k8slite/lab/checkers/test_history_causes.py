@@ -152,7 +152,7 @@ def loss(lost, *faults):
         (
             range(20),
             [("db", 19.6, 19.7), ("db", 19.8, 19.9)],
-            "possible causes: `fault 0`, `fault 1`",
+            "all 20 writes from before `fault 0` are gone; possible causes: `fault 0`, `fault 1`",
         ),
         (range(5, 9), [("db", 4.7, 12)], "it acknowledged them during `fault 0 (pod/a/db)`"),
         (range(5, 9), [("other", 4.7, 12)], "possible cause: `fault 0`"),

@@ -6,7 +6,7 @@ import pytest
 
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.checkers import judge
-from k8slite.lab.journal import Journal
+from k8slite.lab.journal import Call, Journal
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.workloads.table import LOAD
 from tests.k8slite.lab.workloads.applications import FAIL, OK, PODS, Application
@@ -190,6 +190,24 @@ async def test_a_replica_lag_of_zero_turns_fencing_off(autojump_clock):
     database = Database(unfenced_writes=10**6, settings=settings)
     check = (await database.verdict(direct=True, maxLoss="bounded")).check("set")
     assert "`min-replicas-max-lag 5`" in check.violation.diagnoses[0].fix
+
+
+async def test_clients_without_a_service_follow_a_primary_to_its_new_address(autojump_clock):
+    class Moves(Database):
+        async def answer(self, client, op):
+            known = client.environment["K8SLITE_POD_IPS"].split(",")
+            if op["f"] == "add" and self.ips[self.primary] not in known:
+                return {**FAIL, "error": "no route to host"}
+            return await super().answer(client, op)
+
+        def fail_over(self):
+            super().fail_over()
+            self.ips[SUCCESSOR] = "192.0.2.99"
+
+    database = Moves()
+    await database.verdict(concurrency=3)
+    adds = [call for call in database.of(Call) if call.f == "add"]
+    assert {call.outcome for call in adds[-6:]} == {"ok"}
 
 
 async def test_a_fault_that_misses_the_primary_is_inconclusive(autojump_clock):
