@@ -1,4 +1,4 @@
-"""Judges journals of real Redis servers again. They come from examples/database/naive."""
+"""Judges journals of real servers again: Redis from examples/database/naive, and Galera."""
 
 import lzma
 from pathlib import Path
@@ -45,6 +45,13 @@ def test_an_outage_is_blamed_on_a_failover_only_if_it_waited_for_one(name, cause
     (load,) = journal.of(LoadStarted)
     violation = check_outage(DatabaseRun(journal, load), 0.1).violation
     assert [diagnosis.cause for diagnosis in violation.diagnoses] == causes
+
+
+def test_a_member_that_bootstraps_a_second_cluster_is_named_as_the_cause():
+    (diagnosis,) = verdict_of("galera-disk-loss").check("members/data").violation.diagnoses
+    assert diagnosis.cause == "emptyPrimary"
+    assert "Initializing database files" in diagnosis.text
+    assert "--wsrep-new-cluster" in diagnosis.fix
 
 
 def test_the_loss_of_a_returning_primary_passes_with_its_size():

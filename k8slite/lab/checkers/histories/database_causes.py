@@ -129,7 +129,7 @@ def _cause_of_rollback(run: DatabaseRun, state: str) -> Diagnosis | None:
     restarts = [span for span in run.faults if span not in run.partitions]
     if not any(primary.pod in run.victims(span) for span in restarts):
         return None
-    if any(span.fault.kind == "lose-disk" for span in restarts):
+    if _lost_disk(run):
         text = f"after the loss of its disk, the primary started {state}"
         return Diagnosis("emptyPrimary", text, _fix_of_empty_primary(run))
     text = f"the primary restarted {state}"
@@ -176,19 +176,19 @@ def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
     for pattern, cause, text, fix in REFUSALS:
         if line := next((line for line in reversed(lines) if pattern.search(line.text)), None):
             return [Diagnosis(cause, f"{text}; {_quote(line, pattern)}", fix)]
-    if run.members and read.extra and _has_started_afresh(run):
-        diagnosis = _cause_of_rollback(run, "without its data, apart from the other members")
-        if diagnosis:
-            return [diagnosis]
+    leaders = run.leaders_at(read.t)
+    if run.members and _lost_disk(run) and len(leaders) > 1 and run.first_primary.pod in leaders:
+        text = "after the loss of its disk, the primary started a second database of its own"
+        if line := _first_line(run, DISCARDED):
+            text += f"; {_quote(line)}"
+        return [Diagnosis("emptyPrimary", text, _fix_of_empty_primary(run))]
     errors = [line for line in lines if ALARM.search(line.text)]
     return [Diagnosis("unknownCause", f"unknown; {_quote(line)}") for line in errors[-1:]]
 
 
-def _has_started_afresh(run: DatabaseRun) -> bool:
-    """Whether the first primary has acknowledged writes while it lacked replicated data."""
-    pod = run.first_primary.pod
-    own = {call.value for call in run.adds if run.is_direct(call) and run.pod_of(call) == pod}
-    return any(record.pod == pod and own.intersection(record.values) for record in run.rollbacks)
+def _lost_disk(run: DatabaseRun) -> bool:
+    erasures = (span for span in run.faults if span.fault.kind == "lose-disk")
+    return any(run.first_primary.pod in run.victims(span) for span in erasures)
 
 
 def _lines(run: DatabaseRun) -> list[LogLine]:

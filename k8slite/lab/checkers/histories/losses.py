@@ -127,6 +127,17 @@ class Loss:
         served = {call.value for call in self.calls if not run.is_direct(call)}
         return next((r for r in run.rollbacks if served.intersection(r.values)), None)
 
+    @property
+    def near_misses(self) -> list[str]:
+        """Note each member that led without replicated data after the application had left it."""
+        lost = {call.value for call in self.calls}
+        pods = {record.pod for record in self.run.rollbacks if lost.intersection(record.values)}
+        risk = "if it starts before the failover, its replicas may copy it"
+        return [
+            f"{pod_name(pod)} came back as a primary without its data: {risk}"
+            for pod in sorted(pods)
+        ]
+
     @cached_property
     def unfenced(self) -> str:
         """A pod that still accepted writes, which it then lost, when its partition ended."""

@@ -152,7 +152,9 @@ class SetHistory(HistoryChecker):
         elif check.cause is Cause.LOST:
             check = self._check_calls(calls, tolerates_loss=True)  # for the other anomalies
             if check.result is Result.PASS:
-                check = attrs.evolve(check, text=loss.text, caveat=loss.text)
+                check = attrs.evolve(
+                    check, text=loss.text, caveat=loss.text, notes=loss.near_misses
+                )
         if check.result is Result.PASS and (doubt := loss.doubt):
             check = doubted(check, doubt, Cause.UNTESTED)
         return attrs.evolve(check, measurements=measured)

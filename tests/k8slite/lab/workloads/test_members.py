@@ -166,6 +166,7 @@ async def test_an_empty_former_primary_that_the_application_has_left_passes(auto
     check = (await RestartsEmpty(serves_application=False).verdict()).check("set")
     assert check.result == "pass"
     assert "db-0 and db-1 both acknowledged writes for" in check.text
+    assert check.notes[0].startswith("db-0 came back as a primary without its data")
 
 
 @pytest.mark.parametrize(

@@ -21,7 +21,9 @@ NAMES: Final = {"redis": "Redis", "postgresql": "PostgreSQL", "mysql": "MySQL", 
 PROGRAMS: Final = re.compile(r"redis|valkey|postgres|patroni|mysql|maria|etcd")
 SIDECARS: Final = re.compile(r"sentinel|exporter|metrics|backup|agent")
 POD_NAME: Final = "statefulset.kubernetes.io/pod-name"
-CHANGING_LABELS: Final = re.compile(r"(?i)hash$|(?<!pod)role$|pod-name$|pod-index$|instanceName$")
+CHANGING_LABELS: Final = re.compile(
+    r"(?i)hash$|(?<!pod)role$|pod-name$|pod-index$|instanceName$|^topology\."
+)
 LOOPBACK: Final = ("", "127.0.0.1", "::1")
 
 
