@@ -1,8 +1,8 @@
 """The CPU time that the runner of an experiment needs for its load.
 
-Each kind of load runs alone, without faults, on a real cluster with one control plane. The time is
-that of the runner's whole process, with its observers and its journal. The target is 1,000 requests
-a second within a third of a core.
+Each kind of load runs alone, without faults, on a process cluster with one control plane. The time
+is that of the runner's whole process, with its observers and its journal. The target is 1,000
+requests a second within a third of a core.
 """
 
 from __future__ import annotations

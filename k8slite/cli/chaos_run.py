@@ -186,7 +186,7 @@ def _run(arguments: argparse.Namespace) -> int:
         raise UsageError("--seeds needs --simulate: for several real runs, use --repeat")
     if arguments.simulate and (arguments.name is not None or arguments.keep):
         flag = "--keep" if arguments.keep else "--name"
-        raise UsageError(f"{flag} is for real clusters, and cannot be combined with --simulate")
+        raise UsageError(f"{flag} is for process clusters, and cannot be combined with --simulate")
     if arguments.name == "":
         raise UsageError("--name is empty: name a running cluster, or leave the flag out")
     if arguments.name and (arguments.jobs or 1) > 1:

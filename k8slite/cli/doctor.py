@@ -44,7 +44,7 @@ def add_commands(commands: Any) -> None:
     )
     doctor.add_argument("--dir", type=Path, help="check this directory instead of $K8SLITE_HOME")
     doctor.add_argument(
-        "--full", action="store_true", help="also test each feature on real clusters"
+        "--full", action="store_true", help="also test each feature on process clusters"
     )
     add_output(doctor)
 

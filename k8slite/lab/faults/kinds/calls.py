@@ -30,7 +30,7 @@ def why_no_calls(fault: TargetedFault, platform: Platform) -> str:
 
 def _why_no_moment(fault: TargetedFault, platform: Platform) -> str:
     if platform.world == "simulation":
-        return "only a real cluster can hold a moment of the store: run without --simulate"
+        return "only a process cluster can hold a moment of the store: run without --simulate"
     if not platform.store_members:
         return "moments of the store need a cluster whose store is raftkv"
     if fault.aims_at_pods:

@@ -57,7 +57,7 @@ class Kill(TriggeredFault):
 
     def why_not(self, platform: Platform) -> str:
         if self.container and platform.world != "processes":
-            return "`container` needs real containers: leave it out, or run on a real cluster"
+            return "`container` needs real containers: leave it out, or run on a process cluster"
         return super().why_not(platform)
 
     def default_seconds(self, takeover_seconds: float) -> float:

@@ -104,7 +104,7 @@ def test_a_manifest_that_the_api_refuses_is_a_bad_file(run):
         (("--name", "absent"), FAULT, "unknown cluster 'absent'"),
         (("--seeds", "0:3"), FAULT, "--seeds needs --simulate"),
         (("--simulate", "--seeds", "3:3"), FAULT, "not a range"),
-        (("--simulate", "--keep"), FAULT, "--keep is for real clusters"),
+        (("--simulate", "--keep"), FAULT, "--keep is for process clusters"),
         (("--report", "good.yaml/below"), FAULT, "cannot write there"),
     ],
 )
