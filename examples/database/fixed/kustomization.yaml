@@ -5,5 +5,5 @@ patches:
       kind: ConfigMap
       metadata: {name: redis-settings}
       data:
-        REDIS_FLAGS: --appendonly yes --min-replicas-to-write 1 --min-replicas-max-lag 5
+        REDIS_FLAGS: --appendonly yes --appendfsync always --min-replicas-to-write 1 --min-replicas-max-lag 5
         AWAIT_FAILOVER: "yes"

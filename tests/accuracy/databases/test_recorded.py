@@ -1,4 +1,4 @@
-"""Judges journals of real servers again: Redis from examples/database/naive, and Galera."""
+"""Judges journals of real Redis and Galera servers again."""
 
 import lzma
 from pathlib import Path
@@ -24,6 +24,7 @@ def verdict_of(name):
     ("name", "cause", "setting"),
     [
         ("redis-crash", "noPersistence", "appendonly yes"),
+        ("redis-crash-everysec", "unsyncedWrites", "appendfsync always"),
         ("redis-partition", "unfencedPrimary", "min-replicas-to-write 1"),
     ],
 )

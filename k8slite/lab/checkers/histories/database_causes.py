@@ -20,9 +20,11 @@ from k8slite.lab.journal import AppState, LogLine
 from k8slite.lab.journal.application_records import MemberRead
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import EmptyDirLost
+from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, seconds
 
 QUOTE_MAX: Final = 160
+UNSYNCED_SECONDS: Final = 3.0
 POLL_SECONDS: Final = 2.0
 """A successor may acknowledge writes this long before its new role is seen."""
 DISCARDED: Final = re.compile(
@@ -33,9 +35,10 @@ DISCARDED: Final = re.compile(
 PROMOTED: Final = re.compile(r"(MASTER|PRIMARY) MODE enabled|promoted self|became leader")
 ALARM: Final = re.compile(r"(?i)\b(error|fatal|panic|failed|unable|refused|timeout)\b")
 PERSIST: Final = "keep the data directory on a PersistentVolumeClaim instead of an emptyDir"
-APPEND: Final = "set `appendonly yes`"
+APPEND: Final = "set `appendonly yes` and `appendfsync always`"
+"""With `everysec`, a slow disk makes Redis keep acknowledged writes in memory for a while."""
 SYNC: Final = {
-    "redis": f"{APPEND} and `appendfsync always`",
+    "redis": APPEND,
     "postgresql": "set `synchronous_commit = on`",
     "mysql": "set `innodb_flush_log_at_trx_commit = 1`",
 }
@@ -105,7 +108,7 @@ def _cause_of(loss: Loss) -> Diagnosis | None:
         fix = "lower `min-replicas-max-lag`" if is_set else FENCE[primary.engine]
         return Diagnosis("unfencedPrimary", text, fix)
     if loss.replicated:
-        return _cause_of_rollback(run, f"from an old snapshot{copied}")
+        return _cause_of_rollback(run, f"from an old snapshot{copied}") or _cause_of_tail(loss)
     if loss.unexplained:
         return None
     if len(run.members) == 1:
@@ -116,6 +119,20 @@ def _cause_of(loss: Loss) -> Diagnosis | None:
         fix = "Redis always replicates asynchronously: have the application call `WAIT`"
     text = "the primary acknowledged writes before a replica had them"
     return Diagnosis("asynchronousReplication", text, fix)
+
+
+def _cause_of_tail(loss: Loss) -> Diagnosis | None:
+    """Blame `appendfsync everysec` if a crash of the primary took only its last writes."""
+    run = loss.run
+    primary = run.first_primary
+    crash = run.faults[0]
+    if primary.settings.get("appendfsync") != "everysec" or not crash.has(Trait.CRASHES):
+        return None
+    is_tail = all(abs(crash.start - call.end) < UNSYNCED_SECONDS for call in loss.replicated)
+    if not (is_tail and primary.pod in run.victims(crash) and _have_copied(run)):
+        return None
+    text = "the primary restarted without its last writes and its replicas copied it"
+    return Diagnosis("unsyncedWrites", text, "set `appendfsync always`")
 
 
 def _have_copied(run: DatabaseRun) -> bool:

@@ -183,7 +183,7 @@ async def test_the_fix_of_a_wipe_depends_on_the_data_directory(directory, fix, a
     database.spec["containers"] = [{"name": "db", "volumeMounts": mounts}]
     database.spec["volumes"] = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
     (diagnosis,) = (await database.verdict()).check("set").violation.diagnoses
-    assert diagnosis.fix == fix
+    assert diagnosis.fix == f"{fix} and `appendfsync always`"
 
 
 async def test_a_replica_lag_of_zero_turns_fencing_off(autojump_clock):
