@@ -7,7 +7,6 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import pairwise
-from statistics import median
 from typing import Final, NamedTuple
 
 from attrs import evolve
@@ -36,6 +35,7 @@ from k8slite.lab.journal import Health, Journal, LoadStarted, Op, measures
 from k8slite.lab.journal.leadership.elections import retry_period
 from k8slite.lab.journal.leadership.leaders import leaders_of, leases_of, node_of
 from k8slite.lab.journal.leadership.leases import Term, holds
+from k8slite.lab.journal.leadership.periods import MISSED_PERIODS_MAX, steady_period
 from k8slite.lab.journal.leadership.process_terms import MISSED_RENEWALS_MAX
 from k8slite.lab.journal.leadership.work import LOGGED, LateWork, Work, bursts_of, work_of
 from k8slite.lab.journal.traits import Trait
@@ -43,10 +43,6 @@ from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, se
 from k8slite.lab.journal.work_records import PodProcess
 
 ONLY_ELECTION: Final = "no work of {} was seen, so only its election was checked"
-STEADY_BURSTS_MIN: Final = 3
-STEADY_SECONDS_MIN: Final = 1.9
-"""Three rounds of a loop that runs once a second count as steady work."""
-MISSED_PERIODS_MAX: Final = 5
 LAG_SECONDS: Final = 2.0
 """How long after a fault's start or end the requests from before may still complete."""
 
@@ -321,15 +317,6 @@ def _idle_leader(work: Work) -> Idle | None:
         if not (is_at_fault or tenure.start > max(last, work.calm_until)):
             return None
     return Idle(tenure.pod, last, since, patience)
-
-
-def steady_period(bursts: list[float], end: float) -> float | None:
-    """Return the usual pause between these bursts, if they were regular until `end`."""
-    if len(bursts) < STEADY_BURSTS_MIN or bursts[-1] - bursts[0] < STEADY_SECONDS_MIN:
-        return None
-    period = median(b - a for a, b in pairwise(bursts))
-    is_regular = all(b - a <= max(2 * period, 1.0) for a, b in pairwise([*bursts, end]))
-    return period if is_regular else None
 
 
 def _has_recovered(journal: Journal) -> bool:

@@ -9,13 +9,13 @@ from typing import Final, NamedTuple
 from attrs import evolve, frozen
 
 from k8slite.grammar.fields import BOOLEAN, NAME, PERCENT, TEXT, Invalid, list_of, option, unknown
-from k8slite.lab.checkers.application.work import MISSED_PERIODS_MAX, steady_period
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.leader_causes import diagnosis, name_of
 from k8slite.lab.faults.kinds.leases import StallLeases
 from k8slite.lab.journal import FaultSpan, Journal, measures
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.leadership.elections import retry_period
+from k8slite.lab.journal.leadership.periods import MISSED_PERIODS_MAX, steady_period
 from k8slite.lab.journal.leadership.process_terms import ProcessTerm, process_terms
 from k8slite.lab.journal.leadership.work import Work, bursts_of, work_of
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
