@@ -17,6 +17,7 @@ from k8slite.apiserver.config import Rotation
 from k8slite.apiserver.http.message import Peer, Request
 from k8slite.apiserver.http.request_info import request_info
 from k8slite.apiserver.user import User
+from tests.clock import run_steadily
 from tests.k8slite.apiserver.support import (
     Watcher,
     both_protocols,
@@ -104,6 +105,7 @@ def test_what_is_wrong_with_a_policy(rule: str, words: str) -> None:
             read_policy(text)
 
 
+@pytest.mark.trio(run=run_steadily)  # a long variant would get a clock that cannot jump
 async def test_what_is_told(tmp_path: Path) -> None:
     log, policy = tmp_path / "audit" / "audit.log", tmp_path / "policy.yaml"
     policy.write_text(POLICY.replace("omitStages: [RequestReceived]\n", "", 1))

@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from tests.certificates import Authority
+from tests.clock import run_steadily
 from tests.k8slite.apiserver.hooks import CONFIGURATIONS, MAPS, RULE, Hooks, create, register
 from tests.k8slite.apiserver.support import ALICE, Session, open_session, open_test_apiserver
 from tests.waiting import until
@@ -23,6 +24,7 @@ async def open_pair() -> AsyncIterator[Session]:
         yield session
 
 
+@pytest.mark.trio(run=run_steadily)  # a long variant would get a clock that cannot jump
 async def test_nobody_is_kept_longer_than_they_want_to_wait(hooks: Hooks) -> None:
     async def expire_once_the_hook_hangs() -> None:
         await until(lambda: hooks.asked)
