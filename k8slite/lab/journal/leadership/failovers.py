@@ -22,6 +22,7 @@ from k8slite.lab.journal import (
 from k8slite.lab.journal.contents import MOMENT_SECONDS
 from k8slite.lab.journal.forced_quorums import epoch_at
 from k8slite.lab.journal.leadership.leaders import (
+    Tenure,
     first_write,
     leases_of,
     node_of,
@@ -29,6 +30,8 @@ from k8slite.lab.journal.leadership.leaders import (
     takeovers,
     unobserved,
 )
+from k8slite.lab.journal.leadership.lease_updates import updates_of
+from k8slite.lab.journal.leadership.leases import Lease, Term
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Failover
 
@@ -37,6 +40,8 @@ __all__ = ["STOPS", "failovers"]
 CANDIDATES: Final = ("pre-candidate", "candidate")
 LINGER_SECONDS: Final = 1.0
 """A fault that was healed this long before an election began can still be its cause."""
+EXPIRY_SECONDS: Final = 0.5
+"""How much earlier than its term in the audit log a Lease can be seen to expire."""
 STOPS: Final = ("kill", "pause", "power-loss", "lose-disk")
 """Kept for compatibility. Use `Trait.STOPS` instead."""
 NOTICE_SECONDS: Final = 3.0
@@ -225,6 +230,8 @@ def _of_applications(journal: Journal) -> Iterator[Failover]:
         loads = (each.load for each in journal.of(LoadStarted) if each.app == app)
         ops = (op for load in loads for op in journal.ops.get(load, ()))
         writes = sorted((op for op in ops if op.kind != "get" and not op.rejected), key=_DUE)
+        pods = {pod for state in states for pod in state.pods}
+        terms = Lease(updates_of(journal, leases_of(journal).get(app, "")), pods).terms
         for old, new in takeovers(states):
             lost = min(old.end, new.earliest)
             served = [op.sent for op in writes if op.outcome == "ok" and op.end < lost]
@@ -234,7 +241,8 @@ def _of_applications(journal: Journal) -> Iterator[Failover]:
             active = lost - LINGER_SECONDS
             loss = _Loss(old.pod, old.start, new.start, active, stalled, members, node)
             cause = _cause(journal, loss)
-            start = _start_of(cause, loss, lost, old.end, served)
+            alive = max([_last_sign(old, lost, terms), *served])
+            start = _start_of(cause, loss, alive, old.end, served)
             # While the same pod was silent, it may still have led.
             silences = unobserved(states, journal.duration) if start == lost else ()
             silent = sum(
@@ -264,12 +272,25 @@ def _of_applications(journal: Journal) -> Iterator[Failover]:
             )
 
 
+def _last_sign(leader: Tenure, lost: float, terms: Sequence[Term]) -> float:
+    """Return the last renewal of a leader that let its Lease run out, or else `lost`.
+
+    A leader that hangs is still seen to hold its Lease, so most of the failover would be missed.
+    """
+    held = [term for term in terms if term.pod == leader.pod and term.start < lost]
+    if not held or not held[-1].duration:
+        return lost
+    term = held[-1]
+    silence = min(leader.end, term.end) - term.renewed
+    return min(term.renewed, lost) if silence > term.duration - EXPIRY_SECONDS else lost
+
+
 def _start_of(
     cause: FaultSpan | None, loss: _Loss, lost: float, ended: float, served: Sequence[float]
 ) -> float:
     """Decide when an application's failover began.
 
-    Its leader may have been replaced at `lost`, and was seen to be gone at `ended`.
+    Its leader may have stopped leading at `lost`, and was seen to be gone at `ended`.
     """
     if cause is None:
         return lost

@@ -16,6 +16,7 @@ from k8slite.lab.journal import (
     LoadStarted,
     Step,
 )
+from k8slite.lab.journal.work_records import LeaseUpdated, WorkWatched
 from k8slite.lab.runner.observers.apps import AppObserver
 from k8slite.lab.scenario.format import mapping_of, scenario_from
 from tests.k8slite.lab.journals import judged
@@ -84,6 +85,28 @@ def test_a_former_leader_that_wakes_up_and_steps_down_is_no_failover():
 def test_a_failover_fails_only_if_it_was_certainly_late(earliest, seen, result):
     verdict = verdict_on(*fault("kill", 2, 9), state(2.2), state(seen, B, earliest=earliest))
     assert verdict.check("failover").result == result
+
+
+def renewals(pod, *times):
+    return [LeaseUpdated(t, t, "default/db", pod, 4, round(10 * t), pod=pod) for t in times]
+
+
+@pytest.mark.parametrize(
+    ("successor", "taken", "records", "total"),
+    [
+        pytest.param(B, 6.5, [state(6.1)], 4.5, id="expired"),
+        pytest.param(B, 5.9, [], 3.9, id="taken as it expires"),
+        pytest.param(A, 7, [state(6.1)], 5, id="renewed after its expiry"),
+        pytest.param(B, 6.5, [*fault("stress", 1, 9), state(6.1)], 4.5, id="slowed by a fault"),
+        pytest.param(B, 6.5, [state(4)], 2.5, id="seen to exit"),
+        pytest.param(B, 6.5, [*renewals(A, 5)], 0, id="taken from a healthy leader"),
+    ],
+)
+def test_a_lease_that_runs_out_counts_from_its_last_renewal(successor, taken, records, total):
+    elected = [WorkWatched(0, "db", "default/db", 4), *renewals(A, 0, 1, 2)]
+    verdict = verdict_on(*elected, *records, *renewals(successor, taken), state(taken, successor))
+    assert [seconds for _, _, seconds in failovers(verdict)] == [total]
+    assert verdict.check("failover").result == ("fail" if total > 3 else "pass")
 
 
 def test_a_leader_that_nobody_replaces_fails_the_limit():
