@@ -90,7 +90,8 @@ def test_the_exit_code_tells(
     parser = argparse.ArgumentParser()
     targets.add_arguments(parser)
     assert targets.run(parser.parse_args(["--only", "gets"])) == code
-    assert ("NO" in capsys.readouterr().out.splitlines()[-1]) is not holds
+    (row,) = (line for line in capsys.readouterr().out.splitlines() if "> 0" in line)
+    assert ("NO" in row) is not holds
     assert targets.run(parser.parse_args(["--only", "gets", "-o", "json"])) == code
     assert json.loads(capsys.readouterr().out)["results"][0]["holds"] is holds
 
