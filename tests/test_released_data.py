@@ -8,7 +8,8 @@
 
 The archive of a6465597 (1.4.0) has the journals and verdicts of `app-leader`, and of a rollout of
 both versions of examples/service. That of db6b8a38 (1.5.0) has one test of each suite, and the
-scenarios from `chaos leader --save`.
+scenarios from `chaos leader --save`. That of 08f82261 has the same in `1.6/`, with failed tests, and
+also the scenarios from `chaos service --save`.
 
 The keys in the backup protect nothing. Its certificate authority expires in 2036.
 """
@@ -34,11 +35,13 @@ from raftkv.cli.joining import read_joined
 from tests.k8slite.cluster.real import cluster
 from tests.ports import free_port
 
+ARCHIVES = ("data-of-464416b3", "journals-of-a6465597", "suites-of-db6b8a38", "suites-of-08f82261")
+
 
 @pytest.fixture(scope="module")
 def old(tmp_path_factory):
     directory = tmp_path_factory.mktemp("released")
-    for name in ("data-of-464416b3", "journals-of-a6465597", "suites-of-db6b8a38"):
+    for name in ARCHIVES:
         with tarfile.open(Path(__file__).parent / f"release/{name}.tar.xz") as archive:
             archive.extraction_filter = getattr(tarfile, "data_filter", None)
             archive.extractall(directory)
@@ -88,7 +91,9 @@ def test_a_journal_without_observed_pods_keeps_its_results(old, capsys, run, cau
     ] == causes
 
 
-@pytest.mark.parametrize("run", ["leader-suite", "service-suite"])
+@pytest.mark.parametrize(
+    "run", ["leader-suite", "service-suite", "1.6/leader-suite", "1.6/service-suite"]
+)
 def test_a_suites_journal_keeps_its_results(old, run):
     journal = read_journal(old / run / "journal.jsonl")
     assert not journal.holes
@@ -100,6 +105,15 @@ def test_a_saved_scenario_describes_the_same_run_and_keeps_its_api_load(old):
     assert [scenario.spares_control_plane for scenario in scenarios.values()] == [False] * 6
     recorded = read_journal(old / "leader-suite/journal.jsonl").run.scenario
     assert yaml.safe_load(yaml_of(scenarios["rollout"])) == recorded
+
+
+@pytest.mark.parametrize(("suite", "test"), [("leader", "partition"), ("service", "drain")])
+def test_a_saved_scenario_with_manifests_keeps_its_steps_and_limits(old, suite, test):
+    scenarios = {path.stem: read_scenario(path) for path in (old / f"1.6/saved-{suite}").iterdir()}
+    saved = yaml.safe_load(yaml_of(scenarios[test]))["spec"]
+    recorded = read_journal(old / f"1.6/{suite}-suite/journal.jsonl").run.scenario["spec"]
+    assert saved["steps"] == recorded["steps"]
+    assert saved["expect"] == recorded["expect"]
 
 
 def test_a_member_knows_what_it_has_joined(old):
