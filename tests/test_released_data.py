@@ -8,8 +8,8 @@
 
 The archive of a6465597 (1.4.0) has the journals and verdicts of `app-leader`, and of a rollout of
 both versions of examples/service. That of db6b8a38 (1.5.0) has one test of each suite, and the
-scenarios from `chaos leader --save`. That of 08f82261 has the same in `1.6/`, with failed tests, and
-also the scenarios from `chaos service --save`.
+scenarios from `chaos leader --save`. That of 08f82261 has the same in `1.6/`, with failed tests,
+and also the scenarios from `chaos service --save`.
 
 The keys in the backup protect nothing. Its certificate authority expires in 2036.
 """
