@@ -1,10 +1,12 @@
 """Which member of a Galera cluster the MySQL client reports as the primary."""
 
 import runpy
+from importlib.util import find_spec
 
 import pymysql
 import pytest
 
+CLIENT = find_spec("k8slite.lab.workloads.clients.mysql_client")
 UUIDS = {"db-1": "1a", "db-2": "5b", "db-0": "9c"}
 """Galera numbers its members in the order of their random UUIDs, whatever their names are."""
 
@@ -52,6 +54,6 @@ class Member:
 def test_one_member_is_the_primary_and_the_first_name_is_preferred(monkeypatch, has_table, primary):
     for variable in ("POD_IP", "POD_IPS", "LOAD", "WORKLOAD"):
         monkeypatch.setenv(f"K8SLITE_{variable}", "unused")
-    status_of = runpy.run_module("k8slite.lab.workloads.clients.mysql_client")["status_of"]
+    status_of = runpy.run_path(CLIENT.origin)["status_of"]
     roles = {name: status_of(Member(name, has_table))["role"] for name in UUIDS}
     assert [name for name in UUIDS if roles[name] == "primary"] == [primary]
