@@ -113,3 +113,5 @@ class LeaseExpiry(NamedTuple):
     t: float
     lease: str
     expired: bool
+    silence: float = 0.0
+    """The seconds since the last renewal of a Lease that has `expired`."""

@@ -130,7 +130,8 @@ class FailoverTime(Expectation):
         expiries = [expiry for expiry in journal.of(LeaseExpiry) if expiry.lease == role]
         for expiry, renewal in pairwise([*expiries, LeaseExpiry(journal.duration, role, False)]):
             if expiry.expired:
-                found.append((f"the holder of {role}", expiry.t, renewal.t))
+                start = _idle_since(expiry, journal.faults, parts)
+                found.append((f"the holder of {role}", start, renewal.t))
         blind = [Interval(a, b) for _, a, b in unobserved(states, journal.duration)]
         blind += [Interval(tenure.earliest, tenure.start) for tenure in leaders_of(states)]
         # Writes that succeeded prove a leader that was slow to say so.
@@ -174,6 +175,15 @@ class FailoverTime(Expectation):
             if stopped and not replaced and stop - start > self.longest:
                 text = f"nobody took over from {leader} within {seconds(stop - start)}"
                 yield _Late(start, stop, text)
+
+
+def _idle_since(expiry: LeaseExpiry, faults: Iterable[FaultSpan], parts: list[Interval]) -> float:
+    """Find when the holder of an expired Lease stopped working, as far as the window reaches.
+
+    If a fault began after the last renewal, the holder may have worked until then.
+    """
+    starts = [*(fault.start for fault in faults), *(part.start for part in parts)]
+    return max([expiry.t - expiry.silence, *(start for start in starts if start <= expiry.t)])
 
 
 def _sentence(failover: Failover) -> str:

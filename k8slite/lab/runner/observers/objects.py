@@ -162,7 +162,8 @@ class ObjectObserver:
         for key in [key for key, t in self._expiries.items() if t < now]:
             del self._expiries[key]
             self._expired.add(key)
-            self._journal.write(LeaseExpiry(now, key, True))
+            silence = round(now - self._updates[key].t, 6)
+            self._journal.write(LeaseExpiry(now, key, True, silence))
 
     def record_updates(self, lease: str) -> None:
         """Record the present state of a Lease, and from now on each of its updates."""

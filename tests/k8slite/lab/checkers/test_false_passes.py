@@ -30,6 +30,7 @@ from k8slite.lab.journal import (
     WatchEvent,
     WorkloadState,
 )
+from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.journal.sample import LEASE
 from k8slite.lab.journal.verdict import Measurement
 from tests.k8slite.lab.journals import judged, of, troubles
@@ -179,6 +180,23 @@ def test_no_pass_if_one_failover_was_quick_and_the_next_never_came():
         expect=[{"failover": {"of": "scheduler", "max": "2s"}}],
     )
     assert "nobody took over from scheduler-2" in verdict.reason
+
+
+@pytest.mark.parametrize(
+    ("renewed", "paused", "result"),
+    [(18.5, False, "fail"), (17.5, False, "pass"), (18.5, True, "pass")],
+)
+def test_no_pass_if_the_holder_of_a_lease_hung_for_longer_than_the_limit(renewed, paused, result):
+    pause = [FaultStarted(16.0, 9, "pause", "pause b", ("default/b",)), FaultEnded(renewed, 9)]
+    verdict = judged(
+        LeaseHeld(0.0, "default/lock", "a", 1),
+        LeaseHeld(8.0, "default/lock", "b", 500, transitions=1, silence=2),
+        *(pause if paused else []),
+        LeaseExpiry(17.0, "default/lock", True, silence=2),
+        LeaseExpiry(renewed, "default/lock", False),
+        expect=[{"failover": {"of": "default/lock", "max": "3s"}}],
+    )
+    assert verdict.check("failover").result == result
 
 
 def test_no_pass_if_the_new_leader_never_committed():

@@ -16,6 +16,7 @@ from k8slite.lab.journal import (
     LoadStarted,
     Step,
 )
+from k8slite.lab.journal.component_records import LeaseExpiry
 from k8slite.lab.journal.work_records import LeaseUpdated, WorkWatched
 from k8slite.lab.runner.observers.apps import AppObserver
 from k8slite.lab.scenario.format import mapping_of, scenario_from
@@ -283,3 +284,24 @@ def test_a_pod_does_not_lead_once_its_node_is_dead():
     (span,) = outcome.journal.faults
     during = [seen for seen in outcome.journal.of(AppState) if span.start < seen.t < span.end]
     assert (span.fault.targets, during[0].leaders) == (("node-1",), ())
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_an_abandoned_lease_without_an_application_counts_from_its_last_renewal():
+    lease = {
+        "apiVersion": "coordination.k8s.io/v1",
+        "kind": "Lease",
+        "metadata": {"name": "lock"},
+        "spec": {"holderIdentity": "hung", "leaseDurationSeconds": 6},
+    }
+    spec = {
+        "cluster": {"controlPlanes": 1, "nodes": 1},
+        "load": [{"api": {"rate": 6}}],
+        "steps": [{"apply": lease}, {"wait": "8s"}],
+        "expect": [{"failover": {"of": "default/lock", "max": "7s"}}],
+    }
+    outcome = run_scenario(spec, simulate=True)
+    (expiry,) = outcome.journal.of(LeaseExpiry)
+    assert outcome.journal.duration - expiry.t < 7, "the time after the expiry is within the limit"
+    assert outcome.verdict.check("failover").result == "fail"
