@@ -28,7 +28,11 @@ NOT_CODE: Final = re.compile(
     r"""|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|(?:#|//|-- ).*"""
 )
 """Matches the strings, here-documents and comments of common languages."""
-PROSE: Final = re.compile(r"(?i)(?:an?|any|the|and|or|your|please|not|no|must|optional) +[a-z]")
+PROSE: Final = re.compile(
+    r"(?i)(?:an?|any|the|and|or|your|please|not|no|must|optional"
+    r"|for|from|with|to|in|if|when|unless|is|are|was|has|can|will|should) +[a-z]"
+)
+COMMENT: Final = re.compile(r"(?:^|\s)#")
 PLACEHOLDER: Final = re.compile(
     r"\{\{.*|[#%]?\{[A-Za-z_.\[\]']*\}|%(?:\(\w+\))?[svq](?:\\n)?|%env\(.*|<[%?].*|<[a-zA-Z_-]+>"
     r"|__[A-Z_]+__|\$\d|\$[A-Z]+_\w+|\$_.*|`[a-z]+|\\n?|\W{1,2}|null|None|nil|undefined|True|False"
@@ -113,6 +117,8 @@ def _reading_in_text(place: Place) -> Reading:
             return Reading.CODE if _is_operand(place) else Reading.DOUBTFUL
         is_prose = PROSE.match(place.rest) or re.match(r"\s*:(?:param|type) ", place.before)
         return Reading.CODE if is_prose else Reading.DOUBTFUL
+    if COMMENT.search(place.before) and PROSE.match(place.rest):
+        return Reading.CODE
     if re.match(r"[A-Za-z]+ [a-z]+\b|[A-Za-z]+(_[A-Za-z]+)+$", place.rest):
         return Reading.DOUBTFUL
     return Reading.DOUBTFUL if re.match(r"[A-Za-z_]\w*[.(\[]|\*\w", value) else Reading.LITERAL

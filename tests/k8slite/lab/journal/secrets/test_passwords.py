@@ -41,6 +41,7 @@ def places(word):
         {"run": f"curl -u admin:{word} -H 'Authorization: Bearer {word}' x"},
         {"run": f"psql -c \"ALTER ROLE a PASSWORD '{word}'\""},
         {"data": {"redis.conf": f"port 1\nmasterauth {word}\n"}},
+        {"data": {"redis.conf": f"# requirepass {word} was the old one\n"}},
         {"data": {"config.json": json.dumps({"apiKey": word})}},
         {"data": {"config.yaml": f"superuser:\n  password: {word}\n"}},
     ]
@@ -78,6 +79,8 @@ def test_no_spelling_of_a_password_gets_through():
         "--password-file /run/key PASSWORD=$FROM_SECRET ALLOW_EMPTY_PASSWORD=yes",
         "password authentication failed, bypass=3, http://host:80/a@b",
         "kubectl create configmap c --from-literal=size=3",
+        "  # Replicas need masterauth for the first sync",
+        "start  # exits if requirepass is missing",
     ],
 )
 def test_text_without_a_password_stays_as_it_is(text):
