@@ -16,7 +16,8 @@ import pytest
 
 DOCS = Path(__file__).parents[1] / "docs"
 BLOCK = re.compile(r"^```(yaml|sh|python|console)\n(.*?)^```", re.MULTILINE | re.DOTALL)
-NUMBER = re.compile(r"\d+(?:[.,]\d+)*")
+NUMBER = re.compile(r"\d+(?:[.,]\d+)*(?:m(?=s\b))?")
+"""Includes the prefix of `ms`, because a duration's unit depends on its value."""
 FAILOVER = re.compile(r"\b1\.\d s\b")
 """Simulated failovers depend on random timeouts, which any change to the server draws anew."""
 
@@ -95,6 +96,8 @@ def test_output_is_compared_by_its_words_and_their_order():
     assert not shows(shown, "a\nerrors fail 31%\nFAIL x\n", same_numbers=True)
     assert not shows(shown, "a\nerrors pass 31%\nFAIL x\n", same_numbers=False)
     assert not shows(shown, "FAIL x\nerrors fail 31%\n", same_numbers=False)
+    assert shows("outage 1.18s", "outage 412ms", same_numbers=False)
+    assert not shows("outage 1.18s", "outage 412", same_numbers=False)
     assert not shows("", "error: no such cluster\n", same_numbers=False)
 
 
