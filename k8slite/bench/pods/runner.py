@@ -22,6 +22,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 import trio
 
@@ -34,7 +35,7 @@ from k8slite.bench.pods.options import PARTS, Options
 from k8slite.bench.pods.report import Figure
 from k8slite.bench.pods.requirements import search_path
 from k8slite.bench.pods.transfers import Transfers
-from k8slite.bench.pods.usage import Meter, process_tree
+from k8slite.bench.pods.usage import Meter, Process, process_tree
 from k8slite.bench.rounds import KUBERNETES
 from k8slite.cluster import janitor
 from k8slite.cluster.layout import Layout
@@ -42,6 +43,8 @@ from raftkv.base.linux.syscalls import PR_SET_CHILD_SUBREAPER, libc, pidfd_open
 from raftkv.base.nursery import first_leaf
 from raftkv.bench.children import tell
 from raftkv.bench.command import TOLD
+
+REAP_SECONDS: Final = 5.0
 
 
 def main(side: str, options: Options) -> None:
@@ -63,7 +66,10 @@ def main(side: str, options: Options) -> None:
             cleanup.callback(janitor.main, name, str(work / name))
             reaper = _fork(partial(_reap, partial(_measure_k8slite, work, name, options)))
         cleanup.callback(_kill_descendants)
-        select.select([sys.stdin.fileno(), pidfd_open(reaper)], [], [])
+        reaper_exit = pidfd_open(reaper)
+        select.select([sys.stdin.fileno(), reaper_exit], [], [])
+        _kill(process_tree(reaper)[1:])  # the reaper ends last, to collect their CPU time
+        select.select([reaper_exit], [], [], REAP_SECONDS)
 
 
 @contextlib.contextmanager
@@ -94,13 +100,20 @@ def _reap(worker: Callable[[], object], prepare: Callable[[], None] = lambda: No
     pid = _fork(worker)
     while os.wait()[0] != pid:
         pass
+    # The kernel discards the CPU time of processes that end with their PID namespace, so it would
+    # look like the work of other programs.
+    _kill_descendants()
+
+
+def _kill(processes: list[Process]) -> None:
+    for process in processes:
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.kill(process.pid, signal.SIGKILL)
 
 
 def _kill_descendants() -> None:
     while descendants := process_tree(os.getpid())[1:]:
-        for process in descendants:
-            with contextlib.suppress(ProcessLookupError, PermissionError):
-                os.kill(process.pid, signal.SIGKILL)
+        _kill(descendants)
         with contextlib.suppress(ChildProcessError):
             os.wait()
 

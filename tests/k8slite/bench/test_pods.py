@@ -58,6 +58,34 @@ def test_a_corrupted_transfer_fails_the_run(tmp_path):
         list(transfers.round_trip("exec", "SPDY", sent.append, download))
 
 
+LEFT_IN_A_PID_NAMESPACE = """
+import os, signal, time
+from k8slite.bench.pods.runner import _reap
+
+def worker():
+    reader, writer = os.pipe()
+    if not os.fork():
+        while time.process_time() < 0.2:
+            pass
+        os.write(writer, b".")
+        signal.pause()
+    os.read(reader, 1)
+
+_reap(worker)
+print(os.times().children_user + os.times().children_system)
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.root
+def test_the_cpu_time_of_daemons_does_not_vanish_with_their_pid_namespace():
+    unshare = ["unshare", "--pid", "--kill-child", "--mount-proc"]
+    assert (
+        float(subprocess.check_output([*unshare, sys.executable, "-c", LEFT_IN_A_PID_NAMESPACE]))
+        > 0.15
+    )
+
+
 @pytest.mark.slow
 def test_cpu_time_includes_processes_that_have_exited():
     burn = "import time\nwhile time.process_time() < 0.15: pass"
