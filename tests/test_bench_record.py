@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -114,6 +115,12 @@ class TestRecording:
         monkeypatch.setenv("ETCD", "3.4.23/etcd")
         assert recorder.main(["startup", "native"]) == 1
         assert "etcd 3.5 or later" in capsys.readouterr().err
+
+    def test_upstream_clusters_find_the_etcd_that_the_table_names(self, runs):
+        assert shutil.which("etcd").endswith("3.4.23/etcd")
+        runs.append(NATIVE)
+        assert recorder.main(["native"]) == 0
+        assert os.path.samefile(shutil.which("etcd"), "3.10.1/etcd")
 
     def test_another_installation_is_refused(self, runs, monkeypatch, capsys):
         monkeypatch.setenv("PYTHONPATH", str(ROOT))

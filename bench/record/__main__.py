@@ -157,6 +157,8 @@ def _plan(options: argparse.Namespace) -> dict[str, Json]:
     if not options.trial:
         versions.check_committed()
     programs = versions.select_programs(p for table in tables.values() for p in table.programs)
+    if "etcd" in programs:
+        versions.put_etcd_on_path(SCRATCH / "bin")
     plan = {}
     for name, table in tables.items():
         conditions = _conditions(table, programs, options.trial)

@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Final
 
 from raftkv.base.programs import is_missing
@@ -49,6 +50,16 @@ def select_programs(names: Iterable[str]) -> dict[str, str]:
     if problems:
         raise BenchFailed("\n".join([*problems, "See bench/README.md#recording-the-tables."]))
     return found
+
+
+def put_etcd_on_path(directory: Path) -> None:
+    """Link to $ETCD from the front of the PATH, which is where upstream clusters look for etcd."""
+    program = Path(shutil.which(os.environ["ETCD"]) or os.environ["ETCD"]).resolve()
+    directory.mkdir(parents=True, exist_ok=True)
+    link = directory / "etcd"
+    link.unlink(missing_ok=True)
+    link.symlink_to(program)
+    os.environ["PATH"] = os.pathsep.join([str(directory.resolve()), *os.get_exec_path()])
 
 
 def _find_etcd() -> tuple[str, str]:
