@@ -15,7 +15,6 @@ from __future__ import annotations
 import contextlib
 import difflib
 import json
-import math
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from datetime import timedelta
@@ -179,7 +178,7 @@ def number(low: float, high: float) -> Type:
     """The type of an option that is a number from `low` to `high`."""
 
     def read(value: Any) -> float:
-        if type(value) not in (int, float) or math.isnan(value) or not low <= value <= high:
+        if type(value) not in (int, float) or not low <= value <= high:
             raise Invalid(f"must be a number from {low:g} to {high:g}, not {shown(value)}")
         return float(value)
 

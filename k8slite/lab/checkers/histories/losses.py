@@ -18,6 +18,8 @@ from k8slite.lab.journal.application_records import MemberRolledBack, Replicated
 from k8slite.lab.journal.verdict import Check, seconds
 
 BOUNDED: Final = "bounded"
+LIMIT_DIGITS_MAX: Final = 300
+"""A number of writes with many more digits does not fit into a float."""
 LAG_SECONDS: Final = 10.0
 """A write that is this much older than a fault was not lost to replication lag."""
 DEMOTION_SECONDS: Final = 30.0
@@ -46,6 +48,8 @@ def _read_limit(value: Any) -> LossLimit:
     if value == BOUNDED:
         return LossLimit()
     if str(value).isdecimal():
+        if len(str(value)) > LIMIT_DIGITS_MAX:
+            raise Invalid(f"{shown(value)} writes are too many: for no limit, write {BOUNDED}")
         return LossLimit(writes=int(value))
     try:
         limit = DURATION.read(value)

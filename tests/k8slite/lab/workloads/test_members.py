@@ -230,6 +230,8 @@ async def test_the_outage_is_limited_and_the_key_is_deleted_on_request(autojump_
         ({"client": {"run": "x"}, "direct": True}, "needs a built-in client"),
         ({"client": "redis", "maxLoss": 0}, "needs `direct: true`"),
         ({"client": "redis", "direct": True, "maxLoss": "some"}, "a number of writes"),
+        ({"client": "redis", "direct": True, "maxLoss": 10**400}, "writes are too many"),
+        ({"client": "redis", "rate": 10**400}, "must be a number from"),
     ],
 )
 def test_options_that_cannot_work_are_refused(options, message):
