@@ -85,6 +85,9 @@ class DiskState:
 class DiskLoss:
     """Store members or pods are killed, and restart without their data when the fault ends."""
 
+    volumes: tuple[str, ...] = ()
+    """The names of the pod volumes to erase. Empty means all."""
+
 
 @attrs.frozen
 class DiskPreparation:

@@ -331,13 +331,15 @@ class FaultMethods(BasicFaultMethods):
         """Fill the disk of a store member or a node, or the volumes of pods."""
         return self._inject("fill", target=target, seconds=seconds)
 
-    def lose_disk(self, target: TargetLike, *, seconds: Time | None = None) -> ActiveFault:
+    def lose_disk(
+        self, target: TargetLike, *, seconds: Time | None = None, volumes: Sequence[str] = ()
+    ) -> ActiveFault:
         """Kill a store member or pods, and erase their data.
 
         Immediately, or after `seconds`, an empty member replaces the store member, and pods restart
-        with empty volumes.
+        with empty volumes. `volumes` names the pod volumes to erase, by default all.
         """
-        return self._inject("lose-disk", target=target, seconds=seconds)
+        return self._inject("lose-disk", target=target, seconds=seconds, volumes=list(volumes))
 
     def corrupt(
         self,

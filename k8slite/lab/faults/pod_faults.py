@@ -281,6 +281,8 @@ class _Action:
                 return cls(action="dns", answer=answer, patterns=names)
             case Pressure():
                 return cls(action="stress", stress=effect)
+            case DiskLoss():
+                return cls(action="lose-disk")
             case DiskState(delay, hangs=False, full=False):
                 return cls(action="slow-disk", sync_delay=delay)
         words = (word for word, each in _WITHOUT_OPTIONS.items() if each == effect)

@@ -171,7 +171,7 @@ class ServedInjector(Injector[C]):
         """End these faults for some components. A fault of the network ends as a whole."""
         whole = []
         for active in some:
-            is_divisible = active.fault.effect != DiskLoss() and not active.injection.flows
+            is_divisible = not (isinstance(active.fault.effect, DiskLoss) or active.injection.flows)
             if is_divisible and active.held.keys() - set(components):
                 released = [each for name, each in active.held.items() if name in components]
                 active.release(components)

@@ -7,7 +7,7 @@ from typing import ClassVar, Final
 
 import attrs
 
-from k8slite.grammar.fields import option
+from k8slite.grammar.fields import TEXT, Invalid, list_of, option
 from k8slite.lab.faults.effects import DiskLoss, DiskPreparation, DiskState
 from k8slite.lab.faults.options import DELAY
 from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
@@ -116,7 +116,6 @@ class LoseDisk(DiskFault):
 
     kind = "lose-disk"
     traits = KILLS
-    effect = DiskLoss()
     in_menu = False  # healing does not bring the data back
     ends_leaders = True
     for_help = "replace the disk after this time (default: immediately)"
@@ -124,6 +123,19 @@ class LoseDisk(DiskFault):
     search_profile = SearchProfile(
         order=10, family="damage", phrase="lose{s} a disk", is_fair=False
     )
+    flags: ClassVar[Mapping[str, str]] = {"volumes": "volume"}
+
+    volumes: tuple[str, ...] = option(
+        list_of(TEXT), "erase only the pod volumes with these names (default: all)", ()
+    )
+
+    def __attrs_post_init__(self) -> None:
+        if self.volumes and not self.aims_at_pods:
+            raise Invalid(f"applies only to pods, not to {self.target}", "volumes")
+
+    @property
+    def effect(self) -> DiskLoss:
+        return DiskLoss(self.volumes)
 
     def why_not(self, platform: Platform) -> str:
         on_programs = all(isinstance(each, Host) for each in self.targets())

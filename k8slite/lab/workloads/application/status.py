@@ -36,6 +36,10 @@ class Status:
     """The groups that a Sentinel monitors, as in `SENTINEL MASTERS`."""
     directory: str = ""
     """The data directory, if the server tells it."""
+    source: str = ""
+    """The host that a replica follows, if it tells."""
+    lineage: str = ""
+    """An ID that a replica shares with its primary, such as PostgreSQL's system identifier."""
 
 
 def _read_status(value: Any) -> Status:

@@ -185,7 +185,11 @@ def status_of(etcd: Etcd3Client) -> dict[str, Any]:
     read_member(etcd)  # the status itself needs no login
     status = call(etcd, "/maintenance/status")
     is_leader = status.get("leader") == status["header"]["member_id"]
-    return {"role": "primary" if is_leader else "replica", "replicates": "leader" in status}
+    return {
+        "role": "primary" if is_leader else "replica",
+        "replicates": "leader" in status,
+        "lineage": status["header"].get("cluster_id", ""),
+    }
 
 
 def is_denial(error: BaseException) -> bool:

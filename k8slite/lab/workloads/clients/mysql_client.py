@@ -246,9 +246,11 @@ def status_of(connection: Any) -> dict[str, Any]:
     source = source_of(cursor)
     is_primary = settings.pop("read_only") == "OFF" and not source
     replicates = all(state == "Yes" for name, state in source.items() if name.endswith("_Running"))
+    lineage = settings.get("group_replication_group_name") or ""
     if settings.get("wsrep_on") == "ON":
         cursor.execute("SHOW GLOBAL STATUS LIKE 'wsrep%'")
         galera = dict(cursor.fetchall())
+        lineage = galera.get("wsrep_cluster_state_uuid", "")
         replicates = galera.get("wsrep_ready") == "ON"
         is_primary = replicates and is_first_in_galera(cursor, galera)
     cursor.execute("SHOW DATABASES")
@@ -257,6 +259,8 @@ def status_of(connection: Any) -> dict[str, Any]:
         "role": "primary" if is_primary else "replica",
         "hostname": settings.pop("hostname"),
         "replicates": replicates,
+        "source": source.get("Source_Host") or source.get("Master_Host") or "",
+        "lineage": lineage,
         "databases": names,
         "directory": settings.pop("datadir", ""),
         "settings": settings,

@@ -181,6 +181,14 @@ def read_member(connection: Any) -> list[Any]:
         return []
 
 
+def optional(cursor: Any, statement: str) -> str:
+    """Return the only value of a query, or "" if there is none or the user may not ask."""
+    with contextlib.suppress(psycopg2.ProgrammingError):
+        cursor.execute(statement)
+        return str((cursor.fetchone() or [""])[0] or "")
+    return ""
+
+
 def status_of(connection: Any) -> dict[str, Any]:
     cursor = connection.cursor()
     cursor.execute(STATUS)
@@ -191,6 +199,8 @@ def status_of(connection: Any) -> dict[str, Any]:
         "role": "replica" if is_standby else "primary",
         "address": address or "",
         "replicates": receives or not is_standby,
+        "source": optional(cursor, "SELECT sender_host FROM pg_stat_wal_receiver"),
+        "lineage": optional(cursor, "SELECT system_identifier FROM pg_control_system()"),
         "sharded": is_sharded,
         "directory": settings.pop("data_directory", ""),
         "settings": settings,

@@ -194,6 +194,8 @@ def status_of(connection: Any) -> dict[str, Any]:
         "role": "primary" if is_primary else "replica",
         "address": address.rpartition(":")[0].strip("[]"),
         "replicates": is_primary or info.get("master_link_status") == "up",
+        "source": info.get("master_host", ""),
+        "lineage": info.get("master_replid", ""),
         "sharded": mode == "cluster",
         "directory": settings.pop("dir", ""),
         "settings": settings,

@@ -26,7 +26,7 @@ from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.volume_files import mounts_below
 from k8slite.kubelet.volumes.volumes import claim_name
 from k8slite.lab.faults.effect_values import DiskLoss, DiskPreparation, DiskState, Killed
-from k8slite.lab.faults.pod_faults import PodFault
+from k8slite.lab.faults.pod_faults import PodEffect, PodFault
 from k8slite.lab.faults.pod_traits import Need, traits_of
 from k8slite.lab.injection.processes.pods.processes import ProcessTable
 from k8slite.lab.injection.processes.pods.volumes import Volume, Volumes, find_volumes
@@ -114,7 +114,11 @@ class PodDisks:
                 if not (is_power_loss and self._spec.bridged):
                     raise NoTarget(f"{words}: {USE_A_CLAIM}")
                 notes.append(f"{words}, so it starts again without any of its files")
-            for volume in own:
+            hit = [volume for volume in own if _is_hit(volume, part.effect)]
+            if own and not hit:
+                names = ", ".join(volume.name for volume in own)
+                raise NoTarget(f"{pod.key} has no such volume to erase: it has {names}")
+            for volume in hit:
                 self._check_volume(part, pod, volume, pods)
         return notes
 
@@ -183,10 +187,13 @@ class PodDisks:
     def lacks_disk(self, pod: PodInfo) -> bool:
         return not all(self._disk(volume).is_mounted() for volume in self._own([pod]))
 
-    def power_off(self, pods: Sequence[PodInfo], *, keeps: bool = False) -> None:
-        """Stop the disks of these pods, which also frees processes that wait for them."""
+    def power_off(
+        self, pods: Sequence[PodInfo], *, keeps: bool = False, effect: PodEffect | None = None
+    ) -> None:
+        """Stop the disks that an effect hits, which also frees processes that wait for them."""
         for volume in self._own(pods):
-            self._disk(volume).power_off(keeps=keeps)
+            if _is_hit(volume, effect):
+                self._disk(volume).power_off(keeps=keeps)
 
     async def strike(
         self, fault_id: int, part: PodFault, pods: Sequence[PodInfo], seed: int = 0
@@ -196,7 +203,7 @@ class PodDisks:
         assert isinstance(effect, Killed | DiskLoss | DiskPreparation), "only these stop pods"
         async with self._turn:
             ordered = self._own(sorted(pods, key=lambda pod: pod.key))
-            for number, volume in enumerate(ordered):
+            for number, volume in enumerate(v for v in ordered if _is_hit(v, effect)):
                 disk = self._disk(volume)
                 counted = await trio.to_thread.run_sync(_strike, effect, disk, f"{seed}/{number}")
                 self._counters[fault_id].update(counted)
@@ -247,6 +254,11 @@ class PodDisks:
         elif key not in self._seen:
             counters["volumes without free space"] += not os.statvfs(disk.directory).f_bavail
         self._seen[key] = now
+
+
+def _is_hit(volume: Volume, effect: PodEffect | None) -> bool:
+    names = effect.volumes if isinstance(effect, DiskLoss) else ()
+    return not names or volume.name in names
 
 
 def _other_mounts(disk: Disk) -> list[Path]:

@@ -86,7 +86,7 @@ class VolumeFaults(PodMechanism[VolumeEffect]):
         send(signal.SIGKILL, [pid for container in found for pid in container.pids])
         if is_loss:
             keeps = isinstance(part.effect, Killed) and part.effect.keep > 0
-            self.disks.power_off(killed, keeps=keeps)
+            self.disks.power_off(killed, keeps=keeps, effect=part.effect)
         await signal_containers(self.cluster, signal.SIGKILL, [attrs.evolve(part, pods=killed)])
         for container in found:
             self.ledger.count_once(part.id, KILLED, container.id)

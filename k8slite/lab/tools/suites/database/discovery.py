@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from pathlib import PurePosixPath
 from typing import Final
 
 import attrs
@@ -38,6 +39,8 @@ class Server:
     port: int
     login: Login
     status: Status
+    directories: Sequence[str] = ()
+    """Where its process keeps the data and the log, as paths in its container."""
 
     @property
     def is_proxy(self) -> bool:
@@ -46,6 +49,18 @@ class Server:
         is_remote = self.status.address.removeprefix("::ffff:") not in (*LOOPBACK, self.pod.ip)
         is_renamed = self.status.hostname.partition(".")[0] not in ("", hostname[:63])
         return is_remote or (is_renamed and not self.pod.obj["spec"].get("hostNetwork"))
+
+    def data_volumes(self, container: str) -> set[str]:
+        """The names of the volumes with its data and log. `container` is "" if unknown."""
+        containers = self.pod.obj["spec"]["containers"]
+        own = (c for c in containers if container in ("", c["name"]))
+        mounts = [mount for c in own for mount in c.get("volumeMounts") or ()]
+        mounts.sort(key=lambda mount: -len(mount["mountPath"]))
+        names: set[str] = set()
+        for path in map(PurePosixPath, [self.status.directory, *self.directories]):
+            holding = [mount for mount in mounts if path.is_relative_to(mount["mountPath"])]
+            names.update(mount["name"] for mount in holding[:1] if not mount.get("readOnly"))
+        return names
 
 
 @attrs.frozen
@@ -108,6 +123,11 @@ class Database:
             v["persistentVolumeClaim"]["claimName"] for v in volumes if "persistentVolumeClaim" in v
         ]
 
+    @property
+    def data_volumes(self) -> list[str]:
+        """The names of the volumes that hold the members' data and log."""
+        return sorted({name for m in self.members for name in m.data_volumes(self.container)})
+
     def summary(self) -> Iterator[str]:
         """Yield the lines that say what was found."""
         primary = self.primary
@@ -145,7 +165,9 @@ class Database:
         return ""
 
 
-def choose_members(servers: Sequence[Server], wanted: str, *, is_one: bool = False) -> list[Server]:
+def choose_members(
+    servers: Sequence[Server], wanted: str, routes: Sequence[Route] = (), *, is_one: bool = False
+) -> list[Server]:
     """Return the members of one database, the primary first. Raises Invalid and NotReady.
 
     `wanted` is a workload, as NAME or NAMESPACE/NAME. `is_one`: all servers belong to it.
@@ -158,15 +180,19 @@ def choose_members(servers: Sequence[Server], wanted: str, *, is_one: bool = Fal
         workloads.setdefault(server.workload, []).append(server)
     if not workloads:
         raise NotReady("only Sentinels and proxies answer")
-    databases = _databases(workloads, is_one)
+    databases = [list(by_pod.values())] if is_one else _databases(workloads, routes)
+    databases = [sorted(members, key=lambda member: member.pod.key) for members in databases]
     if wanted:
         named = [d for d in databases if any(wanted in _names_of(s.workload) for s in d)]
         if not named:
             raise Invalid(unknown("database", wanted, workloads))
         databases = named
     if len(databases) > 1:
-        choices = (f"\n  {d[0].workload} ({NAMES[d[0].engine]}, {_pods(d)})" for d in databases)
-        raise Invalid("there are several databases: add one to the command" + "".join(choices))
+        choices = (f"\n  {_name_of(d)} ({NAMES[d[0].engine]}, {_pods(d)})" for d in databases)
+        problem = "there are several databases: add one to the command" + "".join(choices)
+        led = sum(any(server.status.role != "replica" for server in d) for d in databases)
+        # Replicas that have only just started may not follow their primary yet.
+        raise Invalid(problem) if led > 1 else NotReady(problem)
     return _with_primary_first(databases[0])
 
 
@@ -174,30 +200,59 @@ def _names_of(workload: str) -> tuple[str, str]:
     return workload, workload.partition("/")[2]
 
 
+def _name_of(members: Sequence[Server]) -> str:
+    return min(members, key=lambda member: member.status.role == "replica").workload
+
+
 def _pods(members: Sequence[Server]) -> str:
     return f"{len(members)} pod{'s' * (len(members) != 1)}"
 
 
-def _databases(workloads: Mapping[str, list[Server]], is_one: bool) -> list[list[Server]]:
-    """Join each workload of replicas to the most similar workload that has a primary."""
-    if is_one:
-        return [[server for servers in workloads.values() for server in servers]]
-    replicas = [w for w in workloads.values() if all(s.status.role == "replica" for s in w)]
-    databases = [list(servers) for servers in workloads.values() if servers not in replicas]
-    for servers in replicas:
-        first = servers[0]
-        place = first.engine, first.pod.namespace
-        peers = [d for d in databases if (d[0].engine, d[0].pod.namespace) == place]
-        if not peers:
-            databases.append(list(servers))
+def _databases(
+    workloads: Mapping[str, list[Server]], routes: Sequence[Route]
+) -> list[list[Server]]:
+    """Join each workload of replicas to the database that they say they follow."""
+    databases = {name: list(servers) for name, servers in workloads.items()}
+    for name in workloads:
+        replicas = databases[name]
+        if any(server.status.role != "replica" for server in replicas):
             continue
-        nearest = max(peers, key=lambda d: len(d[0].pod.labels.items() & first.pod.labels.items()))
-        nearest += servers
-    return databases
+        others = [s for other, servers in databases.items() if other != name for s in servers]
+        sources = [source for replica in replicas for source in _sources(replica, others, routes)]
+        followed = [d for d in databases.values() if any(source in d for source in sources)]
+        if len(followed) == 1:
+            followed[0] += databases.pop(name)
+    return list(databases.values())
+
+
+def _sources(replica: Server, servers: Sequence[Server], routes: Sequence[Route]) -> list[Server]:
+    """The servers that a replica may be following: by their address, or else by their lineage."""
+    status = replica.status
+    namespace = replica.pod.namespace
+    peers = [s for s in servers if (s.engine, s.pod.namespace) == (replica.engine, namespace)]
+    if named := [peer for peer in peers if is_named(peer.pod, status.source, routes)]:
+        return named
+    primaries = (peer for peer in peers if peer.status.role == "primary")
+    return [peer for peer in primaries if status.lineage and peer.status.lineage == status.lineage]
+
+
+def is_named(pod: PodInfo, host: str, routes: Sequence[Route]) -> bool:
+    """Whether an address or a DNS name, as used in the pod's namespace, leads to the pod."""
+    spec = pod.obj["spec"]
+    own = [r.service for r in routes if pod.ip in r.addresses]
+    addresses = {pod.ip, *(service["spec"].get("clusterIP") for service in own)}
+    services = {meta.name(service) for service in own}
+    hostname = spec.get("hostname") or pod.name
+    subdomains = {*services, spec.get("subdomain")}
+    names = {hostname, *services, *(f"{hostname}.{name}" for name in subdomains if name)}
+    short = host.partition(".svc")[0]
+    return bool(host) and (
+        host in addresses or not names.isdisjoint([short, short.removesuffix(f".{pod.namespace}")])
+    )
 
 
 def _with_primary_first(members: Sequence[Server]) -> list[Server]:
-    name = members[0].workload
+    name = _name_of(members)
     if denied := [member for member in members if member.status.role == "denied"]:
         problem = f"{denied[0].pod.name} refuses the login ({denied[0].status.error})"
         raise LoginRefused(f"{problem}: pass one with --user, --password and --database")
@@ -261,7 +316,8 @@ def routes_of(services: Sequence[Obj], slices: Sequence[Obj]) -> list[Route]:
     routes = []
     for service in services:
         name = meta.name(service)
-        own = [s for s in slices if meta.labels(s).get("kubernetes.io/service-name") == name]
+        near = (s for s in slices if meta.namespace(s) == meta.namespace(service))
+        own = [s for s in near if meta.labels(s).get("kubernetes.io/service-name") == name]
         endpoints = [endpoint for s in own for endpoint in s.get("endpoints") or ()]
         addresses = frozenset(ip for endpoint in endpoints for ip in endpoint["addresses"])
         targets = {p.get("name") or "": p["port"] for s in own for p in s.get("ports") or ()}

@@ -1,15 +1,18 @@
 """Tells which database protocol each port of its pod speaks. It needs no client library.
 
 It runs beside a pod like a client, and answers `{"f": "handshake", "value": [PORT, ...]}`.
+To `{"f": "directories", "value": PORT}`, it answers where that server keeps its data and log.
 """
 
 import contextlib
 import json
 import os
+import re
 import socket
 import ssl
 import struct
 import sys
+from pathlib import Path
 
 TIMEOUT = 2.0
 GREETING_SECONDS = 0.5
@@ -17,6 +20,9 @@ PORTS = {6379: "redis", 26379: "redis", 5432: "postgresql", 3306: "mysql", 2379:
 TLS = "tls"
 SSL_REQUEST = struct.pack("!II", 8, 80877103)
 ETCD_STATUS = b"POST /v3/maintenance/status HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}"
+DATA_FILES = re.compile(r"(\.wal|/snap/db|/ibdata\d+|/ib_logfile\d+|/#ib_redo\d+|\.\d{6})$")
+"""The data and log files that etcd and MySQL keep open. The last form is that of a binary log."""
+LISTENING = "0A"
 
 
 def exchange(address: tuple[str, int], request: bytes, seconds: float = TIMEOUT) -> bytes:
@@ -66,11 +72,53 @@ def protocol_of(host: str, port: int) -> str:
     return TLS if port in PORTS and speaks_tls(address) else ""
 
 
+def open_files(process: Path) -> set[str]:
+    found = set()
+    with contextlib.suppress(OSError):
+        for descriptor in (process / "fd").iterdir():
+            with contextlib.suppress(OSError):
+                found.add(os.readlink(descriptor))
+    return found
+
+
+def listening_sockets(port: int) -> set[str]:
+    tables = filter(Path.exists, (Path("/proc/self/net", name) for name in ("tcp", "tcp6")))
+    rows = (line.split() for table in tables for line in table.read_text().splitlines()[1:])
+    own = (row for row in rows if row[3] == LISTENING and row[1].endswith(f":{port:04X}"))
+    return {f"socket:[{row[9]}]" for row in own}
+
+
+def directories_of(port: int) -> list[str]:
+    """Find the data and log directories of the process that listens on a port.
+
+    No query reveals those of etcd, the target of PostgreSQL's `pg_wal` link, or anything to a
+    user without privileges. All servers but etcd work in their data directory.
+    """
+    sockets = listening_sockets(port)
+    found: set[str] = set()
+    for process in Path("/proc").glob("[0-9]*"):
+        files = open_files(process)
+        if files.isdisjoint(sockets):
+            continue
+        found.update(os.path.dirname(name) for name in files if DATA_FILES.search(name))
+        if any(name.endswith(".wal") for name in files):
+            continue
+        with contextlib.suppress(OSError):
+            found.add(directory := os.readlink(process / "cwd"))
+            log = os.readlink(process / "cwd" / "pg_wal")
+            found.add(os.path.normpath(os.path.join(directory, log)))
+    return sorted(found)
+
+
 def main() -> None:
     host = os.environ["K8SLITE_POD_IP"]
     for line in sys.stdin:
-        protocols = [protocol_of(host, port) for port in json.loads(line)["value"]]
-        print(json.dumps({"type": "ok", "value": protocols}), flush=True)
+        operation = json.loads(line)
+        if operation["f"] == "directories":
+            value = directories_of(operation["value"])
+        else:
+            value = [protocol_of(host, port) for port in operation["value"]]
+        print(json.dumps({"type": "ok", "value": value}), flush=True)
 
 
 if __name__ == "__main__":

@@ -143,9 +143,8 @@ def _why_not(kind: str, database: Database, nodes: int, runtime: str) -> str:
         return "pods are plain processes, without their own network: see `k8slite doctor`"
     if kind == "outage" and not database.claims:
         return "the pods have no PersistentVolumeClaims, so deleting them all loses everything"
-    volumes = pods[0].obj["spec"].get("volumes") or ()
-    if kind == "disk-loss" and not (database.claims or any("emptyDir" in v for v in volumes)):
-        return "the pods have no volume for their data"
+    if kind == "disk-loss" and not database.primary.data_volumes(database.container):
+        return "no volume is known to hold the server's data, and other volumes are never erased"
     return ""
 
 
@@ -168,8 +167,9 @@ def _steps(kind: str, database: Database) -> list[Step]:
     if kind == "outage":
         return [_delete(f"app:{APP}")]
     # A pod whose volume is replaced is recreated too, so that its init containers run again.
+    volumes = database.data_volumes
     return [
-        {"lose-disk": {"target": PRIMARY, "for": "inf", "name": "disk"}},
+        {"lose-disk": {"target": PRIMARY, "volumes": volumes, "for": "inf", "name": "disk"}},
         _delete("hit:disk"),
         heal,
     ]

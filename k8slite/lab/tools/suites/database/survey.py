@@ -48,6 +48,7 @@ SETTLE_SECONDS: Final = 30.0
 """How long replicas get to connect before the first test. One that never does then fails it."""
 PEER_PORTS: Final = (2380, 4444, 4567, 4568)
 """Ports for replication, on which etcd and Galera would take a handshake for a broken peer."""
+HANDSHAKE: Final = (sys.executable, "-I", handshake.__file__)
 OWN_CLIENT: Final = "for another database, write a scenario with a client (docs/applications.md)"
 
 
@@ -127,15 +128,16 @@ class Survey:
             chosen = [server for server in servers if server.pod in selected]
         if not chosen:
             raise self._absence(pods, self._why_no_server(pods))
-        members = discovery.choose_members(chosen, hints.workload, is_one=bool(hints.pods))
-        selector = await self._selector(members, client)
-        namespace = members[0].pod.namespace
         services, slices = [
-            (await client.list(KIND[name], namespace)).items
+            (await client.list(KIND[name], self._namespace or None)).items
             for name in ("services", "endpointslices.discovery.k8s.io")
         ]
-        near = [server for server in servers if server.pod.namespace == namespace]
         routes = discovery.routes_of(services, slices)
+        members = discovery.choose_members(chosen, hints.workload, routes, is_one=bool(hints.pods))
+        selector = await self._selector(members, client)
+        namespace = members[0].pod.namespace
+        near = [server for server in servers if server.pod.namespace == namespace]
+        routes = [route for route in routes if meta.namespace(route.service) == namespace]
         database = Database(
             members=members,
             selector=selector,
@@ -148,7 +150,7 @@ class Survey:
         problem = database.unsettled
         if problem and (self._tests or not self._has_lasted("settle", SETTLE_SECONDS)):
             raise NotReady(problem)
-        return database
+        return attrs.evolve(database, members=[await _locate(world, m) for m in members])
 
     def _container(self, primary: Server) -> str:
         names = [container["name"] for container in primary.pod.obj["spec"]["containers"]]
@@ -229,7 +231,7 @@ class Survey:
     async def _handshake(self, world: RunsClients, pod: PodInfo) -> Mapping[int, str]:
         declared = [port for port in _declared_ports(pod) if port not in PEER_PORTS]
         known = self._protocols.setdefault(pod.uid, {})
-        launcher = await world.launcher((sys.executable, "-I", handshake.__file__), "", ".")
+        launcher = await world.launcher(HANDSHAKE, "", ".")
         network = launcher.network_of(pod)
         # Where a pod shares the machine's network, other programs may own the usual ports.
         is_isolated = network and network.holder and not pod.obj["spec"].get("hostNetwork")
@@ -268,6 +270,16 @@ class Survey:
                 return [server]
             denials.append(server)
         return sorted(denials, key=lambda denied: not denied.login.password)[:1]
+
+
+async def _locate(world: World, server: Server) -> Server:
+    """Add the directories in which the server's process keeps its data and log."""
+    if not isinstance(world, RunsClients):
+        return server
+    launcher = await world.launcher(HANDSHAKE, "", ".")
+    operation = Operation("directories", server.port, returns=list)
+    answer = await _ask_once(launcher, {}, server.pod, operation)
+    return attrs.evolve(server, directories=answer.value or ())
 
 
 def _login_of(primary: Server) -> Login:

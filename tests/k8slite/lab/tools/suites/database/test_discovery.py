@@ -2,6 +2,7 @@
 
 import base64
 
+import attrs
 import pytest
 
 from k8slite.cli.command import main
@@ -21,9 +22,14 @@ GROUP = {"name": "shop", "ip": "ip-db-1", "down-after-milliseconds": "5000"}
 def server(name, role="replica", engine="redis", port=6379, labels=None, volumes=(), **status):
     workload = name.rpartition("-")[0]
     metadata = {"namespace": "default", "name": name, "labels": labels or {"app": workload}}
+    mounts = [{"name": volume["name"], "mountPath": f"/{volume['name']}"} for volume in volumes]
+    status.setdefault("directory", "/data")
     pod = {
         "metadata": {**metadata, "ownerReferences": [{"uid": workload}]},
-        "spec": {"containers": [{"name": "main"}], "volumes": list(volumes)},
+        "spec": {
+            "containers": [{"name": "main", "volumeMounts": mounts}],
+            "volumes": list(volumes),
+        },
         "status": {"podIP": f"ip-{name}"},
     }
     (info,) = PodInfo.of([pod])
@@ -35,6 +41,13 @@ def server(name, role="replica", engine="redis", port=6379, labels=None, volumes
 def route(name, *pods, port=6379, **spec):
     service = {"metadata": {"name": name}, "spec": spec}
     return discovery.Route(service, port, port, frozenset(f"ip-{pod}" for pod in pods))
+
+
+def database_of(members, **fields):
+    fields.setdefault("endpoint", discovery.Endpoint(port=6379))
+    return discovery.Database(
+        members=members, selector="app=db", container="main", login=Login(), **fields
+    )
 
 
 def names(members):
@@ -53,13 +66,63 @@ def test_proxies_and_sentinels_are_no_members():
     assert names(members) == ["db-1", "db-0", "db-2"]
 
 
-def test_a_workload_of_replicas_joins_its_own_primary():
-    own = {"instance": "a"}
-    servers = [server("a-0", "primary", labels=own), server("b-0", "primary")]
-    servers.append(server("readers-0", labels=own))
-    assert names(discovery.choose_members(servers, "a")) == ["a-0", "readers-0"]
-    with pytest.raises(Invalid, match=r"several databases.*\n  default/a \(Redis, 2 pods\)"):
-        discovery.choose_members(servers, "")
+@pytest.mark.parametrize(
+    "says",
+    [
+        {"source": "ip-b-0"},
+        {"source": "orders"},
+        {"source": "10.96.0.7"},
+        {"source": "b-0.orders.default.svc.cluster.local"},
+        {"source": "orders.default", "lineage": "of-a"},
+        {"lineage": "of-b"},
+    ],
+)
+def test_a_replica_joins_the_database_that_it_follows_whatever_its_labels(says):
+    labels = {"instance": "a"}
+    servers = [
+        server("a-0", "primary", labels=labels, lineage="of-a"),
+        server("b-0", "primary", lineage="of-b"),
+        server("readers-0", labels=labels, **says),
+        server("archive-0", source="ip-readers-0"),
+    ]
+    routes = [route("orders", "b-0", clusterIP="10.96.0.7")]
+    assert names(discovery.choose_members(servers, "a", routes)) == ["a-0"]
+    assert names(discovery.choose_members(servers, "b", routes)) == [
+        "b-0",
+        "archive-0",
+        "readers-0",
+    ]
+    with pytest.raises(Invalid, match=r"several databases.*\n.*\n  default/b \(Redis, 3 pods\)"):
+        discovery.choose_members(servers, "", routes)
+
+
+@pytest.mark.parametrize("says", [{}, {"source": "db.elsewhere"}, {"source": "db.example.com"}])
+def test_a_replica_of_an_unknown_primary_joins_no_database(says):
+    servers = [server("db-0", "primary"), server("readers-0", **says)]
+    routes = [route("db", "db-0")]
+    assert names(discovery.choose_members(servers, "db", routes)) == ["db-0"]
+    with pytest.raises(NotReady, match="default/readers"):
+        discovery.choose_members(servers, "", routes)
+
+
+@pytest.mark.parametrize(
+    ("directory", "observed", "erased"),
+    [
+        ("/data/db", [], ["data"]),
+        ("", ["/data", "/data/wal/pg_wal"], ["data", "data/wal"]),
+        ("/database", ["/"], None),
+        ("", [], None),
+    ],
+)
+def test_disk_loss_erases_only_the_volumes_with_the_data_and_log(directory, observed, erased):
+    volumes = [CLAIM | {"name": name} for name in ("backups", "data", "data/wal")]
+    members = [server(f"db-{n}", volumes=volumes, directory=directory) for n in range(2)]
+    members = [attrs.evolve(member, directories=observed) for member in members]
+    (test,) = plan_tests(database_of(members), Options(), ["disk-loss"], nodes=3, runtime="oci")
+    steps = scenario_of(test.name, test.spec).steps
+    faults = [step.fault for step in steps if hasattr(step, "fault")]
+    assert [list(fault.effect.volumes) for fault in faults] == ([erased] if erased else [])
+    assert bool(test.skipped) == (erased is None)
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,31 @@
+"""In a user's cluster, the suite asks before it can destroy the database's data."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from k8slite.cli import chaos_suites
+from k8slite.cli.command import main
+from k8slite.grammar.fields import Invalid
+from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
+from tests.k8slite.lab.tools.suites.database.test_discovery import CLAIM, database_of, server
+
+LAYOUT = SimpleNamespace(read=lambda: [SimpleNamespace(runtime="oci", nodes=3)])
+
+
+def discover(monkeypatch, database, *flags):
+    """Return the suite of a command and its tests, as if the survey had found this database."""
+    suites = []
+    monkeypatch.setattr(chaos_suites, "run_suite", lambda suite: suites.append(suite) or 0)
+    monkeypatch.setattr(SuiteClusters, "in_world", lambda *_: database)
+    assert main(["chaos", "database", "--name", "mine", "--only", "crash", *flags]) == 0
+    return suites[0], suites[0].discover(LAYOUT).tests
+
+
+@pytest.mark.parametrize("volumes", [[], [{"name": "data", "emptyDir": {}}], [CLAIM]])
+def test_a_database_needs_allow_data_loss_with_or_without_claims(monkeypatch, volumes):
+    database = database_of([server("db-0", "primary", volumes=volumes)])
+    with pytest.raises(Invalid, match=r"all data of default/db.*--allow-data-loss"):
+        discover(monkeypatch, database)
+    _, tests = discover(monkeypatch, database, "--allow-data-loss")
+    assert [test.name for test in tests] == ["crash"]
