@@ -6,8 +6,6 @@ in X-Stream-Protocol-Version, as in Kubernetes. The client's first supported pro
 
 from __future__ import annotations
 
-import base64
-import binascii
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -25,6 +23,7 @@ __all__ = [
 ]
 
 STREAM_PROTOCOL = b"x-stream-protocol-version"
+_TOKEN_PREFIX = "base64url.bearer.authorization.k8s.io."
 _Header = tuple[bytes, bytes]
 
 
@@ -63,6 +62,16 @@ def is_spdy(headers: Mapping[bytes, bytes]) -> bool:
     return is_upgrade(headers) and headers[b"upgrade"].lower().startswith(b"spdy/3.1")
 
 
+def split_protocols(headers: Mapping[bytes, bytes]) -> tuple[list[str], list[str]]:
+    """Return the bearer tokens (in base64url) among a WebSocket's subprotocols, and the others.
+
+    Browsers have no other way to send a token.
+    """
+    offered = _tokens(headers, b"sec-websocket-protocol")
+    tokens = [name[len(_TOKEN_PREFIX) :] for name in offered if name.startswith(_TOKEN_PREFIX)]
+    return tokens, [name for name in offered if not name.startswith(_TOKEN_PREFIX)]
+
+
 def choose_websocket(headers: Mapping[bytes, bytes], spoken: Sequence[str]) -> Upgrade:
     """Negotiate a WebSocket upgrade and its subprotocol. Raises UpgradeRefused.
 
@@ -71,13 +80,9 @@ def choose_websocket(headers: Mapping[bytes, bytes], spoken: Sequence[str]) -> U
     if headers.get(b"sec-websocket-version", b"").strip() != b"13":
         raise UpgradeRefused(400, "Bad Request: Sec-WebSocket-Version must be 13")
     key = headers.get(b"sec-websocket-key", b"").strip()
-    try:
-        valid = len(base64.b64decode(key, validate=True)) == 16
-    except (binascii.Error, ValueError):
-        valid = False
-    if not valid:
-        raise UpgradeRefused(400, "Bad Request: Sec-WebSocket-Key is missing or malformed")
-    asked = _tokens(headers, b"sec-websocket-protocol")
+    if not key:  # Kubernetes accepts any other key, although RFC 6455 asks for 16 bytes in base64
+        raise UpgradeRefused(400, "Bad Request: Sec-WebSocket-Key is missing")
+    _, asked = split_protocols(headers)
     protocol = next((p for p in (asked or [""]) if p in spoken), None)
     if protocol is None:
         raise UpgradeRefused(

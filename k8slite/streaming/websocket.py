@@ -22,6 +22,7 @@ __all__ = ["Piece", "Tunnel", "WebSocket"]
 
 NORMAL, TOO_BIG = 1000, 1009
 FINAL_BINARY, MASKED = 0x82, 0x80  # in the first and the second byte of a frame
+FINAL_TEXT = 0x81
 MASK_BYTES, HEADER_BYTES_MAX = 4, 14
 CHANNEL_BYTES = 32 * 1024 - 5
 """The most data in a channel's message. With its header and channel number, it fills two TLS
@@ -35,6 +36,15 @@ class Piece(NamedTuple):
     data: bytes
     first: bool
     last: bool
+
+
+def server_frame(data: bytes, *, text: bool) -> bytes:
+    """Encode a server's message as one frame. Text must be UTF-8, and is not decoded again."""
+    first, length = FINAL_TEXT if text else FINAL_BINARY, len(data)
+    if length < 126:
+        return bytes((first, length)) + data
+    marker, size = (126, 2) if length < 1 << 16 else (127, 8)
+    return bytes((first, marker)) + length.to_bytes(size) + data
 
 
 def _frame_layout(data: bytes) -> tuple[int, int] | None:
@@ -158,9 +168,9 @@ class WebSocket:
             await self.stream.send(b"".join(answers))
 
     async def send(self, data: bytes, *, text: bool = False) -> None:
-        """Send a complete message. Raises HangUp."""
+        """Send a complete message. Text must be UTF-8. Raises HangUp."""
         if text:
-            await self._write(TextMessage(data=data.decode("latin-1")))
+            await self._write(TextMessage(data=data.decode()))
         else:
             await self._write(BytesMessage(data=data))
 

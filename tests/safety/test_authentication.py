@@ -273,16 +273,19 @@ def test_a_key_verifies_only_signatures_and_only_with_its_own_algorithm():
 
 def websocket(token):
     hidden = base64.urlsafe_b64encode(token).rstrip(b"=")
-    return {b"sec-websocket-protocol": b"v5, base64url.bearer.authorization.k8s.io." + hidden}
+    return {
+        b"connection": b"Upgrade",
+        b"upgrade": b"websocket",
+        b"sec-websocket-protocol": b"v5, base64url.bearer.authorization.k8s.io." + hidden,
+    }
 
 
 async def test_a_wrong_websocket_token_is_refused_instead_of_being_anonymous():
     authenticator = Authenticator(Cache(), Authenticators((StaticToken("right", "ada", "", ()),)))
     assert (await authenticator.authenticate(request(websocket(b"right")), NOW)).name == "ada"
-    with pytest.raises(ApiError, match="Unauthorized"):
-        await authenticator.authenticate(request(websocket(b"wrong")), NOW)
-    unreadable = await authenticator.authenticate(request(websocket(b"\xff")), NOW)
-    assert unreadable.name == "system:anonymous"
+    for token in (b"wrong", b"\xff"):
+        with pytest.raises(ApiError, match="Unauthorized"):
+            await authenticator.authenticate(request(websocket(token)), NOW)
 
 
 @pytest.mark.parametrize("anonymous", [Anonymous(False), Anonymous(paths=frozenset(["/livez"]))])

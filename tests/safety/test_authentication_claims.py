@@ -142,9 +142,12 @@ async def test_only_the_bearer_scheme_and_the_bearer_subprotocol_carry_a_token()
     ).authenticate
     for scheme in (b"Basic t", b"Token t"):
         assert (await user_of(request({b"authorization": scheme}), NOW)).name == "system:anonymous"
-    unreadable = b"base64url.bearer.authorization.k8s.io._w,"
-    protocols = {name: unreadable + value for name, value in websocket(b"t").items()}
-    assert (await user_of(request(protocols), NOW)).name == "system:anonymous"
+    no_upgrade = {**websocket(b"t"), b"connection": b"keep-alive"}
+    assert (await user_of(request(no_upgrade), NOW)).name == "system:anonymous"
+    token = b"base64url.bearer.authorization.k8s.io.dA"
+    for protocols in (token, b"v5, %b, %b" % (token, token)):
+        with pytest.raises(ApiError, match="Unauthorized"):
+            await user_of(request({**websocket(b"t"), b"sec-websocket-protocol": protocols}), NOW)
 
 
 def account_tokens(**claims):

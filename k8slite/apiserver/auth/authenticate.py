@@ -7,6 +7,7 @@ Connect, webhook. Owns a cache of examined certificates.
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Callable
 from math import inf
 from typing import Any
@@ -27,11 +28,13 @@ from k8slite.apiserver.http.message import Request
 from k8slite.apiserver.user import ANONYMOUS, User
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.watch_cache import WatchCache
+from k8slite.streaming.upgrade import is_websocket, split_protocols
 from raftkv.base import base64url
 
 __all__ = ["Authenticator", "Authenticators"]
 
 CACHE_MAX = 4096
+_BASE64URL = re.compile("[A-Za-z0-9_-]*")
 UID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")
 ANYBODY = Anonymous()
 AUTHENTICATED = "system:authenticated"
@@ -148,13 +151,14 @@ def _known(user: User) -> User:
 
 
 def _websocket_token(request: Request) -> str:
-    """Return the bearer token of a browser's WebSocket, which is sent as a subprotocol."""
-    prefix = "base64url.bearer.authorization.k8s.io."
-    for protocol in request.header(b"sec-websocket-protocol").split(","):
-        if protocol.strip().startswith(prefix):
-            text = protocol.strip().removeprefix(prefix)
-            try:
-                return base64url.decode(text).decode()
-            except ValueError:
-                return ""
-    return ""
+    """Return the bearer token in a WebSocket's subprotocols, if any. Raises ApiError 401."""
+    tokens, others = split_protocols(request.headers)
+    if not tokens or not is_websocket(request.headers):
+        return ""
+    # The response must name one of the other subprotocols, because it may not repeat the token.
+    if len(tokens) > 1 or not others or not _BASE64URL.fullmatch(tokens[0]):
+        raise unauthorized()
+    try:
+        return base64url.decode(tokens[0]).decode()
+    except ValueError:
+        raise unauthorized() from None

@@ -47,6 +47,7 @@ from k8slite.apiserver.http.transfer import (
     compressed,
     refusal,
 )
+from k8slite.apiserver.http.websocket_stream import WebSocketResponse
 from k8slite.streaming.bytes import Endpoint, wait_delivered
 from raftkv.base.host import Address
 from raftkv.base.http.parser import CONTINUE
@@ -346,6 +347,8 @@ class _Connection:
                     self._unsent, self._flushing = _wire_form(request, answer, close), True
                     self._connections.flusher.mark(self)
                 del answer  # an idle connection must not keep a large list
+            elif isinstance(answer, WebSocketResponse):
+                await self._upgrade(answer)
             elif isinstance(answer, StreamResponse):
                 self._connections.endless(answer.endless)
                 try:
@@ -447,7 +450,7 @@ class _Connection:
             raise trio.BrokenResourceError("the client has gone")
         await _send_all(self._stream, b"0\r\n\r\n")
 
-    async def _upgrade(self, answer: UpgradeResponse) -> None:
+    async def _upgrade(self, answer: UpgradeResponse | WebSocketResponse) -> None:
         lines = [b"HTTP/1.1 101 Switching Protocols\r\n"]
         lines.extend(b"%b: %b\r\n" % header for header in answer.headers)
         begun = False
@@ -458,7 +461,10 @@ class _Connection:
             if not begun:
                 await abandon(answer)
         client = Endpoint(self._stream, self._parser.upgraded or b"")
-        await answer.run(client.receive, client.send)
+        if isinstance(answer, WebSocketResponse):
+            await answer.serve(client.receive, ChunkWriter(self._stream))
+        else:
+            await answer.run(client.receive, client.send)
         await wait_delivered(self._stream)
 
 

@@ -14,10 +14,10 @@ from k8slite.apiserver.http.message import Response, StreamResponse, UpgradeResp
 from k8slite.apiserver.outbound.connection import Backend, Header, unreachable
 from k8slite.apiserver.streaming.links import LinkRewriter
 from k8slite.streaming.bytes import BROKEN, ByteStream, relay
+from k8slite.streaming.upgrade import split_protocols
 
 __all__ = ["HOP_BY_HOP", "copying", "pass_on", "upgrade_headers"]
 
-TOKEN_PROTOCOL = b"base64url.bearer.authorization.k8s.io."
 BODILESS = frozenset((204, 304))
 HOP_BY_HOP = frozenset(
     (
@@ -41,23 +41,15 @@ def upgrade_headers(headers: Mapping[bytes, bytes]) -> list[Header]:
     passed: list[Header] = [(b"Connection", b"Upgrade")]
     for name, value in headers.items():
         if name == b"sec-websocket-protocol":
-            value = _without_token(value)
-            if value:
-                passed.append((name, value))
+            _, protocols = split_protocols(headers)  # the token is for the API server only
+            if protocols:
+                passed.append((name, ", ".join(protocols).encode("latin-1")))
         elif name.startswith(b"sec-websocket-") or name in (
             b"upgrade",
             b"x-stream-protocol-version",
         ):
             passed.append((name, value))
     return passed
-
-
-def _without_token(protocols: bytes) -> bytes:
-    """Remove the bearer token from the subprotocols, as it is for the API server only. Browsers
-    have no other way to send one.
-    """
-    words = [word.strip() for word in protocols.split(b",")]
-    return b", ".join(word for word in words if not word.startswith(TOKEN_PROTOCOL))
 
 
 async def pass_on(

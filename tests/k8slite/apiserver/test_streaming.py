@@ -199,7 +199,8 @@ async def test_tokens_in_subprotocols_stay_with_the_apiserver() -> None:
         backend.answer = SWITCH
         for protocols, passed in (((hidden, "v4.channel.k8s.io"), True), ((hidden,), False)):
             path = f"{PODS}/p/exec?command=ls&stdout=1"
-            async with dialled(server, path, websocket_headers(*protocols), token="") as dialog:
+            bearer = "" if passed else ADMIN  # a token that is the only subprotocol logs nobody in
+            async with dialled(server, path, websocket_headers(*protocols), token=bearer) as dialog:
                 assert dialog[1].status == 101
             head = backend.heads.pop()
             assert token not in head

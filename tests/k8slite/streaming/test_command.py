@@ -354,7 +354,7 @@ async def test_messages_that_must_be_whole_are_bounded(autojump_clock: object) -
         ({b"connection": b"Upgrade", b"upgrade": b"h2c"}, 400),
         (websocket_headers("v9.channel.k8s.io"), 403),
         ({**websocket_headers(), b"sec-websocket-version": b"8"}, 400),
-        ({**websocket_headers(), b"sec-websocket-key": b"short"}, 400),
+        ({**websocket_headers(), b"sec-websocket-key": b""}, 400),
         (spdy_headers("v9.channel.k8s.io"), 403),
     ],
 )

@@ -22,11 +22,13 @@ from k8slite.apiserver.request.call import Call, Context
 from k8slite.apiserver.request.custom_versions import prepare, with_current_schema
 from k8slite.apiserver.request.negotiation import NegotiatedFormat, message, negotiate
 from k8slite.apiserver.request.options import ListOptions, list_options
+from k8slite.apiserver.streaming.watch_socket import over_websocket
 from k8slite.apiserver.watching.cache import KindCache
 from k8slite.apiserver.watching.entry import Entry
 from k8slite.apiserver.watching.events import ADDED, DELETED, Event, Filter, Interest, Pair
 from k8slite.apiserver.watching.subscription import Connection, Subscription
 from k8slite.apiserver.watching.watcher_groups import WatcherGroup, pieces
+from k8slite.streaming.upgrade import is_websocket
 
 __all__ = ["watch"]
 
@@ -83,8 +85,11 @@ async def watch(call: Call) -> StreamResponse:
         with cache.groups.joined(interest, subscription) as group:
             await stream.run(group, interest.select(past), marks_end, seconds)
 
+    answer = StreamResponse(200, run, _BINARY if form.binary else b"application/json")
+    if is_websocket(call.request.headers):
+        answer = over_websocket(call.request.headers, answer, is_protobuf=form.binary)
     context.metrics.watches_started.add()
-    return StreamResponse(200, run, _BINARY if form.binary else b"application/json")
+    return answer
 
 
 def _scope(call: Call, options: ListOptions) -> str:

@@ -21,6 +21,7 @@ from tests.k8slite.apiserver.support import (
     open_watch,
     pod,
 )
+from tests.k8slite.apiserver.websocket_client import open_socket_watch
 
 MAPS = "/api/v1/namespaces/default/configmaps"
 WATCH = f"{MAPS}?watch=true"
@@ -44,6 +45,17 @@ async def alice(server, session):
     await make_admin(session, "User", "alice")
     async with open_session(server, ALICE) as opened:
         yield opened
+
+
+def all_transports():
+    """Mark a test to run with a `watching` over HTTP/1.1, over HTTP/2 and over WebSocket."""
+    variants = [("http1", open_watch), ("http2", open_watch), ("http1", open_socket_watch)]
+    return pytest.mark.parametrize(
+        ("protocol", "watching"),
+        variants,
+        indirect=["protocol"],
+        ids=["http1", "http2", "websocket"],
+    )
 
 
 async def aim(session, fault, identity="alice", **options):
@@ -195,13 +207,15 @@ async def test_a_crash_commits_the_write_and_kills_the_pod_of_its_token(server, 
         await session.call("DELETE", FAULTS)
 
 
-@both_protocols()
-async def test_a_lagging_watch_gets_every_event_in_order_and_others_flow(server, session, alice):
+@all_transports()
+async def test_a_lagging_watch_gets_every_event_in_order_and_others_flow(
+    server, session, alice, watching
+):
     secrets = "/api/v1/namespaces/default/secrets"
     async with (
-        open_watch(server, WATCH, token=ALICE) as lagging,  # it began before the fault
-        open_watch(server, f"{secrets}?watch=true", token=ALICE) as of_secrets,
-        open_watch(server, WATCH) as of_another,
+        watching(server, WATCH, token=ALICE) as lagging,  # it began before the fault
+        watching(server, f"{secrets}?watch=true", token=ALICE) as of_secrets,
+        watching(server, WATCH) as of_another,
     ):
         await aim(session, "lagging-watch", watches="configmaps", verb="create", object="b")
         await alice.call("POST", MAPS, config_map("a"))
@@ -229,9 +243,9 @@ async def test_a_fault_ends_when_its_time_or_its_lease_is_over(server, session, 
 
 
 @pytest.mark.parametrize("fault", ["coalesced-events", "absence"])
-@both_protocols()
-async def test_missed_events_end_the_watch_with_410(server, session, alice, fault):
-    async with open_watch(server, WATCH, token=ALICE) as watch:
+@all_transports()
+async def test_missed_events_end_the_watch_with_410(server, session, alice, watching, fault):
+    async with watching(server, WATCH, token=ALICE) as watch:
         await aim(session, fault)
         await session.call("POST", MAPS, config_map("a"))
         await wait_for_hit(session)
@@ -247,23 +261,23 @@ async def test_missed_events_end_the_watch_with_410(server, session, alice, faul
 
 
 @pytest.mark.parametrize("reset", [False, True])
-@both_protocols()
-async def test_a_broken_watch_ends_and_the_next_one_works(server, session, alice, reset):
-    async with open_watch(server, WATCH, token=ALICE) as watch:
+@all_transports()
+async def test_a_broken_watch_ends_and_the_next_one_works(server, session, alice, watching, reset):
+    async with watching(server, WATCH, token=ALICE) as watch:
         await aim(session, "broken-watch", reset=reset)
         with pytest.raises((EOFError, trio.BrokenResourceError)):
             await watch.next()
         assert watch.ended != reset
-    async with open_watch(server, WATCH, token=ALICE) as watch:
+    async with watching(server, WATCH, token=ALICE) as watch:
         await session.call("POST", MAPS, config_map("a"))
         assert await watch.brief() == ("ADDED", "a")
 
 
-@both_protocols()
-async def test_only_present_watches_fall_silent(server, session, alice):
-    async with open_watch(server, WATCH, token=ALICE) as silent:
+@all_transports()
+async def test_only_present_watches_fall_silent(server, session, alice, watching):
+    async with watching(server, WATCH, token=ALICE) as silent:
         await aim(session, "silent-watch")
-        async with open_watch(server, WATCH, token=ALICE) as later:
+        async with watching(server, WATCH, token=ALICE) as later:
             await session.call("POST", MAPS, config_map("a"))
             assert await later.brief() == ("ADDED", "a")
         await wait_for_hit(session)
@@ -273,8 +287,8 @@ async def test_only_present_watches_fall_silent(server, session, alice):
             await silent.next()
 
 
-@both_protocols()
-async def test_time_travel_hits_only_reads_of_any_version(server, session, alice):
+@all_transports()
+async def test_time_travel_hits_only_reads_of_any_version(server, session, alice, watching):
     _, old = await session.call("POST", MAPS, config_map("old"))
     await session.call("DELETE", f"{MAPS}/old")
     await session.call("POST", MAPS, config_map("new"))
@@ -286,7 +300,7 @@ async def test_time_travel_hits_only_reads_of_any_version(server, session, alice
     binary = "application/vnd.kubernetes.protobuf"
     await alice.call("GET", f"{MAPS}?resourceVersion=0", accept=binary)
     assert b"old" in read_envelope(alice.text).raw
-    async with open_watch(server, f"{WATCH}&resourceVersion=0", token=ALICE) as watch:
+    async with watching(server, f"{WATCH}&resourceVersion=0", token=ALICE) as watch:
         assert await watch.brief() == ("ADDED", "old")
         await assert_silent(watch)
         await session.call("DELETE", FAULTS)
