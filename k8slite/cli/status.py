@@ -351,6 +351,8 @@ def _list(arguments: argparse.Namespace) -> int:
 
 
 def _kubeconfig(arguments: argparse.Namespace) -> int:
+    from k8slite.cluster.identity.kubeconfig import with_labelled_keys  # slow to import
+
     layout = existing(arguments.name)
     try:
         text = layout.kubeconfig.read_text()
@@ -360,5 +362,5 @@ def _kubeconfig(arguments: argparse.Namespace) -> int:
             f"`k8slite start --name {arguments.name}`"
         ) from None
     note_if_stopped(arguments.name)
-    sys.stdout.write(text)
+    sys.stdout.write(with_labelled_keys(text))
     return 0

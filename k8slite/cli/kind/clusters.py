@@ -200,13 +200,15 @@ def export_kubeconfig(arguments: argparse.Namespace) -> None:
 
 def _kubeconfig(name: str, *, internal: bool) -> dict[str, Any]:
     """Build a cluster's kubeconfig with kind's context name and any `apiServerAddress`."""
+    from k8slite.cluster.identity.kubeconfig import with_labelled_keys  # slow to import
+
     layout = find(own_name(name))
     context = f"kind-{name}"
     if not layout.kubeconfig.is_file():
         raise CommandFailed(f'could not locate any control plane nodes for cluster named "{name}"')
     note_if_stopped(own_name(name))
     spec, place = layout.read()
-    found: dict[str, Any] = yaml_codec.load(layout.kubeconfig.read_bytes())
+    found: dict[str, Any] = yaml_codec.load(with_labelled_keys(layout.kubeconfig.read_text()))
     for key in user_kubeconfig.SECTIONS:
         found[key] = [{**found[key][0], "name": context}]
     found["contexts"][0]["context"] = {"cluster": context, "user": context}

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import base64
+import re
 from pathlib import Path
 
-from k8slite.cluster.identity.pki import CLUSTER_CA, admin, pem_of
+from k8slite.cluster.identity.pki import CLUSTER_CA, admin, labelled_key, pem_of
 from raftkv.base.host import Address
 
 __all__ = ["context_of", "kubeconfig"]
@@ -31,6 +32,18 @@ users:
     client-key-data: {key}
 preferences: {{}}
 """
+
+
+def with_labelled_keys(text: str) -> str:
+    """Convert the keys in a kubeconfig that 1.7 or earlier wrote, so that fabric8 can read them."""
+
+    def converted(found: re.Match[str]) -> str:
+        try:
+            return base64.b64encode(labelled_key(base64.b64decode(found[0]))).decode()
+        except ValueError:  # a damaged key is for the client to report
+            return found[0]
+
+    return re.sub(r"(?<=client-key-data: )[A-Za-z0-9+/=]+", converted, text)
 
 
 def context_of(cluster: str) -> str:

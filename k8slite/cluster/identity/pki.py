@@ -132,6 +132,25 @@ def make_pki(directory: Path, wanted: Sequence[Identity]) -> None:
         authority = authorities[identity.authority]
         if not _is_good(directory, identity, authority):
             authority.issue(directory, identity)
+        _label_key_file(directory / f"{identity.file}.key")
+
+
+def labelled_key(pem: bytes) -> bytes:
+    """Return an EC private key in the encoding of `_private`, and anything else unchanged."""
+    if not pem.startswith(b"-----BEGIN PRIVATE KEY-----"):
+        return pem
+    try:
+        key = serialization.load_pem_private_key(pem, None)
+    except (ValueError, UnsupportedAlgorithm):
+        return pem
+    return _private(key) if isinstance(key, ec.EllipticCurvePrivateKey) else pem
+
+
+def _label_key_file(path: Path) -> None:
+    """Convert a key that 1.7 or earlier wrote. The key is the same, so its copies stay valid."""
+    stored = path.read_bytes()
+    if (labelled := labelled_key(stored)) != stored:
+        write_file(path, labelled, 0o600)
 
 
 def make_service_account_key(directory: Path) -> None:
@@ -191,9 +210,10 @@ def _alternatives(names: Sequence[str]) -> list[x509.GeneralName]:
 
 
 def _private(key: ec.EllipticCurvePrivateKey) -> bytes:
+    """Encode as "EC PRIVATE KEY" (SEC 1), because fabric8 takes any PKCS #8 key for an RSA key."""
     return key.private_bytes(
         serialization.Encoding.PEM,
-        serialization.PrivateFormat.PKCS8,
+        serialization.PrivateFormat.TraditionalOpenSSL,
         serialization.NoEncryption(),
     )
 

@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 import yaml
 from cryptography import x509
+from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import NameOID
 from cryptography.x509.verification import PolicyBuilder, Store, VerificationError
 
-from k8slite.cluster.identity.kubeconfig import kubeconfig
+from k8slite.cluster.identity.kubeconfig import kubeconfig, with_labelled_keys
 from k8slite.cluster.identity.pki import (
     CLUSTER_CA,
     STORE_CA,
@@ -28,6 +29,7 @@ from k8slite.cluster.identity.pki import (
 from k8slite.cluster.spec import ClusterSpec
 from raftkv.base.host import Address
 
+EC_LABEL = b"-----BEGIN EC PRIVATE KEY-----"
 WANTED = identities(ClusterSpec(nodes=2), ["127.0.0.1", "10.96.0.1"], ["10.89.0.11", "10.89.0.12"])
 
 
@@ -169,7 +171,29 @@ def test_a_kubeconfig_needs_no_other_file(made: Path) -> None:
     x509.load_pem_x509_certificate(leaf).verify_directly_issued_by(
         x509.load_pem_x509_certificate(ca)
     )
-    assert b"PRIVATE KEY" in base64.b64decode(user["user"]["client-key-data"])
+    assert base64.b64decode(user["user"]["client-key-data"]).startswith(EC_LABEL)
+
+
+def test_keys_of_earlier_releases_get_the_label_that_fabric8_needs(tmp_path: Path) -> None:
+    make_pki(tmp_path, [admin])
+    address = Address("127.0.0.1", 6443)
+    current = kubeconfig("lab", address, tmp_path)
+    path = tmp_path / "admin.key"
+    key = serialization.load_pem_private_key(path.read_bytes(), None)
+    pkcs8 = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
+    path.write_bytes(key.private_bytes(*pkcs8, serialization.NoEncryption()))
+    earlier = kubeconfig("lab", address, tmp_path)
+    assert earlier != current
+    assert with_labelled_keys(earlier) == current
+    make_pki(tmp_path, [admin])
+    assert kubeconfig("lab", address, tmp_path) == current  # with the same key and certificate
+    assert path.stat().st_mode & 0o777 == 0o600
+
+
+@pytest.mark.parametrize("key", [b"A", b"AAAA", base64.b64encode(b"-----BEGIN PRIVATE KEY-----")])
+def test_a_damaged_key_in_a_kubeconfig_is_left_alone(key: bytes) -> None:
+    text = f"    client-key-data: {key.decode()}\n"
+    assert with_labelled_keys(text) == text
 
 
 def test_certificates_last(made: Path) -> None:
