@@ -4,14 +4,23 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import shlex
 import sys
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from k8slite.cli.common import add_command, add_name, add_output, existing, note_if_stopped, running
+from k8slite.cli.common import (
+    DEFAULT_NAME,
+    add_command,
+    add_name,
+    add_output,
+    existing,
+    note_if_stopped,
+    running,
+)
 from k8slite.cli.output import CommandFailed, UsageError, error_message, pluralize, print_json
 from k8slite.cluster import lock
 from k8slite.cluster.distribution import distribution_of
@@ -43,7 +52,7 @@ REMOVE: Final = """\
 Remove control planes by name, dead or alive, and delete their data. The others keep their names.
 
 This needs a working majority of the store's members, and is refused if the remaining members would
-have no quorum. If the command is interrupted, run it again.
+have no quorum. If the command is interrupted, it prints the command that finishes the removal.
 
 examples:
   k8slite remove control-plane-1
@@ -162,21 +171,57 @@ class Report:
         return 0
 
 
+@attrs.define
+class _Targets:
+    """The targets of `remove`, `replace` or `restart`, once they are resolved.
+
+    Such a command must not be repeated as typed: it moves roles such as `raft-leader` to other
+    machines, and it may have finished a part of its list.
+    """
+
+    arguments: argparse.Namespace
+    verb: str
+    finished: Callable[[Runner], Collection[str]]
+    names: Sequence[str] = ()
+
+    def advice(self, runner: Runner | None) -> str:
+        """Say how to finish the operation after it ended early."""
+        if runner is None or not self.names:
+            return "nothing was changed"
+        finished = self.finished(runner)
+        remaining = [name for name in dict.fromkeys(self.names) if name not in finished]
+        if not remaining:
+            return "nothing is left to do, and `k8slite status` shows when the cluster is ready"
+        cluster = [] if self.arguments.name == DEFAULT_NAME else ["--name", self.arguments.name]
+        return f"to finish, run `{shlex.join(['k8slite', self.verb, *remaining, *cluster])}`"
+
+
+def _repeat(runner: Runner | None) -> str:
+    return "run the command again to finish"
+
+
 def operate(
     arguments: argparse.Namespace,
     report: Report,
     operation: Callable[[Runner, LiveCluster], Awaitable[None]],
     damage: Mapping[int, str] | None = None,
+    *,
+    advice: Callable[[Runner | None], str] = _repeat,
 ) -> tuple[Runner, LiveCluster]:
-    """Run an operation as the only one on the cluster. Raises CommandFailed."""
+    """Run an operation as the only one on the cluster. Raises CommandFailed.
+
+    `advice` says how to finish an operation that ends early.
+    """
     import trio
 
     from k8slite.cluster.changes.actions import open_cluster
-    from k8slite.cluster.changes.runner import NotChanged, Runner
+    from k8slite.cluster.changes.runner import NotChanged, Runner, Unfinished
 
     layout = running(arguments.name)
+    runner: Runner | None = None
 
     async def run() -> tuple[Runner, LiveCluster]:
+        nonlocal runner
         async with open_cluster(layout, damage or {}) as cluster:
             runner = Runner(cluster, arguments.timeout, report.step)
             try:
@@ -195,11 +240,13 @@ def operate(
             "for it to finish"
         ) from error
     except NotChanged as error:
+        if isinstance(error, Unfinished) or (runner and runner.done and advice is not _repeat):
+            raise CommandFailed(f"{error}; {advice(runner)}") from error
         raise CommandFailed(str(error)) from error
     except (KeyboardInterrupt, BaseExceptionGroup) as error:
         if isinstance(error, BaseExceptionGroup) and not error.subgroup(KeyboardInterrupt):
             raise
-        report.tell("interrupted; run the command again to finish")
+        report.tell(f"interrupted; {advice(runner)}")
         raise KeyboardInterrupt from None
 
 
@@ -273,10 +320,15 @@ def _remove(arguments: argparse.Namespace) -> int:
     layout = running(arguments.name)
     require_own_control_plane(layout.read()[0], "removing a control plane")
     report = Report(arguments)
-    numbers: list[int] = []
+
+    def gone(_: Runner) -> set[str]:
+        return set(targets.names) - set(_plane_names(layout.read()[0].plane_numbers))
+
+    targets = _Targets(arguments, "remove", gone)
 
     async def remove(runner: Runner, cluster: LiveCluster) -> None:
-        numbers.extend(await _control_planes(arguments, cluster))
+        numbers = await _control_planes(arguments, cluster)
+        targets.names = _plane_names(numbers)
         if numbers and len(numbers) == layout.read()[0].control_planes:
             raise CommandFailed(
                 "cannot remove the last control plane: add another with `k8slite scale "
@@ -284,10 +336,10 @@ def _remove(arguments: argparse.Namespace) -> int:
             )
         await runner.remove_control_planes(numbers)
 
-    operate(arguments, report, remove)
+    operate(arguments, report, remove, advice=targets.advice)
     after, _ = layout.read()
     _warn_of_even_size(after, report)
-    removed = _plane_names(numbers)
+    removed = targets.names
     left = _plane_names(after.plane_numbers)
     return report.result(
         f"Removed {', '.join(removed)}. Cluster {arguments.name!r} has {', '.join(left)}.",
@@ -302,16 +354,16 @@ def _replace(arguments: argparse.Namespace) -> int:
     if spec.store == "memory":
         raise CommandFailed("with --store memory, a new control plane would have no objects")
     report = Report(arguments)
-    numbers: list[int] = []
+    targets = _Targets(arguments, "replace", lambda runner: _plane_names(runner.replaced))
 
     async def replace(runner: Runner, cluster: LiveCluster) -> None:
-        numbers.extend(await _control_planes(arguments, cluster))
+        numbers = await _control_planes(arguments, cluster)
+        targets.names = _plane_names(numbers)
         for number in numbers:
             await runner.replace_control_plane(number)
 
-    operate(arguments, report, replace)
-    replaced = _plane_names(numbers)
-    return report.result(f"Replaced {', '.join(replaced)}.", replaced=replaced)
+    operate(arguments, report, replace, advice=targets.advice)
+    return report.result(f"Replaced {', '.join(targets.names)}.", replaced=targets.names)
 
 
 def _restart(arguments: argparse.Namespace) -> int:
@@ -319,6 +371,7 @@ def _restart(arguments: argparse.Namespace) -> int:
 
     spec, _ = running(arguments.name).read()
     report = Report(arguments)
+    targets = _Targets(arguments, "restart", lambda runner: runner.restarted)
 
     async def restart(runner: Runner, cluster: LiveCluster) -> None:
         view = await cluster.observe(nodes=False)
@@ -331,9 +384,10 @@ def _restart(arguments: argparse.Namespace) -> int:
                 "with --store memory, restarting apiserver-1 would lose all objects; to start "
                 "empty, use `k8slite stop` and `k8slite start`"
             )
+        targets.names = names
         await runner.restart(names)
 
-    runner, _ = operate(arguments, report, restart)
+    runner, _ = operate(arguments, report, restart, advice=targets.advice)
     names = runner.restarted
     what = ", ".join(names) if len(names) <= 4 else pluralize(len(names), "component")
     return report.result(f"Restarted {what}.", restarted=names)

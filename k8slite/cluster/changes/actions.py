@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
@@ -23,7 +24,7 @@ from k8slite.cluster import control, requests
 from k8slite.cluster.changes import steps
 from k8slite.cluster.changes.configuring import capacity_of
 from k8slite.cluster.changes.node_plan import DRAINING, node_of, pod_of
-from k8slite.cluster.changes.runner import NotChanged, NotYet
+from k8slite.cluster.changes.runner import NotChanged, NotYet, Unfinished
 from k8slite.cluster.changes.view import Node, View, view_of
 from k8slite.cluster.context import Context
 from k8slite.cluster.layout import Layout
@@ -40,6 +41,8 @@ __all__ = ["LiveCluster", "open_cluster"]
 
 T = TypeVar("T")
 
+SAVE_SECONDS: Final = 3.0
+"""After Ctrl-C, the supervisor gets this long to save a change, so the advice can leave it out."""
 SUPERVISOR_SECONDS: Final = 300.0
 """The timeout of a step. An API server may take a minute to finish its requests and stop."""
 STORE_SECONDS: Final = 5.0
@@ -122,15 +125,21 @@ class LiveCluster:
                 raise AssertionError(f"{step} is not an action")
 
     async def _ask(self, request: Request[T]) -> T:
+        answered = threading.Event()
+
         def ask() -> T:
-            return control.ask(self._context.layout.socket, request, seconds=SUPERVISOR_SECONDS)
+            try:
+                return control.ask(self._context.layout.socket, request, seconds=SUPERVISOR_SECONDS)
+            finally:
+                answered.set()
 
         try:
             return await trio.to_thread.run_sync(ask, abandon_on_cancel=True)
+        except KeyboardInterrupt:
+            await trio.to_thread.run_sync(answered.wait, SAVE_SECONDS)
+            raise
         except control.NotRunning as error:
-            raise NotChanged(
-                "the cluster has stopped: start it with `k8slite start`, and run the command again"
-            ) from error
+            raise Unfinished("the cluster has stopped: start it with `k8slite start`") from error
         except control.Refused as error:
             raise NotChanged(str(error)) from error
         except TimeoutError as error:

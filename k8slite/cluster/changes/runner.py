@@ -35,6 +35,10 @@ class NotChanged(Exception):
     """The operation was refused or could not be finished; the message is for the user."""
 
 
+class Unfinished(NotChanged):
+    """The operation has stopped, but can be continued. The caller tells the user how."""
+
+
 class NotYet(Exception):
     """Raised when an observation or a step fails for a reason that may be temporary."""
 
@@ -87,10 +91,14 @@ class Runner:
 
     async def replace_control_plane(self, number: int) -> None:
         def plan(view: View) -> Step | None:
-            started = [step.number for step in self.done if isinstance(step, ReplaceControlPlane)]
-            return plan_replacement(view, number, started=started)
+            return plan_replacement(view, number, started=self.replaced)
 
         await self._converge(plan)
+
+    @property
+    def replaced(self) -> list[int]:
+        """The control planes whose new machines have started. These join by themselves."""
+        return [step.number for step in self.done if isinstance(step, ReplaceControlPlane)]
 
     async def scale_nodes(self, wanted: int | Collection[int], *, force: bool) -> None:
         """Add or remove nodes. A drain that times out is undone, or with `force` cut short."""
@@ -194,7 +202,4 @@ class Runner:
         why = obstacle or (step.words.removeprefix("waiting: ") if step else "")
         if isinstance(step, Evict) or (isinstance(step, Wait) and step.draining):
             return _DrainTooSlow(f"the drain made no progress for {self._timeout:g} s: {why}")
-        return NotChanged(
-            f"no progress for {self._timeout:g} s: {why}. See `k8slite status`; running the "
-            "command again continues"
-        )
+        return Unfinished(f"no progress for {self._timeout:g} s: {why}. See `k8slite status`")
