@@ -29,6 +29,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
         return command.main(arguments)
     except KeyboardInterrupt:
+        if arguments is None:
+            import signal
+
+            # Python prints a traceback if another Ctrl-C interrupts its own shutdown.
+            signal.signal(signal.SIGINT, signal.SIG_DFL)
         return INTERRUPTED
 
 

@@ -33,4 +33,9 @@ def main(argv: Sequence[str] | None = None) -> int:
 
         return command.main(argv)
     except KeyboardInterrupt:
+        if argv is None:
+            import signal
+
+            # Python prints a traceback if another Ctrl-C interrupts its own shutdown.
+            signal.signal(signal.SIGINT, signal.SIG_DFL)
         return INTERRUPTED

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import signal
 import threading
 from collections.abc import Iterator
@@ -38,3 +39,22 @@ def terminating_like_ctrl_c() -> Iterator[None]:
                 signal.signal(number, signal.default_int_handler)
                 stack.callback(signal.signal, number, signal.SIG_IGN)
         yield
+
+
+@contextlib.contextmanager
+def deferring_ctrl_c(note: str) -> Iterator[None]:
+    """Answer each Ctrl-C with a note during the block, and raise KeyboardInterrupt after it."""
+    is_interrupted = False
+
+    def defer(number: int, frame: FrameType | None) -> None:
+        nonlocal is_interrupted
+        is_interrupted = True
+        with contextlib.suppress(OSError):  # `print` must not be reentered from a handler
+            os.write(2, f"{note}\n".encode())
+
+    with contextlib.ExitStack() as stack:
+        if ending_signals():
+            stack.callback(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, defer))
+        yield
+    if is_interrupted:
+        raise KeyboardInterrupt

@@ -32,7 +32,7 @@ import attrs
 from k8slite.cluster.processes.template import open_template
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.forking import fork_worker, interrupt
-from k8slite.lab.base.termination import terminating_like_ctrl_c
+from k8slite.lab.base.termination import deferring_ctrl_c, terminating_like_ctrl_c
 from k8slite.lab.experiments.capacity import Admission
 from k8slite.lab.experiments.events import ClusterUp, Event, listening
 from k8slite.lab.experiments.progress import close_with_progress, show_event, warn
@@ -208,13 +208,17 @@ class Pool(Generic[J, R]):
             self.dismiss(task.worker)
 
     def close(self) -> None:
-        """End all workers, and wait until they have deleted their clusters."""
-        self.cancel()
-        for worker in list(self._processes):
-            self.dismiss(worker)
-        while self._dismissed:
-            self._dismissed.pop().join()
-        self._template.close()
+        """End all workers, and wait until they have deleted their clusters.
+
+        Ctrl-C does not end the wait, because the workers would be interrupted again at our exit.
+        """
+        with deferring_ctrl_c("still cleaning up; please wait"):
+            self.cancel()
+            for worker in list(self._processes):
+                self.dismiss(worker)
+            while self._dismissed:
+                self._dismissed.pop().join()
+            self._template.close()
         if self._own_series:
             close_with_progress(self._own_series)
 

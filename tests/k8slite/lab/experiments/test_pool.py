@@ -221,3 +221,51 @@ def test_clusters_share_a_template_that_ends_with_the_pool_unless_they_are_kept(
         assert (second, kept) == (first, "worker")
         assert Path(f"/proc/{first}/cmdline").read_text().startswith("k8slite: template")
     assert not Path(f"/proc/{first}").exists()
+
+
+CLEANS_UP_WHEN_TOLD = """
+import os, pathlib, sys, time
+from k8slite.cli import command, main
+from k8slite.lab.experiments.capacity import Admission
+from k8slite.lab.experiments.pool import Pool
+
+def perform(job, series):
+    try:
+        pathlib.Path("started").touch()
+        for _ in range(6000):
+            time.sleep(0.1)
+    finally:
+        pathlib.Path("cleaning").touch()
+        while not os.path.exists("go"):
+            time.sleep(0.05)
+        pathlib.Path("cleaned").touch()
+
+def run(arguments):
+    with Pool(perform) as pool:
+        list(pool.run("a", Admission(1)))
+
+command.main = run
+sys.exit(main.main())
+"""
+
+
+@pytest.mark.long
+@pytest.mark.slow
+def test_repeated_ctrl_c_prints_no_traceback_and_lets_the_workers_clean_up(tmp_path):
+    command = [sys.executable, "-c", CLEANS_UP_WHEN_TOLD]
+    errors = tmp_path / "errors"
+    with errors.open("w") as file, subprocess.Popen(command, cwd=tmp_path, stderr=file) as process:
+        try:
+            eventually((tmp_path / "started").exists)
+            process.send_signal(signal.SIGINT)
+            eventually((tmp_path / "cleaning").exists)
+            for count in (1, 2, 3):
+                process.send_signal(signal.SIGINT)
+                eventually(lambda count=count: errors.read_text().count("\n") >= count)
+            (tmp_path / "go").touch()
+            assert process.wait(120) == 130
+        finally:
+            (tmp_path / "go").touch()
+            process.kill()
+    assert errors.read_text() == "still cleaning up; please wait\n" * 3
+    assert (tmp_path / "cleaned").exists()
