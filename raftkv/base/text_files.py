@@ -11,6 +11,7 @@ __all__ = ["decode_text", "read_config", "read_host_file"]
 
 log = logging.getLogger(__name__)
 
+CONFIG_BYTES_MAX: Final = 64 << 20
 BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF32_LE, "utf-32"),  # before UTF-16, whose mark is the start of this one
     (codecs.BOM_UTF32_BE, "utf-32"),
@@ -21,9 +22,19 @@ BYTE_ORDER_MARK: Final = "\ufeff"
 DOS_END_OF_FILE: Final = "\x1a"
 
 
-def read_config(path: str | Path) -> str:
-    """The text of a configuration file: see `decode_text`. Raises OSError, ValueError."""
-    return decode_text(Path(path).read_bytes(), str(path))
+def read_config(path: str | Path, *, bytes_max: int = CONFIG_BYTES_MAX) -> str:
+    """The text of a configuration file: see `decode_text`. Raises OSError, ValueError.
+
+    The size limit also applies to a pipe or a device that never ends.
+    """
+    with open(path, "rb") as file:
+        data = file.read(bytes_max + 1)
+    if len(data) > bytes_max:
+        raise ValueError(
+            f"it is larger than {bytes_max / (1 << 20):g} MiB: check that it is the right file, or "
+            "remove what is not needed"
+        )
+    return decode_text(data, str(path))
 
 
 def decode_text(data: bytes, name: str) -> str:

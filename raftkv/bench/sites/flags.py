@@ -15,6 +15,8 @@ from raftkv.bench.sites.round_trips import BUILT_IN, RoundTrips, read_round_trip
 
 __all__ = ["MEMBERS_MAX", "add_placement_flags", "counts", "placements_of"]
 
+TABLE_BYTES_MAX: Final = 1 << 20
+"""Enough for all pairs of 150 sites, which take seconds to parse."""
 MEMBERS_MAX: Final = 15
 LEARNERS_MAX: Final = 4
 
@@ -107,7 +109,7 @@ def _round_trips(file: str | None) -> RoundTrips:
         return BUILT_IN
     try:
         is_yaml = Path(file).suffix.casefold() in (".yaml", ".yml", ".json")
-        own = read_round_trips(read_config(file), is_yaml=is_yaml)
+        own = read_round_trips(read_config(file, bytes_max=TABLE_BYTES_MAX), is_yaml=is_yaml)
     except OSError as error:
         raise ValueError(f"{file}: {error.strerror}") from None
     except ValueError as error:

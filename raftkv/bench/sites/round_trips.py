@@ -8,7 +8,7 @@ from __future__ import annotations
 import difflib
 import itertools
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from statistics import fmean
 from typing import Final, NamedTuple
 
@@ -21,6 +21,8 @@ __all__ = ["BUILT_IN", "RoundTrips", "read_round_trips", "site_name"]
 
 WITHIN_SITE_SECONDS: Final = 0.0001
 SECONDS_MAX: Final = 5.0
+SITES_MAX: Final = 300
+CELLS_MAX: Final = SITES_MAX**2
 WITHIN_SITE_SECONDS_MAX: Final = 0.01
 AROUND_THE_EARTH: Final = 0.4
 """A slow round trip, in seconds. A smaller number without a unit could mean seconds or ms."""
@@ -36,7 +38,7 @@ sao-paulo,,,,,,283,328
 tokyo,,,,,,,115
 """
 _ZONES: Final = [f"zone-{letter}" for letter in "abcde"]
-_TIME: Final = re.compile(rf"\+?((?:\d+\.?\d*|\.\d+)(?:e[-+]?\d+)?)({'|'.join(UNITS)}|)")
+_TIME: Final = re.compile(rf"\+?((?:\d+(?:\.\d*)?|\.\d+)(?:e[-+]?\d+)?)({'|'.join(UNITS)}|)")
 
 
 @attrs.frozen
@@ -102,7 +104,7 @@ def read_round_trips(text: str, *, is_yaml: bool) -> RoundTrips:
     If both directions are given, their mean counts.
     """
     found: dict[frozenset[str], list[_Value]] = {}
-    for entry in yaml_entries(text) if is_yaml else table_entries(text):
+    for entry in _limited(yaml_entries(text) if is_yaml else table_entries(text)):
         if not is_blank(entry.text):
             value = _value(entry)
             if entry.source != entry.target or value.seconds:  # zeros fill many a diagonal
@@ -113,6 +115,19 @@ def read_round_trips(text: str, *, is_yaml: bool) -> RoundTrips:
     table = RoundTrips({pair: fmean(v.seconds for v in values) for pair, values in used.items()})
     _check_units([value for pair in used if len(pair) == 2 for value in used[pair]], table)
     return table
+
+
+def _limited(entries: Iterable[Entry]) -> Iterator[Entry]:
+    """Refuse a table that would take minutes to check. YAML aliases make one from a small file."""
+    sites: set[str] = set()
+    for count, entry in enumerate(entries, 1):
+        sites.update((entry.source, entry.target))
+        if len(sites) > SITES_MAX or count > CELLS_MAX:
+            raise ValueError(
+                f"{entry.where}: the table has more than {SITES_MAX} sites or {CELLS_MAX:,} "
+                "values: keep only the sites that you need"
+            )
+        yield entry
 
 
 def _value(entry: Entry) -> _Value:

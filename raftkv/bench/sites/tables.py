@@ -27,7 +27,7 @@ _BLANK: Final = re.compile(r"[-–—−x×*?./\\]*|#?n[/.]?a\.?|nan|none|null|n
 _NUMBER: Final = re.compile(
     rf"[-+<>~]?\s*[.,]?\d+([.,'\s]\d+){{0,2}}(e[-+]?\d+)?\s*({'|'.join(UNITS)})?", re.IGNORECASE
 )
-_BRACKETED_UNIT: Final = re.compile(rf"\s*[(\[](?:in )?(?!US)((?i:{'|'.join(UNITS)}))[)\]]$")
+_BRACKETED_UNIT: Final = re.compile(rf"[(\[](?:in )?(?!US)((?i:{'|'.join(UNITS)}))[)\]]$")
 _SUMMARY: Final = re.compile(r"(grand )?total|sum|average|mean|median", re.IGNORECASE)
 _SKIPPED: Final = re.compile(r'[\s,;|"]*|[-=:+|\s]*|"?sep=.*|```.*')
 
@@ -151,7 +151,7 @@ def _is_note(row: _Row) -> bool:
     """Whether a row at the end is a remark, and not a pair with the wrong delimiter."""
     text = " ".join(row.filled)
     if len(row.filled) == 1:
-        return not re.fullmatch(r"[^\s,;:]+[\s,;]+[^\s,;]+[\s,;]+[\d.,]+\s*m?s?", text)
+        return not re.fullmatch(r"[^\s,;:]+[\s,;]+[^\s,;]+[\s,;]++[\d.,]+\s*m?s?", text)
     return ":" in row.filled[0] and not any(map(_is_number, row.cells))
 
 

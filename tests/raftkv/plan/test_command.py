@@ -43,6 +43,12 @@ def test_a_mistake_in_a_table_is_named_with_its_line(text, problem):
         read_round_trips(text, is_yaml=False)
 
 
+def test_a_table_with_too_many_sites_is_refused_at_the_first_excess_site():
+    text = "".join(f"hub,site-{number},20\n" for number in range(400))
+    with pytest.raises(ValueError, match="line 300: the table has more than 300 sites"):
+        read_round_trips(text, is_yaml=False)
+
+
 @pytest.mark.parametrize(
     ("flags", "advice"),
     [
@@ -54,6 +60,7 @@ def test_a_mistake_in_a_table_is_named_with_its_line(text, problem):
         ("--slow-disk zone-a=5", "needs its unit"),
         ("--report /nowhere/plan.html", "/nowhere is not a directory"),
         ("--round-trips /nowhere.csv", "No such file"),
+        ("--round-trips /dev/zero", "/dev/zero: it is larger than 1 MiB"),
     ],
 )
 def test_a_wrong_flag_is_refused(flags, advice):
