@@ -192,7 +192,7 @@ def run_suite(suite: BaseSuite) -> int:
             result = {"result": "error", "exitCode": 2, "headline": error.headline}
             setup = passwords.hide_data(error.findings.to_json())
             print_json({suite.row.subject: suite.title, **result, "setup": setup})
-        raise UsageError(passwords.hide_data(str(error))) from None
+        raise UsageError(passwords.hide(str(error))) from None
     except (Invalid, UsageProblem, ForeignFile) as error:
         raise UsageError(
             passwords.hide(error.message if isinstance(error, Invalid) else str(error))

@@ -1,1 +1,1 @@
-"""Finds passwords and the values of Secrets, and hides them in records and other text. Pure."""
+"""Finds passwords and the values of Secrets, and hides them in records and other text."""

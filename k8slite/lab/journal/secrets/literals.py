@@ -28,10 +28,11 @@ NOT_CODE: Final = re.compile(
     r"""|"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|(?:#|//|-- ).*"""
 )
 """Matches the strings, here-documents and comments of common languages."""
-PROSE: Final = re.compile(
+STOP_WORD: Final = re.compile(
     r"(?i)(?:an?|any|the|and|or|your|please|not|no|must|optional"
-    r"|for|from|with|to|in|if|when|unless|is|are|was|has|can|will|should) +[a-z]"
+    r"|for|from|with|to|in|if|when|unless|is|are|was|has|can|will|should)"
 )
+PROSE: Final = re.compile(rf"{STOP_WORD.pattern} +[a-z]")
 COMMENT: Final = re.compile(r"(?:^|\s)#")
 PLACEHOLDER: Final = re.compile(
     r"\{\{.*|[#%]?\{[A-Za-z_.\[\]']*\}|%(?:\(\w+\))?[svq](?:\\n)?|%env\(.*|<[%?].*|<[a-zA-Z_-]+>"
@@ -105,6 +106,8 @@ def _reading_in_text(place: Place) -> Reading:
             variable[1], place.text
         )
         return Reading.CODE if is_variable else Reading.DOUBTFUL
+    if re.search(r"\w +$", place.before) and STOP_WORD.fullmatch(value):
+        return Reading.CODE  # a sentence such as "set masterauth with CONFIG SET"
     is_in_string = bool(re.search("[\"']", STRING.sub("", place.before)))
     if place.before.endswith(("'", '"')):
         # In "password=" + word + "!", the supposed value lies between two strings.

@@ -14,6 +14,8 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from k8slite.lab.journal.secrets.formats import format_matches
+
 __all__ = ["is_password_name", "names_in", "replace_in_data", "replace_in_text"]
 
 Replace = Callable[[str], str]
@@ -22,19 +24,18 @@ Replace = Callable[[str], str]
 HIDDEN: Final = "[hidden]"
 LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 CONTEXT_MAX: Final = 300
-_NAME: Final = (
+PASSWORD_NAME: Final = (
     r"(?:pass(?:word|wd|phrase)s?(?:[-_]?\d+)?|(?<!by)(?<!com)pass|pwd|(?<![a-z])pw|secret|token"
     r"|credentials?|(?:_|master)auth|(?:api|access|private|secret|license)[-_]?key)"
 )
 _VALUE: Final = r"""(?:"([^"\n]+)"|'((?:'"'"'|[^'\n])+)'|([^\s"'{\[|>][^\s"'&;,}]*))"""
 _NEXT_WORD: Final = rf"[ \t]+(?!-){_VALUE}"
 _LATER: Final = r"\b[^\n|;&]{0,300}?\s"
-PLACES: Final = tuple(
+NAMED_PLACES: Final = tuple(
     re.compile(pattern, re.IGNORECASE)
     for pattern in (
-        r"://[^/\s:@]*:([^/\s]+)@",
-        rf"""{_NAME}["']?(?:[ \t]*=|:)[ \t]*{_VALUE}""",
-        rf"(?<![\w-])--?[\w.-]{{0,40}}?(?<!no-){_NAME}{_NEXT_WORD}",
+        rf"""{PASSWORD_NAME}["']?(?:[ \t]*=|:)[ \t]*{_VALUE}""",
+        rf"(?<![\w-])--?[\w.-]{{0,40}}?(?<!no-){PASSWORD_NAME}{_NEXT_WORD}",
         rf"\b(?:requirepass|masterauth|sentinel-pass|auth-pass[ \t]+\S+){_NEXT_WORD}",
         r"""\b(?:password|identified by)[ \t]+\\?['"]([^'"\\\n]+)""",
         r"\b(?:(?-i:Bearer)|authorization: *basic) +([\w.~+/=-]+)",
@@ -45,12 +46,13 @@ PLACES: Final = tuple(
         rf"""\b(?:curl|etcdctl){_LATER}(?:-u|--user)[ =]["']?[^\s:]+:([^\s"']+)""",
     )
 )
+PLACES: Final = (re.compile(r"://[^/\s:@]*:([^/\s]+)@"), *NAMED_PLACES)
 """The patterns of places with a password, which is the group that matches."""
 CODE_PLACES: Final = tuple(
     re.compile(rf"""{start}[ \t]*[br]?\\?["']([^"'\\\n]+)\\?["']""", re.IGNORECASE)
     for start in (
-        rf"""{_NAME}\\?["']?\]?(?:: \w+)?[ \t]*(?::=|=>|=|:)""",
-        rf"""(?:getenv|environ\.get)\(["']\w*{_NAME}["'],""",
+        rf"""{PASSWORD_NAME}\\?["']?\]?(?:: \w+)?[ \t]*(?::=|=>|=|:)""",
+        rf"""(?:getenv|environ\.get)\(["']\w*{PASSWORD_NAME}["'],""",
     )
 )
 """The string literals that follow code, where `PLACES` would match only the code."""
@@ -112,14 +114,14 @@ class Place(NamedTuple):
 Spares = Callable[[Place], bool]
 """Says whether a place has code or a reference.
 
-With it, code and embedded objects are searched too. The results without it must not change, because
-saved searches are identified by their hash.
+With it, code, login files and embedded objects are searched too. The results without it must not
+change, because saved searches are identified by their hash.
 """
 
 
 def is_password_name(name: object) -> bool:
     """Whether a field, variable or parameter with this name holds a password."""
-    return name not in ("PWD", "OLDPWD") and bool(re.search(f"(?i){_NAME}$", str(name)))
+    return name not in ("PWD", "OLDPWD") and bool(re.search(f"(?i){PASSWORD_NAME}$", str(name)))
 
 
 def _embedded_secret_values(text: str) -> Iterator[re.Match[str]]:
@@ -140,6 +142,7 @@ def _spans(text: str, spares: Spares | None = None, field: str = "") -> list[tup
         matches += LITERAL.finditer(text, *command.span())
     if spares:
         matches += (match for place in CODE_PLACES for match in place.finditer(text))
+        matches += format_matches(text)
         matches = [m for m in matches if not spares(Place(text, *m.span(m.lastindex or 0), field))]
         matches += (match for match in _embedded_secret_values(text) if "{{" not in match[0])
     found: list[tuple[int, int]] = []

@@ -1,4 +1,4 @@
-"""Hides the copies of known passwords in a document, without breaking its objects. Pure.
+"""Hides the copies of known passwords in a document, without breaking its objects.
 
 A value such as `s3cr3t-Xy` cannot be anything else, so it is hidden everywhere and in every
 encoding. An ordinary word such as `admin` may also be a key, a path or a variable. It is hidden
@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import attrs
 
+from k8slite.lab.journal.secrets import vocabulary
 from k8slite.lab.journal.secrets.decoding import ENCODED, ESCAPED, decodings, unescaped
 from k8slite.lab.journal.secrets.literals import is_source_code
 from k8slite.lab.journal.secrets.passwords import HIDDEN, NAMING_KEYS, secret_text
@@ -26,16 +27,20 @@ STRUCTURAL_KEY: Final = re.compile(
 """Matches the fields that identify something, and so must keep an ordinary word."""
 FREE_KEYS: Final = ("data", "binaryData", "annotations", "env", "headers", "parameters")
 """The mappings whose keys the user chooses, so that they say nothing about the values."""
+TEXT_KEYS: Final = ("value", "args", "command", "")
+"""The typed fields whose words the user chooses."""
 SETTING_KEY: Final = re.compile(
-    r"(?i)(?:port|name|database|db|env|environment|level|mode|region|type|provider|driver|scheme"
+    r"(?i)(?:port|name|namespace|database|db|env|environment|level|mode|region|type|provider|driver|scheme"
     r"|protocol|(?<![a-z])(?:pg|db)?user|(?-i:User))$"
 )
 """Leaves out keys such as `superuser`, which may name the account whose password they hold."""
-ADDRESS_KEY: Final = re.compile(r"(?i)(?:host|hostname|addr|address|namespace)$")
-ADDRESS: Final = re.compile(r"[a-z0-9.-]+(?::\d{1,5})?")
+ADDRESS_KEY: Final = re.compile(r"(?i)(?:host|hostname|addr|address)$")
+ADDRESS: Final = re.compile(r"[a-z0-9-]+(?:(?:\.[a-z0-9-]+)+(?::\d{1,5})?|:\d{1,5})")
 CREDENTIAL_KEY: Final = re.compile(r"(?i)pass|pwd|secret|token|(?:pin|pw|key|code|otp)$")
 SWITCHES: Final = frozenset(("true", "false", "True", "False", "yes", "off", "none", "None"))
-SETTING: Final = re.compile(r"(?:[A-Za-z][a-z]*\d?|[A-Z]+|\d{1,5})(?:[._:-](?:[a-z]+\d?|\d{1,5}))*")
+AMOUNT: Final = re.compile(r"\d{1,5}|(?:\d{1,4}(?:ms|s|m|h))+")
+NAME_FIELDS: Final = ("user", "username", "database", "host", "lease", "label", "container")
+NAME_VARIABLE: Final = re.compile(r"(?:^|_|^PG)(?:USER|USERNAME|DATABASE|DB|NAME|HOST)$")
 SECRET_COPY: Final = re.compile(r"""\b(?:data|stringData)\\*["']?:""")
 
 
@@ -90,16 +95,29 @@ def keys_within(value: str) -> Iterator[str]:
 
 
 def is_setting(key: str, value: str) -> bool:
-    """Whether an entry of a Secret is no credential, such as a host name or a port."""
+    """Whether an entry of a Secret is no credential. Both its key and its value must say so."""
     value = value.strip()
     if CREDENTIAL_KEY.search(key):
         return value in SWITCHES
     return bool(
         value in SWITCHES
-        or re.fullmatch(r"\d{1,5}", value)
+        or AMOUNT.fullmatch(value)
         or (ADDRESS_KEY.search(key) and ADDRESS.fullmatch(value))
-        or (SETTING_KEY.search(key) and SETTING.fullmatch(value))
+        or (SETTING_KEY.search(key) and vocabulary.is_own(value))
     )
+
+
+def settings_in(document: Any) -> Iterator[str]:
+    """Yield the names that a document gives openly to users, databases, hosts and Leases."""
+    for mapping in _mappings_in(document):
+        env = mapping.get("env")
+        variables = [*env.items()] if isinstance(env, Mapping) else []
+        variables.append((mapping.get("name"), mapping.get("value")))
+        values = [value for name, value in variables if NAME_VARIABLE.search(str(name))]
+        for value in (*values, *map(mapping.get, NAME_FIELDS)):
+            is_plain = isinstance(value, str) and re.fullmatch(r"[\w./=-]{1,100}", value)
+            if is_plain and not looks_random(str(value)):
+                yield str(value)
 
 
 def without_secret_entries(value: Any) -> Any:
@@ -126,6 +144,8 @@ class Redactor:
     def redact(self, value: Any, field: str = "", *, is_typed: bool = False) -> Any:
         """`is_typed` says whether `field` is defined by Kubernetes or by the scenario format."""
         if isinstance(value, str):
+            if is_typed and field not in TEXT_KEYS and vocabulary.is_own(value):
+                return value  # a keyword, as in `database: postgresql`
             text = self.redact_text(value)
             is_structural = is_typed and STRUCTURAL_KEY.fullmatch(field)
             return text if is_structural else self._hide_ordinary(text, field)

@@ -17,7 +17,7 @@ from k8slite.grammar.documents import BadFile
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.table import extended
 from k8slite.lab.experiments.experiment import directory_names, plan
-from k8slite.lab.journal.secrets.hiding import HashedPasswords
+from k8slite.lab.journal.secrets.hashed import hidden_for_hash
 from k8slite.lab.report.directory import check_report, report_files
 from k8slite.lab.scenario.files import find_file, read_scenarios, shipped
 from k8slite.lab.scenario.format import mapping_of
@@ -51,7 +51,7 @@ OWN_STEPS: Final = (
 def identity_of(scenario: Scenario, *flags: object) -> str:
     """Hash the scenario and flags, leaving out passwords and the scenario's location."""
     document = mapping_of(attrs.evolve(scenario, plugins=(), seed=None))
-    hidden = HashedPasswords(*documents_of(scenario)).hide_document(document)
+    hidden = hidden_for_hash(document, documents_of(scenario))
     text = json.dumps([hidden, flags], sort_keys=True, default=str)
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from k8slite.api.kinds import SECRETS
+from k8slite.api.kinds import CONFIG_MAPS, PODS, SECRETS
 from k8slite.client.errors import ClientError
 from k8slite.grammar.fields import Invalid
 from k8slite.lab import journal as j
@@ -26,7 +26,7 @@ VALUE = "Zq81mXo47PwLc3Tb"
 
 def secret(type_="Opaque", **values):
     data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}
-    metadata = {"name": "s", "namespace": "n"}
+    metadata = {"name": "s", "namespace": "k8s-shop"}
     return {"kind": "Secret", "metadata": metadata, "type": type_, "data": data}
 
 
@@ -88,7 +88,7 @@ async def test_a_deleted_secret_stays_hidden(autojump_clock):
     async with reading(api, journal):
         await trio.sleep(1)
         api.add(SECRETS, secret(a=VALUE))
-        api.remove(SECRETS, "n/s")
+        api.remove(SECRETS, "k8s-shop/s")
         await trio.sleep(1)
     assert journal.passwords.hide(VALUE) == "[hidden]"
 
@@ -137,6 +137,8 @@ def test_a_setting_in_a_secret_stays_readable(key, value):
     [
         *[("password", "6379"), ("pin", "4821"), ("anything", "482913"), ("anything", "hunter2")],
         *[("superuser", "hunter2"), ("password-db", "hunter2"), ("username", VALUE)],
+        *[("mariadb", "correct-horse-battery"), ("replication-user", "Sunflower7")],
+        *[("username", "sunflower"), ("host", "correct-horse"), ("namespace", "correct-horse")],
     ],
 )
 def test_a_credential_that_looks_like_a_setting_is_hidden(key, value):
@@ -157,3 +159,45 @@ def test_digests_keep_different_values_apart():
     first, same, other = digest([f"pw {VALUE}", f"pw {VALUE}", f"pw {VALUE[::-1]}"])
     assert first == same != other
     assert first.startswith("pw sha256:")
+
+
+def pod(name="web", **container):
+    spec = {"containers": [{"name": "c", "image": "busybox", **container}]}
+    return {"kind": "Pod", "metadata": {"name": name, "namespace": "n"}, "spec": spec}
+
+
+def config_map(**data):
+    return {"kind": "ConfigMap", "metadata": {"name": "c", "namespace": "n"}, "data": data}
+
+
+REFERENCE = {"name": "DB_PASS", "valueFrom": {"configMapKeyRef": {"name": "c", "key": "a"}}}
+SOURCES = {
+    "variable": [pod(env=[{"name": "DB_PASSWORD", "value": "Tulip-42"}])],
+    "flag": [pod(args=["--masterauth", "Tulip-42"])],
+    "probe": [pod(livenessProbe={"exec": {"command": ["redis-cli", "-a", "Tulip-42", "ping"]}})],
+    "URL": [config_map(url="mysql://shop:Tulip-42@db")],
+    "long file": [config_map(conf="size 1\n" * 50_000 + "requirepass Tulip-42")],
+    "entry before its pod": [config_map(a="Tulip-42"), pod(env=[REFERENCE])],
+    "entry after its pod": [pod(env=[REFERENCE]), config_map(a="Tulip-42")],
+}
+
+
+@pytest.mark.parametrize("api_type", [FakeApi, SilentWatches])
+@pytest.mark.parametrize("source", SOURCES)
+async def test_the_passwords_of_pods_and_config_maps_are_learned(source, api_type, autojump_clock):
+    api, journal = api_type(), j.JournalWriter(None, float)
+    async with reading(api, journal):
+        for obj in SOURCES[source]:
+            assert journal.passwords.hide("bad Tulip-42") == "bad Tulip-42"
+            api.add(PODS if obj["kind"] == "Pod" else CONFIG_MAPS, obj)
+            await trio.sleep(1)
+    assert journal.passwords.hide("bad Tulip-42") == "bad [hidden]"
+
+
+async def test_a_secret_value_that_the_cluster_uses_as_a_name_stays_readable(autojump_clock):
+    api, journal = FakeApi(), j.JournalWriter(None, float)
+    api.add(SECRETS, secret(a="tulips-rw", b="gardener", c="sunflower"))
+    api.add(PODS, pod("tulips-rw-0", env=[{"name": "PGUSER", "value": "gardener"}]))
+    async with reading(api, journal):
+        hidden = journal.passwords.hide("tulips-rw-0 refused gardener with sunflower")
+    assert hidden == "tulips-rw-0 refused gardener with [hidden]"

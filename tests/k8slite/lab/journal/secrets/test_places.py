@@ -1,0 +1,199 @@
+"""A password is hidden by where it stands, and hiding changes neither prose nor verdicts."""
+
+import io
+import random
+import re
+import string
+
+import pytest
+
+from k8slite.lab import journal as j
+from k8slite.lab.checkers import judge
+from k8slite.lab.journal.sample import sample_records
+from k8slite.lab.journal.secrets import vocabulary
+from k8slite.lab.journal.secrets.hiding import Passwords
+
+FILES = [
+    "mysql://shop:VALUE@db",
+    "redis://:VALUE@cache:6379/0",
+    "postgresql://app@server:VALUE@db:5432/app?sslmode=require",
+    "mongodb://root:VALUE@a:27017,b:27017/?replicaSet=rs",
+    "shop:VALUE@tcp(db:3306)/shop?parseTime=true",
+    "DSN=shop:VALUE@unix(/run/mysqld.sock)/shop",
+    "shop:VALUE@/shop",
+    "shop:VALUE@db:5432/shop",
+    "jdbc:postgresql://db/shop?user=app&password=VALUE&ssl=true",
+    "jdbc:sqlserver://db;user=sa;password=VALUE;encrypt=true",
+    "jdbc:oracle:thin:scott/VALUE@db:1521/orcl",
+    "Server=db;Pwd=VALUE;User Id=sa",
+    "host=db password=VALUE user=app",
+    "host=db password = 'VALUE' user=app",
+    "db:5432:*:app:VALUE",
+    "*:*:*:replicator:VALUE",
+    "user default on >VALUE ~* &* +@all",
+    "user reader on allkeys +get >VALUE",
+    "ACL SETUSER app on '>VALUE' '~*'",
+    '"app" "VALUE"',
+    "machine db login app password VALUE",
+    "<password>VALUE</password>",
+    "requirepass VALUE",
+    "CREATE USER a IDENTIFIED WITH caching_sha2_password BY 'VALUE'",
+    '{"user": "app", "password": "VALUE"}',
+]
+LINES = [
+    *FILES,
+    "PGPASSWORD=VALUE psql",
+    "DB_PASS: VALUE",
+    "GENERATED ROOT PASSWORD: VALUE",
+    "{User:app Password:VALUE Host:db}",
+    r'{"msg": "{\"password\":\"VALUE\"}"}',
+    "valkey-server --masterauth VALUE --port 6379",
+    "started with ['--db-password', 'VALUE', '--port', '1']",
+    "redis-cli -h cache -a VALUE ping",
+    "mysql -uroot -pVALUE shop",
+    "Authorization: Bearer VALUE",
+]
+
+
+def passwords(seed):
+    rng = random.Random(seed)
+    yield from ("sunflower", "Sunflower7", "correct-horse-battery", "s3c", "482913")
+    for _ in range(30):
+        characters = rng.choices(string.ascii_letters + "0123456789_-", k=rng.randrange(2, 30))
+        yield f"Q{''.join(characters)}7"
+
+
+@pytest.mark.parametrize("line", LINES)
+def test_an_unknown_password_is_hidden_in_a_log_and_nothing_around_it(line):
+    for password in passwords(line):
+        for prefix in ("", "12:00:01 config: "):
+            record = j.LogLine(0.0, "n/p/c", prefix + line.replace("VALUE", password))
+            hidden = Passwords().hide_record(record)
+            assert hidden.text == prefix + line.replace("VALUE", "[hidden]")
+            assert Passwords().hide_record(hidden) == hidden
+
+
+@pytest.mark.parametrize("kind", ["Secret", "ConfigMap"])
+@pytest.mark.parametrize("line", FILES)
+def test_a_password_within_a_file_is_learned(line, kind):
+    for password in list(passwords(line))[:10]:
+        field = "stringData" if kind == "Secret" else "data"
+        document = {"kind": kind, field: {"file": f"# a\n{line.replace('VALUE', password)}\n"}}
+        assert Passwords(document).hide(f"bad {password}!") == "bad [hidden]!"
+
+
+@pytest.mark.parametrize(
+    ("line", "password"),
+    [
+        *[("mysql://a:VALUE@db/x", word) for word in ("p@ss:w0rd", "ab/cd+e=", "admin", "a#b?c")],
+        *[("a password=VALUE b", word) for word in ("a&b;c,d", "admin", "[x]y", "{a;b}", "1")],
+        *[("password='VALUE' b", word) for word in ("two words", r"it\'s")],
+        ('"password": "VALUE", "a": 1', r"a\"b"),
+        ("--password VALUE --host db", "secret"),
+        ("password: VALUE", "admin"),
+        ("https://VALUE@example.com/a.git", "ghp_4eC39HqLyjWDarjtT1zd"),
+        ("the password is VALUE", "Sunflower7"),
+    ],
+)
+def test_a_password_may_contain_separators_or_be_a_common_word(line, password):
+    assert Passwords().hide(line.replace("VALUE", password)) == line.replace("VALUE", "[hidden]")
+
+
+def test_an_unknown_password_that_begins_with_a_known_one_is_hidden_as_a_whole():
+    hide = Passwords({"password": "Tulip-42x"}).hide
+    assert hide("a://u:Tulip-42xRest@db Tulip-42x") == "a://u:[hidden]@db [hidden]"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        'FATAL: password authentication failed for user "app"',
+        "Access denied for user 'root'@'10.0.0.1' (using password: YES)",
+        "cannot read the password: permission denied",
+        "WRONGPASS invalid username-password pair or user is disabled.",
+        "set masterauth to the primary's password",
+        "wrote with token=17, pass=2",
+        "data.password: sha256:0123456789ab",
+        "--- PASS: TestLogin2 (0.01s)",
+        "vault-token: 2/3 pods; secret=default/db-login",
+        'for volume "secret": secret "db" not found',
+        "password=*** token=<redacted> PWD=/ PGPASSWORD=$PGPASSWORD",
+        'echo "user app on nopass" >users.acl',
+        '10.0.0.1 - - [03/Jan/2027:10:43:19 +0000] "GET / HTTP/1.1" 200 3 "-" "curl/8"',
+        "peer 2001:5432:db8:1:2 pulled redis:7@sha256:12ab http://a:80/b@c",
+        '{"url":"http://db:80","owner":"a@b"}',
+    ],
+)
+def test_a_line_without_a_password_stays_as_it_is(line):
+    names = [{"metadata": {"name": name}} for name in ("vault-token", "db-login")]
+    assert Passwords(names).hide(line) == line
+
+
+def test_a_word_after_masterauth_in_a_sentence_is_not_learned():
+    script = 'log "Configured masterauth with $SOURCE"\necho "masterauth Tulip-42" >> a.conf'
+    document = {"data": {"init.sh": script}}
+    shown = Passwords(document).hide_document(document)
+    assert shown == {"data": {"init.sh": script.replace("Tulip-42", "[hidden]")}}
+
+
+def secret_of(words):
+    return {"kind": "Secret", "stringData": {f"password{n}": word for n, word in enumerate(words)}}
+
+
+def test_no_word_of_a_message_is_hidden_even_if_a_secret_has_it():
+    sentences = [
+        "the primary refused the login: pass one with --user, --password or --password-secret",
+        "waiting for postgresql...",
+        j.records.NOT_SENT,
+    ]
+    words = re.findall("[a-z]+", " ".join(sentences))
+    hide = Passwords(secret_of([*words, "earlier requests", "postgresql://a:Tulip-42@b"])).hide
+    assert list(map(hide, sentences)) == sentences
+
+
+def test_the_vocabulary_has_messages_and_patterns_but_no_comments_or_docstrings():
+    assert vocabulary.is_own_phrase(j.records.UNANSWERED)
+    assert vocabulary.is_own("Timeline")
+    assert not vocabulary.is_own_phrase(vocabulary.is_own.__doc__)
+    assert not vocabulary.is_own_phrase("Arguments that are printed as a list")
+
+
+@pytest.mark.parametrize(
+    "value",
+    ["postgresql://app:Tulip-42@db/app", "postgresql", "tulips/election", "role=gardener", "1m30s"],
+)
+def test_no_secret_changes_the_leader_rules_that_checkers_read(value):
+    rules = [{"database": "postgresql"}, {"lease": "tulips/election"}, {"label": "role=gardener"}]
+    apps = [{"name": "db", "leader": {**rule, "every": "1m30s"}} for rule in rules]
+    scenario = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": {"apps": apps}}
+    known = Passwords(scenario, {"kind": "Secret", "stringData": {"a": value}})
+    assert known.hide_stored(j.Run(scenario=known.hide_document(scenario))).scenario == scenario
+
+
+def test_different_passwords_stay_different_in_the_data_that_checkers_compare():
+    values = ["Tulip-42x", "Tulip-43x", "Tulip-42x", "Tulip-42...", "password=1"]
+    call = j.Call(0.0, 1.0, "a", "1", "read", "ok", 1, result=values)
+    hidden = Passwords(secret_of(values[:2])).hide_record(call).result
+    assert hidden == ["[hidden]", "[hidden 2]", "[hidden]", *values[3:]]
+
+
+def test_a_secret_with_every_word_of_a_verdict_does_not_change_the_verdict():
+    def verdict(words):
+        writer = j.JournalWriter(file := io.BytesIO(), float)
+        writer.passwords.learn(secret_of(words))
+        for record in sample_records(rate=2):
+            writer.write(record)
+        checks = judge(j.read_journal(file.getvalue().splitlines(keepends=True))).checks
+        return [(check.result, check.text) for check in checks], file.getvalue()
+
+    checks, journal = verdict([])
+    words = set(re.findall("[a-z]{3,}", " ".join(text for _, text in checks)))
+    assert len(words) > 20
+    assert verdict(sorted(words)) == (checks, journal)
+
+
+def test_a_long_log_line_that_was_cut_off_within_a_password_hides_its_start():
+    line = "a " * 200
+    assert (
+        Passwords(secret_of(["Tulip-42-and-more"])).hide(f"{line}Tulip-42-a") == f"{line}[hidden]"
+    )
