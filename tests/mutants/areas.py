@@ -109,7 +109,7 @@ AREAS = {
     ),
     "leases": Area(
         within("raftkv", "mvcc/leases server/leases"),
-        within("tests/safety", "test_leases"),
+        within("tests/safety", "test_leases*"),
         within("tests/raftkv", "*/test_lease* mvcc/test_machine"),
     ),
     "watches": Area(
@@ -136,14 +136,14 @@ AREAS = {
     ),
     "attacher": Area(
         within("k8slite", "controllers/storage/local_attacher kubelet/volumes/attached"),
-        within("tests/safety", "test_volumes_attacher"),
+        within("tests/safety", "test_volumes_attacher*"),
         within("tests/k8slite", "controllers/test_local_attacher kubelet/test_attached_volumes"),
     ),
     "cleanup": Area(
         within("k8slite/lab/objects", "cleanup cleanup_plan impact ownership provenance removal")
         + within("k8slite/cluster", "creation_log"),
         within("tests/k8slite/lab/objects", "test_cleanup* test_impact"),
-        within("tests/k8slite/lab/objects", "test_ownership"),
+        within("tests/k8slite/lab/objects", "test_ownership test_origins"),
     ),
     "backups": Area(
         within("k8slite/cluster/backup", "archive contents manifest objects relocation restoring")
@@ -165,7 +165,8 @@ AREAS = {
         within("k8slite/lab/journal/leadership", "leases lease_updates elections work")
         + within("k8slite/lab/checkers", "excuses"),
         within("tests/k8slite/lab", "journal/leadership/test_lease_terms checkers/test_late_work"),
-        within("tests/k8slite/lab", "checkers/test_leader_work runner/test_lease_holders"),
+        within("tests/k8slite/lab", "checkers/test_leader_work runner/test_lease_holders")
+        + within("tests/k8slite/lab", "checkers/test_work_model"),
     ),
     "diagnoses": Area(
         within("k8slite/lab/checkers/diagnosis", "*"),

@@ -114,10 +114,10 @@ def _is_prose(match: re.Match[str], names: str) -> bool:
         return True
     if not before.endswith((" ", "\t")) or before.rstrip().endswith("="):
         return False
-    if key in ("PASS", "pass") or ("-" in key and f"\0{key}\0" in names):
-        return True  # a test's result, or a sentence about an object such as `vault-token`
     first = word.partition(" ")[0]
-    if STOP_WORD.fullmatch(first):
+    if key in ("PASS", "pass") or STOP_WORD.fullmatch(first):
         return True
     goes_on = " " in word or re.match(r"[.,:;]? [A-Za-z(\"'`]", text[start + len(word) : end + 3])
+    if f"\0{key}\0" in names and (goes_on or "-" in key):
+        return True  # a sentence about an object or a check, such as `vault-token`
     return bool(goes_on or VAGUE_KEY.fullmatch(key)) and vocabulary.is_own_word(first)

@@ -114,6 +114,7 @@ def test_an_unknown_password_that_begins_with_a_known_one_is_hidden_as_a_whole()
         "set masterauth to the primary's password",
         "wrote with token=17, pass=2",
         "data.password: sha256:0123456789ab",
+        "passwords: 12 of 30 exist",
         "--- PASS: TestLogin2 (0.01s)",
         "vault-token: 2/3 pods; secret=default/db-login",
         'for volume "secret": secret "db" not found',
@@ -125,7 +126,7 @@ def test_an_unknown_password_that_begins_with_a_known_one_is_hidden_as_a_whole()
     ],
 )
 def test_a_line_without_a_password_stays_as_it_is(line):
-    names = [{"metadata": {"name": name}} for name in ("vault-token", "db-login")]
+    names = [{"metadata": {"name": name}} for name in ("vault-token", "db-login", "passwords")]
     assert Passwords(names).hide(line) == line
 
 
