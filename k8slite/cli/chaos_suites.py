@@ -179,6 +179,7 @@ def run_suite(suite: BaseSuite) -> int:
     from k8slite.grammar.fields import Invalid
     from k8slite.lab.experiments.batch import UsageProblem, as_usage_problem
     from k8slite.lab.experiments.experiment import problem_of
+    from k8slite.lab.journal.secrets.known import map_texts
     from k8slite.lab.journal.verdict import Result
     from k8slite.lab.tools.suites.preflight.findings import Obstructed
     from raftkv.base.own_files import ForeignFile
@@ -190,7 +191,7 @@ def run_suite(suite: BaseSuite) -> int:
     except Obstructed as error:
         if suite.as_json:
             result = {"result": "error", "exitCode": 2, "headline": error.headline}
-            setup = passwords.hide_data(error.findings.to_json())
+            setup = map_texts(error.findings.to_json(), passwords.hide)
             print_json({suite.row.subject: suite.title, **result, "setup": setup})
         raise UsageError(passwords.hide(str(error))) from None
     except (Invalid, UsageProblem, ForeignFile) as error:

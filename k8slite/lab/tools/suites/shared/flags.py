@@ -39,4 +39,5 @@ class SuiteFlags:
 
     def command(self, kinds: Sequence[str], passwords: Passwords) -> str:
         """Return the command that repeats these kinds of test."""
-        return shlex.join([*map(passwords.hide, self.words), "--only", ",".join(kinds)])
+        line = shlex.join([*map(passwords.hide, self.words), "--only", ",".join(kinds)])
+        return passwords.hide(line)  # only the whole line shows which word follows --password

@@ -12,6 +12,7 @@ from k8slite.lab.checkers import judge
 from k8slite.lab.journal.sample import sample_records
 from k8slite.lab.journal.secrets import vocabulary
 from k8slite.lab.journal.secrets.hiding import Passwords
+from k8slite.lab.tools.suites.shared.flags import SuiteFlags
 
 FILES = [
     "mysql://shop:VALUE@db",
@@ -198,3 +199,10 @@ def test_a_long_log_line_that_was_cut_off_within_a_password_hides_its_start():
     assert (
         Passwords(secret_of(["Tulip-42-and-more"])).hide(f"{line}Tulip-42-a") == f"{line}[hidden]"
     )
+
+
+@pytest.mark.parametrize("password", ["secret", "database", "ab", "Tulip-42x"])
+def test_the_command_that_repeats_a_suite_hides_even_a_weak_password(password):
+    flags = SuiteFlags(kinds=[], words=["k8slite", "chaos", "database", "--password", password])
+    command = flags.command(["crash"], Passwords({"password": password}))
+    assert command.replace("'", "") == "k8slite chaos database --password [hidden] --only crash"
