@@ -69,7 +69,7 @@ def unless_starved(check: Check, journal: Journal) -> Check:
         cause = None if is_mistake else _notable(journal, 0.0, journal.duration)
     elif check.result is Result.FAIL and check.violation is not None:
         is_explained = _fails_at_any_speed(check, check.violation)
-        cause = None if is_explained else _cause(check, check.violation.t, journal)
+        cause = None if is_explained else _cause(check, check.violation, journal)
         if cause is not None and fails_without_quorum(check, check.violation, journal):
             cause = None
     else:
@@ -95,8 +95,9 @@ def _fails_at_any_speed(check: Check, violation: Violation) -> bool:
     return all(each.unit == "share" and share * each.value > (each.limit or 0) for each in missed)
 
 
-def _cause(check: Check, t: float, journal: Journal) -> Starvation | None:
-    """The starvation that explains a violation at `t`."""
+def _cause(check: Check, violation: Violation, journal: Journal) -> Starvation | None:
+    """The starvation that explains a violation."""
+    t = violation.t
     wait = _timed_out_wait(journal, t) if check.cause is Cause.TIMEOUT else None
     if not (check.timed or wait) or check.cause is Cause.BROKEN:
         return None
@@ -112,7 +113,11 @@ def _cause(check: Check, t: float, journal: Journal) -> Starvation | None:
     was_healthy = _was_healthy(journal, t if wait else journal.duration)
     if was_long and was_healthy and check.subject is not Subject.CONTROL_PLANE:
         return None
-    return _notable(journal, t - BEFORE_SECONDS, t)
+    if violation.lasted >= PATIENCE_SECONDS:
+        found = _starvation(journal, t, t + violation.lasted)
+        if violation.lasted - found.seconds >= PATIENCE_SECONDS:
+            return None  # it had long enough with a free CPU
+    return _notable(journal, t - BEFORE_SECONDS, t + violation.lasted)
 
 
 def _cause_of_excess(missed: Measurement, t: float, journal: Journal) -> Starvation | None:

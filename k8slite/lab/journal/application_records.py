@@ -123,6 +123,56 @@ class IndirectClients(NamedTuple):
     host: str
 
 
+class WriteEndpoint(NamedTuple):
+    """An address to which applications send writes. A load's first one is that of its `client`."""
+
+    t: float
+    load: str
+    name: str
+    host: str = ""
+    """Empty if the clients ask a Sentinel, or try each pod."""
+
+
+class EndpointClient(NamedTuple):
+    """The client with this `process` uses a write endpoint, but is not one of the load's own."""
+
+    t: float
+    load: str
+    process: str
+    endpoint: str
+    anew: bool = False
+    """Whether it opens a new connection for each write."""
+
+
+class EndpointFailed(NamedTuple):
+    """A new connection through an endpoint has failed with another error than the last one."""
+
+    t: float
+    load: str
+    endpoint: str
+    error: str
+
+
+class ServedBy(NamedTuple):
+    """From its call at `t` on, this member acknowledged a client's writes. "" if it is unknown."""
+
+    t: float
+    load: str
+    process: str
+    pod: str
+
+
+class ReplicationLag(NamedTuple):
+    """The age of the oldest write that a member was seen to lack before the first fault."""
+
+    t: float
+    load: str
+    pod: str
+    seconds: float
+    outlasted: bool = True
+    """Whether the member had received one of the load's writes by then."""
+
+
 ApplicationRecord = (
     LastError
     | DirectClient
@@ -131,4 +181,9 @@ ApplicationRecord = (
     | MemberRolledBack
     | MemberRead
     | IndirectClients
+    | WriteEndpoint
+    | EndpointClient
+    | EndpointFailed
+    | ServedBy
+    | ReplicationLag
 )

@@ -203,6 +203,8 @@ class Violation:
     """The pods that it is about, as NAMESPACE/NAME."""
     diagnoses: Sequence[Diagnosis] = ()
     """Its causes, the most important first. Empty unless the journal has evidence for any."""
+    lasted: float = 0.0
+    """For how long the wrong state went on after `t`, if that is known."""
 
 
 class Mark(NamedTuple):

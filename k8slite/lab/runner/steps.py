@@ -62,6 +62,10 @@ def describe_step(step: s.Step) -> str:
             return f"wait until {app} serves"
         case s.WaitUntil(until=s.Working(app)):
             return f"wait until {app} works"
+        case s.WaitUntil(until=s.Followed(app)):
+            return f"wait until the endpoints of {app} have followed"
+        case s.WaitUntil(until=s.Fenced(app)):
+            return f"wait until the former primary of {app} has stopped"
         case s.WaitUntil(until=s.Ended(name)):
             return f"wait until {name} has ended"
         case s.Maintenance():
@@ -176,6 +180,8 @@ class _Steps:
         self.journal.write(record)
 
     async def _maintain(self, step: s.Maintenance) -> None:
+        if self.nemesis.before_fault is not None:
+            await self.nemesis.before_fault()
         began = self.journal.now()
         error, cause = await self.maintainer.perform(step)
         if error:
@@ -244,6 +250,10 @@ class _Steps:
                     holds, seen = self.apps[step.until.app].serves()
                 elif isinstance(step.until, s.Working):
                     holds, seen = self.apps[step.until.app].works()
+                elif isinstance(step.until, s.Followed):
+                    holds, seen = self.apps[step.until.app].has_followed()
+                elif isinstance(step.until, s.Fenced):
+                    holds, seen = self.apps[step.until.app].is_fenced()
                 elif isinstance(step.until, s.Ended):
                     holds = self._has_ended(step.until.name)
                     seen = "it has not ended"

@@ -158,7 +158,8 @@ def _with_name(schema: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _wait() -> Type:
-    named = {cls.kind: _holding(cls, NAME) for cls in (s.FailedOver, s.Serving, s.Working, s.Ended)}
+    states = (s.FailedOver, s.Serving, s.Working, s.Followed, s.Fenced, s.Ended)
+    named = {cls.kind: _holding(cls, NAME) for cls in states}
     kinds = {**CONDITIONS, **named}
     condition = one_of("condition", kinds, lambda value: value.kind)
 

@@ -18,6 +18,8 @@ from k8slite.lab.faults.vocabulary import targets_of
 from k8slite.lab.scenario.steps import (
     Ended,
     FailedOver,
+    Fenced,
+    Followed,
     Heal,
     Inject,
     Maintenance,
@@ -90,10 +92,12 @@ def _check_apps(scenario: Scenario) -> None:
 
     earlier: dict[str, Inject] = {}
     for path, step in walk(scenario.steps, "steps"):
-        if isinstance(step, WaitUntil) and isinstance(step.until, FailedOver | Serving | Working):
+        if isinstance(step, WaitUntil) and isinstance(
+            step.until, FailedOver | Serving | Working | Followed | Fenced
+        ):
             with at(*path, "wait", "until", step.until.kind):
                 if not isinstance(step.until, FailedOver):
-                    check(step.until.app, isinstance(step.until, Working))
+                    check(step.until.app, not isinstance(step.until, Serving))
                 elif step.until.app not in RESERVED:
                     check(step.until.app, True, RESERVED)
         targets = step.fault.targets() if isinstance(step, Inject) else []

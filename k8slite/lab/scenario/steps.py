@@ -120,6 +120,22 @@ class Working:
 
 
 @attrs.frozen
+class Followed:
+    """New connections through every write endpoint of a database reach its new primary."""
+
+    kind: ClassVar = "followed"
+    app: str
+
+
+@attrs.frozen
+class Fenced:
+    """The primary of a database that a fault hit last has stopped acknowledging writes."""
+
+    kind: ClassVar = "fenced"
+    app: str
+
+
+@attrs.frozen
 class Ended:
     """The fault or the task with this name is over."""
 
@@ -131,9 +147,10 @@ class Ended:
 class WaitUntil:
     """Wait for a condition. The experiment fails if it does not come true in time."""
 
-    until: Condition | FailedOver | Serving | Working | Ended | str = option(
+    until: Condition | FailedOver | Serving | Working | Followed | Fenced | Ended | str = option(
         None,
-        "`healthy`, `failover`, `serving` or `working: APP`, `ended: NAME`, or as in `expect`",
+        "`healthy`; `failover`, `serving`, `working`, `followed` or `fenced: APP`; `ended: NAME`; "
+        "or as in `expect`",
     )
     timeout: float = option(POSITIVE_DURATION, "how long it may take (default: 2m)", 120.0)
     required: bool = option(

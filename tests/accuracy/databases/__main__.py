@@ -82,8 +82,9 @@ def mistakes_in(case, journal, members):
     mistakes = mistakes_of(case.cause, verdict.result, named)
     written = {c.value for c in journal.of(Call) if c.f == "add" and c.outcome == "ok"}
     lost = len(written.difference(*filter(None, members)))
-    counted = [m.value for m in verdict.check(LOAD).measurements if m.name == measures.LOST]
-    if counted != [lost]:
+    names = (measures.LOST, measures.LOST_UNROUTED)
+    counted = sum(m.value for m in verdict.check(LOAD).measurements if m.name in names)
+    if counted != lost:
         mistakes.append(f"wrong count: {counted} instead of {lost}")
     is_whole = all(data is not None and set(data) == set(members[0]) for data in members)
     if verdict.result == "pass" and not is_whole:

@@ -55,7 +55,9 @@ def test_a_member_that_bootstraps_a_second_cluster_is_named_as_the_cause():
     assert "--wsrep-new-cluster" in diagnosis.fix
 
 
-def test_the_loss_of_a_returning_primary_passes_with_its_size():
+def test_direct_writes_to_a_returning_primary_are_shown_apart():
     verdict = verdict_of("redis-node")
     assert verdict.result == "pass"
-    assert any(note.startswith("lost 68 unreplicated writes") for note in verdict.caveats)
+    assert any(
+        note.startswith("redis-0 took and lost 68 direct writes") for note in verdict.caveats
+    )

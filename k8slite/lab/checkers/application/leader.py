@@ -95,7 +95,9 @@ class ApplicationLeader(Checker):
         if not names and cause is None:
             _, start, end = list(vacancies(states, journal.duration))[-1]
             causes = why_no_leader(journal, last.app, start, end)
-        return self.conclude("", [Violation(last.t, text, cause=cause, diagnoses=causes)], measured)
+        lasted = journal.duration - last.t
+        violation = Violation(last.t, text, cause=cause, diagnoses=causes, lasted=lasted)
+        return self.conclude("", [violation], measured)
 
 
 def _slow_handovers(journal: Journal, app: str) -> Iterator[str]:

@@ -12,36 +12,39 @@ from typing import Final
 
 from attrs import evolve
 
-from k8slite.lab.checkers.fatal_errors import message_of
+from k8slite.lab.checkers.histories.authors import Author
 from k8slite.lab.checkers.histories.circumstances import pod_name
-from k8slite.lab.checkers.histories.database_runs import DatabaseRun, fencing_lag, is_galera
+from k8slite.lab.checkers.histories.database_logs import (
+    DISCARDED,
+    first_line,
+    last_error,
+    quote,
+    quoting,
+    refusal_of,
+)
+from k8slite.lab.checkers.histories.database_runs import DatabaseRun
+from k8slite.lab.checkers.histories.database_settings import (
+    fencing_lag,
+    is_fencing_unknown,
+    is_galera,
+    unsynced_by,
+)
+from k8slite.lab.checkers.histories.failover_causes import split_brain
 from k8slite.lab.checkers.histories.losses import Loss
-from k8slite.lab.journal import AppState, LogLine
-from k8slite.lab.journal.application_records import MemberRead
+from k8slite.lab.journal.application_records import MemberRead, MemberSettings
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import EmptyDirLost
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, seconds
 
-QUOTE_MAX: Final = 160
 UNSYNCED_SECONDS: Final = 3.0
 POLL_SECONDS: Final = 2.0
 """A successor may acknowledge writes this long before its new role is seen."""
-DISCARDED: Final = re.compile(
-    r"Flushing old data|running pg_rewind|rewinding from|initialized a new cluster"
-    r"|[Ii]nitializing database|requires a full state transfer"
-)
-"""What servers log when they give up their data, or start without any."""
 PROMOTED: Final = re.compile(r"(MASTER|PRIMARY) MODE enabled|promoted self|became leader")
-ALARM: Final = re.compile(r"(?i)\b(error|fatal|panic|failed|unable|refused|timeout)\b")
+DEMOTED: Final = re.compile(r"(REPLICAOF|SLAVE OF) \S+ enabled|(?i:demoting)")
 PERSIST: Final = "keep the data directory on a PersistentVolumeClaim instead of an emptyDir"
 APPEND: Final = "set `appendonly yes` and `appendfsync always`"
 """With `everysec`, a slow disk makes Redis keep acknowledged writes in memory for a while."""
-SYNC: Final = {
-    "redis": APPEND,
-    "postgresql": "set `synchronous_commit = on`",
-    "mysql": "set `innodb_flush_log_at_trx_commit = 1`",
-}
 DETECT: Final = {
     "redis": "lower Sentinel's `down-after-milliseconds`",
     "postgresql": "lower the failover timeout: with Patroni `ttl`, `loop_wait` and `retry_timeout`",
@@ -51,74 +54,114 @@ FENCE: Final = {
     "postgresql": "set `synchronous_standby_names`, or with Patroni `synchronous_mode: true`",
     "mysql": "enable semi-synchronous replication, with a timeout that outlasts any partition",
 }
-REFUSALS: Final = (
-    (
-        re.compile(r"has already been bootstrapped|Was the raft log corrupted, truncated, or lost"),
-        "memberNotReplaced",
-        "etcd refuses a known member that has lost its data",
-        "when the data directory is empty, run `etcdctl member remove` and `etcdctl member add`, "
-        "and start with `--initial-cluster-state=existing`",
-    ),
-    (
-        re.compile(r"not be safe to bootstrap the cluster from this node"),
-        "unsafeBootstrap",
-        "Galera refuses to bootstrap from a member that was not the last to stop",
-        "set `safe_to_bootstrap: 1` in grastate.dat of the member with the highest seqno",
-    ),
-    (
-        re.compile(r"forked off current database system timeline|is not a child of this server's"),
-        "divergedTimeline",
-        "the former primary has WAL that its successor lacks, and was not rewound",
-        "run `pg_rewind` before it rejoins, or with Patroni set `use_pg_rewind: true`",
-    ),
-)
-"""The log line with which a member refuses to rejoin, and its cause, description and fix."""
+HAND_OVER: Final = {
+    "redis": "in the preStop hook, run `CLIENT PAUSE 30000 WRITE` before the failover",
+}
 
 
-def with_loss_cause(check: Check, run: DatabaseRun) -> Check:
+def with_loss_cause(check: Check, loss: Loss) -> Check:
     """Add the cause to a check that has failed for lost writes, if a rule fits."""
+    run = loss.run
     violation = check.violation
     if not (violation and check.cause is Cause.LOST and run.members and run.faults):
         return check
-    line = _first_line(run, DISCARDED) or _first_line(run, PROMOTED)
-    diagnosis = _cause_of(Loss.found_by(check, run))
+    line = first_line(run, DISCARDED) or first_line(run, PROMOTED)
+    diagnosis = _cause_of(loss)
     if diagnosis is None:
-        return evolve(check, notes=[*check.notes, *([_quote(line)] if line else [])])
-    if line:
-        diagnosis = evolve(diagnosis, text=f"{diagnosis.text}; {_quote(line)}")
+        return evolve(check, notes=[*check.notes, *([quote(line)] if line else [])])
+    if diagnosis.cause == "reversedFailover":
+        successor = loss.authors.member_of(loss.by(Author.SUCCESSOR)[0])
+        line = first_line(run, DEMOTED, [successor]) or line
+    diagnosis = evolve(diagnosis, text=quoting(diagnosis.text, line))
     t = line.t if line else violation.t  # the report shows the logs of this moment
     return evolve(check, violation=evolve(violation, t=t, diagnoses=[diagnosis]))
 
 
 def _cause_of(loss: Loss) -> Diagnosis | None:
+    """Choose the cause whose repair must come first."""
     run = loss.run
-    primary = run.first_primary
     first = run.faults[0].start
     earlier = {call.invoked for call in run.adds if call.outcome == "ok" and call.end < first}
     copied = " and its replicas copied it" if _have_copied(run) else ""
-    if earlier and earlier <= {call.invoked for call in loss.calls}:
+    if earlier and earlier <= loss.lines:
         return _cause_of_rollback(run, f"empty{copied}")
     if loss.rolled_back and not loss.replicated:
         return _cause_of_rollback(run, "without its data, which only the other members kept")
+    if found := split_brain(run) or _reversal(loss):
+        return found
     if run.promise:
         return None
     if loss.unfenced:
         text = f"{pod_name(loss.unfenced)} kept acknowledging writes while it was cut off"
-        is_set = fencing_lag(primary.settings)
-        fix = "lower `min-replicas-max-lag`" if is_set else FENCE[primary.engine]
-        return Diagnosis("unfencedPrimary", text, fix)
+        return Diagnosis("unfencedPrimary", text, _fix_of_unfenced(run.first_primary))
     if loss.replicated:
         return _cause_of_rollback(run, f"from an old snapshot{copied}") or _cause_of_tail(loss)
-    if loss.unexplained:
-        return None
     if len(run.members) == 1:
-        text = "the server acknowledged writes before they were on its disk"
-        return Diagnosis("unsyncedWrites", text, SYNC[primary.engine])
-    fix = FENCE[primary.engine]
-    if primary.engine == "redis":
+        return _cause_of_unsynced(run.first_primary)
+    return _cause_by_author(loss)
+
+
+def _reversal(loss: Loss) -> Diagnosis | None:
+    """Recognize a successor that had to give way to the primary that it had replaced."""
+    calls = loss.by(Author.SUCCESSOR)
+    if not calls:
+        return None
+    run = loss.run
+    successor = loss.authors.member_of(calls[0])
+    former = run.first_primary.pod
+    later = (call for call in run.direct_adds.get(former, ()) if call.end > calls[0].end)
+    if not any(call.outcome == "ok" and call.invoked not in loss.lines for call in later):
+        return None
+    text = (
+        f"the failover was reversed: {pod_name(successor)} had taken over, but its data was "
+        f"replaced by that of the former primary {pod_name(former)}"
+    )
+    return Diagnosis("reversedFailover", text)
+
+
+def _cause_by_author(loss: Loss) -> Diagnosis | None:
+    engine = loss.run.first_primary.engine
+    if loss.by(Author.SUCCESSOR) or loss.by(Author.UNHARMED):
+        return None
+    if loss.by(Author.RETURNED):
+        name = loss.name_of(Author.RETURNED)
+        text = f"{name} came back as a primary after the failover, and an endpoint led to it"
+        fix = "have a starting member ask for the current primary, and start as its replica"
+        return Diagnosis("returnedPrimary", text, fix)
+    if loss.by(Author.HANDING_OVER):
+        name = loss.name_of(Author.HANDING_OVER)
+        text = f"{name} kept taking the application's writes after its successor had begun"
+        fix = HAND_OVER.get(engine, "make the primary read-only before its successor is promoted")
+        return Diagnosis("lossyHandover", text, fix)
+    if loss.by(Author.LINGERING):
+        text = f"{loss.name_of(Author.LINGERING)} was demoted only long after the fault had ended"
+        return Diagnosis("lateDemotion", text, _fix_of_unfenced(loss.run.first_primary))
+    fix = FENCE[engine]
+    if engine == "redis":
         fix = "Redis always replicates asynchronously: have the application call `WAIT`"
     text = "the primary acknowledged writes before a replica had them"
+    if (lag := loss.run.slowest) and lag.seconds > POLL_SECONDS:
+        text += f", and {pod_name(lag.pod)} was {seconds(lag.seconds)} behind before the fault"
     return Diagnosis("asynchronousReplication", text, fix)
+
+
+def _fix_of_unfenced(primary: MemberSettings) -> str:
+    if is_fencing_unknown(primary.settings):
+        return f"{FENCE['redis']} (the present values cannot be read)"
+    is_set = fencing_lag(primary.settings)
+    return "lower `min-replicas-max-lag`" if is_set else FENCE[primary.engine]
+
+
+def _cause_of_unsynced(primary: MemberSettings) -> Diagnosis | None:
+    unsafe = unsynced_by(primary.engine, primary.settings)
+    if not unsafe:
+        return None
+    if "appendonly" in unsafe:
+        unsafe["appendfsync"] = "always"
+    separator = " " if primary.engine == "redis" else " = "
+    fix = " and ".join(f"`{name}{separator}{value}`" for name, value in unsafe.items())
+    text = "the server acknowledged writes before they were on its disk"
+    return Diagnosis("unsyncedWrites", text, f"set {fix}")
 
 
 def _cause_of_tail(loss: Loss) -> Diagnosis | None:
@@ -178,7 +221,7 @@ def _fix_of_empty_primary(run: DatabaseRun) -> str:
 def outage_causes(run: DatabaseRun, began: float, ended: float) -> list[Diagnosis]:
     """Blame a slow failover for an outage, if waiting for the successor took most of it."""
     former = set(run.leaders_at(began))
-    states = (s for s in run.journal.of(AppState) if s.app == run.load.app and s.t > began)
+    states = (state for state in run.states if state.t > began)
     promoted = next((state.t for state in states if set(state.leaders) - former), math.inf)
     fix = DETECT.get(run.first_primary.engine)
     if not (former and fix and (began + ended) / 2 < promoted < ended + POLL_SECONDS):
@@ -189,43 +232,23 @@ def outage_causes(run: DatabaseRun, began: float, ended: float) -> list[Diagnosi
 
 def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
     """Explain a member that has not caught up, or else quote its last error."""
-    lines = [line for line in _lines(run) if line.source.startswith(f"{read.pod}/")]
-    for pattern, cause, text, fix in REFUSALS:
-        if line := next((line for line in reversed(lines) if pattern.search(line.text)), None):
-            return [Diagnosis(cause, f"{text}; {_quote(line, pattern)}", fix)]
+    if refusal := refusal_of(run, [read.pod]):
+        return [refusal]
     leaders = run.leaders_at(read.t)
     if run.members and _lost_disk(run) and len(leaders) > 1 and run.first_primary.pod in leaders:
         text = "after the loss of its disk, the primary started a second database of its own"
-        if line := _first_line(run, DISCARDED):
-            text += f"; {_quote(line)}"
+        text = quoting(text, first_line(run, DISCARDED))
         return [Diagnosis("emptyPrimary", text, _fix_of_empty_primary(run))]
-    errors = [line for line in lines if ALARM.search(line.text)]
-    return [Diagnosis("unknownCause", f"unknown; {_quote(line)}") for line in errors[-1:]]
+    if run.members and (found := split_brain(run)):
+        return [found]
+    if run.members and read.error and read.pod == run.first_primary.pod and _lost_disk(run):
+        text = f"nothing gave {pod_name(read.pod)} a new copy of the data after its disk was lost"
+        fix = "copy the primary's data into an empty data directory before the server starts"
+        return [Diagnosis("memberNotRebuilt", text, fix, depends_on_speed=True)]
+    line = last_error(run, [read.pod])
+    return [Diagnosis("unknownCause", quoting("unknown", line))] if line else []
 
 
 def _lost_disk(run: DatabaseRun) -> bool:
     erasures = (span for span in run.faults if span.fault.kind == "lose-disk")
     return any(run.first_primary.pod in run.victims(span) for span in erasures)
-
-
-def _lines(run: DatabaseRun) -> list[LogLine]:
-    since = run.faults[0].start if run.faults else run.load.t
-    return [line for line in run.journal.of(LogLine) if line.t >= since and "/" in line.source]
-
-
-def _first_line(run: DatabaseRun, pattern: re.Pattern[str]) -> LogLine | None:
-    pods = tuple(f"{member.pod}/" for member in run.members)
-    lines = (line for line in _lines(run) if line.source.startswith(pods))
-    return next((line for line in lines if pattern.search(line.text)), None)
-
-
-def _quote(line: LogLine, pattern: re.Pattern[str] | None = None) -> str:
-    text = " ".join(message_of(line.text).split())
-    match = pattern.search(text) if pattern else None
-    end = max(QUOTE_MAX, match.end() if match else 0)
-    excerpt = text[end - QUOTE_MAX : end]
-    if end > QUOTE_MAX:
-        excerpt = f"...{excerpt}"
-    if end < len(text):
-        excerpt = f"{excerpt}..."
-    return f'at {line.t:.1f}s, {line.source.split("/")[1]} logged "{excerpt}"'

@@ -2,53 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from bisect import bisect_right
+from collections.abc import Sequence
 from functools import cached_property
 from operator import attrgetter
 
 import attrs
 
 from k8slite.lab.checkers.histories.circumstances import faults_of, pod_name, pods_by_process
+from k8slite.lab.checkers.histories.database_settings import fencing_lag as fencing_lag
+from k8slite.lab.checkers.histories.database_settings import is_galera as is_galera
+from k8slite.lab.checkers.histories.database_settings import promise_of as promise_of
 from k8slite.lab.journal import AppState, Call, FaultSpan, Journal, LoadStarted, Readiness
 from k8slite.lab.journal.application_records import (
     DirectClient,
+    EndpointClient,
     IndirectClients,
     MemberRead,
     MemberRolledBack,
     MemberSettings,
+    ReplicationLag,
+    ServedBy,
+    WriteEndpoint,
 )
 from k8slite.lab.journal.traits import Trait
-
-
-def promise_of(engine: str, settings: Mapping[str, str], members: int) -> str:
-    """Name what promises that no acknowledged write is lost, or return "" if nothing does."""
-    is_alone = members == 1
-    if engine == "etcd":
-        return "etcd"
-    if engine == "postgresql":
-        commit = settings.get("synchronous_commit", "off")
-        if settings.get("synchronous_standby_names") and commit not in ("off", "local"):
-            return "synchronous replication"
-        return "synchronous_commit" if is_alone and commit != "off" else ""
-    if engine == "mysql":
-        if is_galera(settings):
-            return "Galera"
-        if settings.get("group_replication_group_name"):
-            return "Group Replication"
-        is_synced = settings.get("innodb_flush_log_at_trx_commit") == "1"
-        return "innodb_flush_log_at_trx_commit=1" if is_alone and is_synced else ""
-    is_synced = (settings.get("appendonly"), settings.get("appendfsync")) == ("yes", "always")
-    return "appendfsync always" if is_alone and is_synced else ""
-
-
-def fencing_lag(settings: Mapping[str, str]) -> float:
-    """After how many seconds without replicas a Redis primary refuses writes, or 0 for never."""
-    needs_replicas = settings.get("min-replicas-to-write", "0") != "0"
-    return float(settings.get("min-replicas-max-lag", 0)) if needs_replicas else 0.0
-
-
-def is_galera(settings: Mapping[str, str]) -> bool:
-    return settings.get("wsrep_on") == "ON"
 
 
 @attrs.frozen(slots=False)
@@ -69,6 +46,20 @@ class DatabaseRun:
     @cached_property
     def rollbacks(self) -> list[MemberRolledBack]:
         return [r for r in self.journal.of(MemberRolledBack) if r.load == self.load.load]
+
+    @cached_property
+    def endpoints(self) -> list[WriteEndpoint]:
+        return [e for e in self.journal.of(WriteEndpoint) if e.load == self.load.load]
+
+    @cached_property
+    def slowest(self) -> ReplicationLag | None:
+        """The member that was furthest behind before the first fault, if that was measured."""
+        lags = (lag for lag in self.journal.of(ReplicationLag) if lag.load == self.load.load)
+        return max(lags, key=lambda lag: (not lag.outlasted, lag.seconds), default=None)
+
+    @cached_property
+    def states(self) -> list[AppState]:
+        return [state for state in self.journal.of(AppState) if state.app == self.load.app]
 
     @cached_property
     def first_primary(self) -> MemberSettings:
@@ -101,6 +92,44 @@ class DatabaseRun:
     def _direct(self) -> set[str]:
         return {c.process for c in self.journal.of(DirectClient) if c.load == self.load.load}
 
+    @cached_property
+    def direct_adds(self) -> dict[str, list[Call]]:
+        """The writes that each member's own client attempted."""
+        found: dict[str, list[Call]] = {}
+        for call in filter(self.is_direct, self.adds):
+            found.setdefault(self.pod_of(call), []).append(call)
+        return found
+
+    @cached_property
+    def _endpoint_clients(self) -> dict[str, EndpointClient]:
+        return {c.process: c for c in self.journal.of(EndpointClient) if c.load == self.load.load}
+
+    @cached_property
+    def _servers(self) -> dict[str, list[ServedBy]]:
+        found: dict[str, list[ServedBy]] = {}
+        for record in self.journal.of(ServedBy):
+            if record.load == self.load.load:
+                found.setdefault(record.process, []).append(record)
+        return found
+
+    def route_of(self, call: Call) -> tuple[str, bool]:
+        """The endpoint of a call that is not direct, and whether it had a connection of its own."""
+        if client := self._endpoint_clients.get(call.process):
+            return client.endpoint, client.anew
+        return self.endpoints[0].name if self.endpoints else "", False
+
+    def connections_to(self, endpoint: str) -> list[Call]:
+        """The writes that each opened a new connection through an endpoint."""
+        return [call for call in self.adds if self.route_of(call) == (endpoint, True)]
+
+    def server_of(self, call: Call) -> str:
+        """The member that is known to have answered a call, or ""."""
+        if self.is_direct(call):
+            return self.pod_of(call)
+        records = self._servers.get(call.process, ())
+        index = bisect_right(records, call.t, key=attrgetter("t"))
+        return records[index - 1].pod if index else ""
+
     def pod_of(self, call: Call) -> str:
         """The pod beside which a call was made."""
         return self._pods.get(call.process, "")
@@ -110,8 +139,7 @@ class DatabaseRun:
         return call.process in self._direct
 
     def leaders_at(self, t: float) -> Sequence[str]:
-        states = [s for s in self.journal.of(AppState) if s.app == self.load.app and s.t <= t]
-        return next((state.leaders for state in reversed(states) if state.leaders), ())
+        return next((s.leaders for s in reversed(self.states) if s.leaders and s.t <= t), ())
 
     def victims(self, span: FaultSpan) -> set[str]:
         """The pods that a fault has hit, by name or by their node."""

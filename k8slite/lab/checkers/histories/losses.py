@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
 from functools import cached_property
 from itertools import pairwise
 from typing import Any, Final
@@ -11,8 +13,10 @@ from typing import Any, Final
 import attrs
 
 from k8slite.grammar.fields import DURATION, Invalid, Type, duration_text, shown
+from k8slite.lab.checkers.histories.authors import LAG_SECONDS, LOADED_SECONDS, Author, Authors
 from k8slite.lab.checkers.histories.circumstances import pod_name
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
+from k8slite.lab.checkers.histories.database_settings import unknown_settings
 from k8slite.lab.journal import Call, FaultSpan
 from k8slite.lab.journal.application_records import MemberRolledBack, Replicated
 from k8slite.lab.journal.verdict import Check, seconds
@@ -20,15 +24,19 @@ from k8slite.lab.journal.verdict import Check, seconds
 BOUNDED: Final = "bounded"
 LIMIT_DIGITS_MAX: Final = 300
 """A number of writes with many more digits does not fit into a float."""
-LAG_SECONDS: Final = 10.0
-"""A write that is this much older than a fault was not lost to replication lag."""
-DEMOTION_SECONDS: Final = 30.0
-"""How long after healing a former primary may take to learn of its successor."""
 END_SECONDS: Final = 2.0
 """A primary that acknowledges writes this close to the end of a partition has not stopped."""
-LOADED_SECONDS: Final = 5.0
 BURST_SECONDS: Final = 2.0
 """Lost writes that are further apart than this belong to separate losses."""
+UNBOUNDED: Final = {
+    Author.SUCCESSOR: "after it had taken over",
+    Author.RETURNED: "after it had been replaced and had restarted",
+    Author.HANDING_OVER: "after the handover to its successor",
+    Author.LINGERING: "long after the fault had ended",
+    Author.EARLY: f"more than {LAG_SECONDS:g} seconds before the fault",
+    Author.UNHARMED: "while no fault was hitting it",
+}
+"""The authors whose lost writes are never tolerated."""
 
 
 @attrs.frozen
@@ -64,15 +72,48 @@ LOSS_LIMIT: Final = Type(_read_limit, {"type": ["integer", "string"]}, LossLimit
 
 @attrs.frozen(slots=False)
 class Loss:
-    """The writes of a run that no final read has."""
+    """The writes of a run that no final read has, by their `invoked` lines."""
 
     run: DatabaseRun
-    calls: Sequence[Call]
+    lines: AbstractSet[int]
 
     @classmethod
     def found_by(cls, check: Check, run: DatabaseRun) -> Loss:
-        lines = {mark.invoked for mark in check.marks if mark.label == "lost"}
-        return cls(run, [call for call in run.adds if call.invoked in lines])
+        return cls(run, {mark.invoked for mark in check.marks if mark.label == "lost"})
+
+    @cached_property
+    def authors(self) -> Authors:
+        return Authors(self.run, self.lines)
+
+    @cached_property
+    def _lost(self) -> list[Call]:
+        return [call for call in self.run.adds if call.invoked in self.lines]
+
+    @cached_property
+    def _by_author(self) -> dict[Author, list[Call]]:
+        found: dict[Author, list[Call]] = {}
+        for call in self._lost:
+            found.setdefault(self.authors.author_of(call), []).append(call)
+        return found
+
+    def by(self, author: Author) -> Sequence[Call]:
+        return self._by_author.get(author, ())
+
+    def name_of(self, author: Author) -> str:
+        """The name of the member that acknowledged the first of these lost writes."""
+        return pod_name(self.authors.member_of(self.by(author)[0]))
+
+    @cached_property
+    def unrouted(self) -> list[Call]:
+        """The lost writes that no application would have sent. They do not decide the verdict."""
+        replicated = {call.invoked for call in self.replicated}
+        return [call for call in self.by(Author.UNROUTED) if call.invoked not in replicated]
+
+    @cached_property
+    def calls(self) -> list[Call]:
+        """The lost writes that decide the verdict."""
+        unrouted = {call.invoked for call in self.unrouted}
+        return [call for call in self._lost if call.invoked not in unrouted]
 
     @property
     def seconds(self) -> float:
@@ -118,7 +159,7 @@ class Loss:
         records = (r for r in run.journal.of(Replicated) if r.load == run.load.load)
         first = min((span.start for span in run.faults), default=math.inf)
         safe = {value for r in records if r.everywhere or r.t < first for value in r.values}
-        return [call for call in self.calls if call.value in safe]
+        return [call for call in self._lost if call.value in safe]
 
     @cached_property
     def rolled_back(self) -> MemberRolledBack | None:
@@ -128,19 +169,27 @@ class Loss:
         member. The verdict must not depend on who wins this race.
         """
         run = self.run
-        served = {call.value for call in self.calls if not run.is_direct(call)}
+        served = {call.value for call in self._lost if not run.is_direct(call)}
         return next((r for r in run.rollbacks if served.intersection(r.values)), None)
 
     @property
-    def near_misses(self) -> list[str]:
-        """Note each member that led without replicated data after the application had left it."""
-        lost = {call.value for call in self.calls}
-        pods = {record.pod for record in self.run.rollbacks if lost.intersection(record.values)}
+    def notes(self) -> list[str]:
+        """Describe what members took, and then lost, while the application was elsewhere."""
+        lost = {call.value for call in self._lost}
+        empty = {record.pod for record in self.run.rollbacks if lost.intersection(record.values)}
         risk = "if it starts before the failover, its replicas may copy it"
-        return [
+        notes = [
             f"{pod_name(pod)} came back as a primary without its data: {risk}"
-            for pod in sorted(pods)
+            for pod in sorted(empty)
+            if not (self.rolled_back or self.replicated)
         ]
+        for pod, count in sorted(Counter(map(self.run.pod_of, self.unrouted)).items()):
+            writes = f"{count:,} direct write{'s' * (count != 1)}"
+            notes.append(
+                f"{pod_name(pod)} took and lost {writes} while no endpoint led to it, which does "
+                "not count"
+            )
+        return notes
 
     @cached_property
     def unfenced(self) -> str:
@@ -148,29 +197,15 @@ class Loss:
         for span in self.run.partitions:
             victims = self.run.victims(span)
             for call in self.calls:
-                pod = self.run.pod_of(call)
-                is_late = 0 < _healing(span) - call.end < END_SECONDS
-                if call.outcome == "ok" and pod in victims and is_late:
+                is_late = call.outcome == "ok" and 0 < _healing(span) - call.end < END_SECONDS
+                if is_late and (pod := self.authors.member_of(call)) in victims:
                     return pod
         return ""
 
-    @cached_property
-    def unexplained(self) -> list[Call]:
-        """The lost writes that were not close to a fault on the member that took them."""
-        run = self.run
-        faults = [(span, run.victims(span)) for span in run.faults]
-
-        def is_explained(call: Call) -> bool:
-            return any(
-                span.start - LAG_SECONDS <= call.end <= span.end + DEMOTION_SECONDS
-                and (not run.is_direct(call) or run.pod_of(call) in victims)
-                for span, victims in faults
-            )
-
-        return [call for call in self.calls if not is_explained(call)]
-
     def objection(self, limit: LossLimit) -> str:
         """Say why this loss fails, as the end of a sentence. Returns "" if it is tolerated."""
+        if not self.calls:
+            return ""
         if promise := self.run.promise:
             return f"although {promise} promises to lose none"
         if self.replicated and len(self.run.members) == 1:
@@ -182,11 +217,9 @@ class Loss:
             return f"while {pod_name(record.pod)} served clients without {lacked}"
         if self.unfenced:
             return "and the loss grows with the partition"
-        if direct := [call for call in self.unexplained if self.run.is_direct(call)]:
-            pod = pod_name(self.run.pod_of(direct[0]))
-            return f"some of which {pod} had acknowledged while no fault was hitting it"
-        if self.unexplained:
-            return f"of which {len(self.unexplained):,} were not close to any fault"
+        for author, when in UNBOUNDED.items():
+            if calls := self.by(author):
+                return f"of which {self.name_of(author)} acknowledged {len(calls):,} {when}"
         if len(self.calls) > limit.writes:
             return f"more than the limit of {limit.written()}"
         if self.seconds > limit.seconds:
@@ -197,6 +230,14 @@ class Loss:
     def doubt(self) -> str:
         """Say why the run cannot show that the loss is bounded, or return ""."""
         run = self.run
+        if (lag := run.slowest) and not lag.outlasted:
+            behind = f"{pod_name(lag.pod)} was more than {seconds(lag.seconds)} behind"
+            return f"{behind} the primary, so the fault came before it had any of the load's writes"
+        if self.calls and run.members:
+            primary = run.first_primary
+            if unknown := unknown_settings(primary.engine, primary.settings, len(run.members)):
+                unread = f"{' and '.join(unknown)} cannot be read"
+                return f"lost {len(self.calls):,} writes, and whether it may is unknown: {unread}"
         direct = [call for call in run.adds if run.is_direct(call)]
         if not any(self._hits_loaded_primary(span, direct) for span in run.faults):
             return "no fault hit the primary while it was acknowledging writes"

@@ -4,14 +4,21 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Container, Hashable, Iterator, Sequence
+from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
 import attrs
 
-from k8slite.grammar.fields import POSITIVE_DURATION, option
+from k8slite.grammar.fields import POSITIVE_DURATION, TEXT, option
 from k8slite.lab.checkers.histories.database_causes import with_loss_cause
+from k8slite.lab.checkers.histories.database_operators import in_operators_terms
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
+from k8slite.lab.checkers.histories.failovers import (
+    check_endpoints,
+    check_failover,
+    missed_failovers,
+)
 from k8slite.lab.checkers.histories.history import (
     EXAMPLES,
     HistoryChecker,
@@ -27,7 +34,7 @@ from k8slite.lab.checkers.histories.members import check_members, check_outage
 from k8slite.lab.journal import Call, Journal, LoadStarted, measures
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result
 
-RUN_LIMITS: Final = ("max_loss", "max_outage")
+RUN_LIMITS: Final = ("max_loss", "max_outage", "failover", "operator")
 SURPLUS_WORDS: Final = {
     "invented": "a read returned {}, which was never written before",
     "dirty": "dirty read: a read returned {}, although its add had failed",
@@ -123,8 +130,12 @@ class SetHistory(HistoryChecker):
         None,
     )
     max_outage: float = option(
-        POSITIVE_DURATION, "the longest time without a write through the load's endpoint", 0.0
+        POSITIVE_DURATION, "the longest time without a write through an endpoint", 0.0
     )
+    failover: str = option(
+        TEXT, "who must replace a primary that a fault keeps away, such as Sentinel", ""
+    )
+    operator: str = option(TEXT, "the API group of the custom resource that owns the pods", "")
 
     @classmethod
     def options(cls) -> list[attrs.Attribute[Any]]:
@@ -133,30 +144,47 @@ class SetHistory(HistoryChecker):
 
     def check(self, journal: Journal) -> Iterator[Check]:
         loads = {load.load: load for load in journal.of(LoadStarted)}
-        for check in super().check(journal):
-            run = DatabaseRun(journal, loads[check.name])
-            yield with_loss_cause(check, run)
-            if members := check_members(run):
-                yield members
-            if run.members:
-                yield check_outage(run, self.for_load(journal, run.load).max_outage)
+        for writes in super().check(journal):
+            run = DatabaseRun(journal, loads[writes.name])
+            options = self.for_load(journal, run.load)
+            for check in options._checks_of(run, writes):
+                yield in_operators_terms(check, options.operator)
+
+    def _checks_of(self, run: DatabaseRun, writes: Check) -> Iterator[Check]:
+        """Yield the check of the writes, with its cause, and those of a database's members."""
+        if run.members and writes.cause is Cause.LOST:
+            calls = [call for call in run.journal.of(Call) if call.load == run.load.load]
+            calls.sort(key=attrgetter("invoked"))
+            writes = with_loss_cause(writes, Loss.found_by(self.check_calls(calls), run))
+        yield writes
+        if run.members and self.failover:
+            yield check_failover(run, self.failover)
+        yield from filter(None, [check_members(run), check_endpoints(run)])
+        if run.members:
+            notes = [] if self.failover else missed_failovers(run)
+            yield attrs.evolve(check_outage(run, self.max_outage), notes=notes)
 
     def check_journal(self, journal: Journal, load: LoadStarted, calls: Sequence[Call]) -> Check:
         check = self.check_calls(calls)
         if self.max_loss is None:
             return check
         loss = Loss.found_by(check, DatabaseRun(journal, load))
-        measured = [*check.measurements, Measurement(measures.LOST_TIME, loss.seconds, "seconds")]
-        if check.cause is Cause.LOST and (objection := loss.objection(self.max_loss)):
+        objection = loss.objection(self.max_loss)
+        if loss.lines:  # a tolerated loss must not hide the other anomalies
+            unrouted = {call.invoked for call in loss.unrouted}
+            check = self._check_calls(calls, tolerates_loss=not objection, ignored=unrouted)
+            check = attrs.evolve(check, notes=loss.notes)
+        if objection:
             check = attrs.evolve(check, text=f"{check.text}, {objection}")
-        elif check.cause is Cause.LOST:
-            check = self._check_calls(calls, tolerates_loss=True)  # for the other anomalies
-            if check.result is Result.PASS:
-                check = attrs.evolve(
-                    check, text=loss.text, caveat=loss.text, notes=loss.near_misses
-                )
+        elif check.result is Result.PASS and loss.calls:
+            check = attrs.evolve(check, text=loss.text, caveat=loss.text)
+        elif check.result is Result.PASS and loss.unrouted:
+            check = attrs.evolve(check, text="no write through an endpoint was lost")
         if check.result is Result.PASS and (doubt := loss.doubt):
-            check = doubted(check, doubt, Cause.UNTESTED)
+            check = doubted(attrs.evolve(check, caveat=""), doubt, Cause.UNTESTED)
+        measured = [*check.measurements, Measurement(measures.LOST_TIME, loss.seconds, "seconds")]
+        if loss.unrouted:
+            measured.append(Measurement(measures.LOST_UNROUTED, len(loss.unrouted)))
         return attrs.evolve(check, measurements=measured)
 
     def check_run(
@@ -175,13 +203,16 @@ class SetHistory(HistoryChecker):
     def check_calls(self, calls: Sequence[Call]) -> Check:
         return self._check_calls(calls, tolerates_loss=False)
 
-    def _check_calls(self, calls: Sequence[Call], *, tolerates_loss: bool) -> Check:
+    def _check_calls(
+        self, calls: Sequence[Call], *, tolerates_loss: bool, ignored: Container[int] = ()
+    ) -> Check:
         grouped: dict[str, list[Call]] = {}
         for call in calls:
             grouped.setdefault(call.key, []).append(call)
         keys = {name: _Key(same) for name, same in grouped.items()}
         acknowledged = sum(len(key.acknowledged) for key in keys.values())
         gaps = sorted((e for k in keys.values() for e in k.gaps()), key=lambda e: e[1].add.invoked)
+        gaps = [(label, gap) for label, gap in gaps if gap.add.invoked not in ignored]
         lost, missing = ([gap for label, gap in gaps if label == w] for w in ("lost", "missing"))
         distinct = {
             (each.read.key, identity(each.element), each.label): each

@@ -40,6 +40,7 @@ from k8slite.lab.journal.work_records import (
     ServesWebhooks,
     WorkWatched,
 )
+from k8slite.lab.runner.observers.databases import DatabaseObserver
 from k8slite.lab.runner.observers.handover import HandoverObserver
 from k8slite.lab.runner.observers.leadership import Answer, Questioner
 from k8slite.lab.runner.observers.lease_holders import LeaseHolders
@@ -112,6 +113,7 @@ class AppObserver:
     ) -> None:
         self.app = app
         self.service = ServiceObserver(app.name)
+        self._database = DatabaseObserver(app.name)
         self._client, self._journal, self._pods = client, journal, pods
         self._members: dict[str, _Member] = {}
         self._recorded: tuple[object, ...] = ()
@@ -302,6 +304,7 @@ class AppObserver:
 
     def saw_record(self, record: Record) -> None:
         self.service.saw_record(record)
+        self._database.saw_record(record)
         self._holders.saw_record(record)
         if isinstance(record, FaultTraits) and Trait.STOPS in record.traits:
             self._stops[record.id] = set()
@@ -384,6 +387,16 @@ class AppObserver:
         if leaders and self.app.leader and not self.app.leader.label:
             is_new |= leaders[-1].since > self._hit_at
         return is_new, self.problem() or f"{leaders[-1].pod.name} still leads"
+
+    def has_followed(self) -> tuple[bool, str]:
+        return self._database.has_followed(self._deposed_pod, self._hit_at)
+
+    def is_fenced(self) -> tuple[bool, str]:
+        return self._database.is_fenced(self._deposed_pod)
+
+    @property
+    def _deposed_pod(self) -> str:
+        return self._deposed.pod.key if self._deposed else ""
 
     def problem(self) -> str:
         """Why the application is not settled, with pods and one leader if it elects; else ""."""

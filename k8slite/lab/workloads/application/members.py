@@ -19,6 +19,7 @@ from k8slite.lab.journal.application_records import (
     MemberRolledBack,
     MemberSettings,
     Replicated,
+    ReplicationLag,
 )
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.application.load import for_each
@@ -32,6 +33,8 @@ ROUND_SECONDS: Final = 1.0
 WRITE_SECONDS: Final = 0.1
 REFUSED_SECONDS: Final = 0.5
 SEED_SECONDS: Final = 30.0
+LAG_SECONDS_MAX: Final = 60.0
+"""How long the first fault waits for the load to reach every member."""
 UNREADABLE_SECONDS: Final = 3.0
 """How long to retry a pod that may run no member, such as a proxy among the application's pods."""
 OPERATOR_SECONDS: Final = 120.0
@@ -52,6 +55,11 @@ class Members:
     """The pods before the first fault, if all of them are known to be members."""
     _holders: dict[int, set[str]] = attrs.Factory(dict)
     _everywhere: set[int] = attrs.Factory(set)
+    _written: dict[int, float] | None = None
+    """When each of the load's writes was acknowledged. It is kept only until the first fault."""
+    _lags: dict[str, float] = attrs.Factory(dict)
+    _reached: set[str] = attrs.Factory(set)
+    """The members that have been seen with one of these writes."""
     _stop: trio.Event = attrs.Factory(trio.Event)
     _running: trio.Lock = attrs.Factory(trio.Lock)
 
@@ -82,6 +90,36 @@ class Members:
             )
 
         await for_each(map(pool.direct, pool.pods), wait_for_seed)
+        self._written = {}
+
+    def saw(self, operation: Operation, answer: Answer) -> None:
+        """Note a call of the load's own clients, by which the replication lag is measured."""
+        if self._written is not None and answer.outcome == "ok" and operation.f == "add":
+            self._written[operation.value] = trio.current_time()
+
+    async def outlast_lag(self) -> None:
+        """Wait until the load has reached every member, and record how far behind they are.
+
+        A failover can lose only what was written, so a shorter load would understate the loss.
+        """
+        replicated = self._expected if len(self._expected) > 1 else []
+        with trio.move_on_after(stretched(LAG_SECONDS_MAX)):
+            while not self._reached.issuperset(replicated):
+                await trio.sleep(WRITE_SECONDS)
+        first = min((self._written or {}).values(), default=trio.current_time())
+        self._written = None
+        journal = self._pool.journal
+        for pod in replicated:
+            is_reached = pod in self._reached
+            lag = self._lags[pod] if is_reached else trio.current_time() - first
+            journal.write(ReplicationLag(journal.now(), self._pool.load, pod, lag, is_reached))
+
+    def _measure_lag(self, pod: str, values: Values, asked: float) -> None:
+        written = self._written or {}
+        oldest = min((t for value, t in written.items() if value not in values), default=asked)
+        self._lags[pod] = max(self._lags.get(pod, 0.0), asked - oldest)
+        if not values.isdisjoint(written):
+            self._reached.add(pod)
 
     async def write_to_each(self, write: Callable[[Client], Awaitable[Answer]]) -> None:
         """Keep writing to every member that accepts writes, and reading all, until `stop`."""
@@ -114,9 +152,12 @@ class Members:
 
     async def _look(self, client: Client) -> Answer:
         """Read a member, and record which writes are thereby known to be replicated or undone."""
+        asked = trio.current_time()
         answer = await self._ask(client)
         news: dict[int, list[int]] = {2: [], len(self._expected): []}
         values = {value for value in answer.value or () if isinstance(value, int)}
+        if answer.outcome == "ok":
+            self._measure_lag(client.pod, values, asked)
         gained = sorted(v for v in values if client.pod not in self._holders.get(v, ()))
         for value in gained:
             holders = self._holders.setdefault(value, set())

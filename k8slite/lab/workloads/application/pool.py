@@ -13,12 +13,12 @@ import attrs
 import trio
 
 from k8slite.lab.journal import Call, ClientStarted, HistoryDoubted, JournalWriter, Note
-from k8slite.lab.journal.application_records import DirectClient
+from k8slite.lab.journal.application_records import DirectClient, EndpointClient, ServedBy
 from k8slite.lab.journal.records import STDERR_HEADING
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.workloads.application.program import Misbehaviour, Program, Silence, Stray, Surplus
-from k8slite.lab.workloads.application.protocol import Answer, Operation
+from k8slite.lab.workloads.application.protocol import Answer, Operation, server
 from k8slite.lab.workloads.workload import NotReady, NotSent
 from k8slite.lab.world import Launcher, PodNetwork
 from raftkv.base.starvation import stretched
@@ -35,6 +35,15 @@ ENVIRONMENT: Final = {
     **dict.fromkeys(("no_proxy", "NO_PROXY"), "*"),  # this machine's proxy knows no pods
 }
 NO_POD: Final = "no pod of the application has a network"
+
+
+class Route(NamedTuple):
+    """A way to a database: an endpoint, and the variables with which a client uses it."""
+
+    endpoint: str
+    env: tuple[tuple[str, str], ...]
+    anew: bool = False
+    """Whether each write opens a new connection."""
 
 
 @attrs.define(eq=False)
@@ -64,6 +73,10 @@ class Client:
     """The pods whose addresses its program has in its environment."""
     is_direct: bool = attrs.field(default=False, kw_only=True)
     """Whether it stays beside its pod, and uses only the database member there."""
+    route: Route | None = attrs.field(default=None, kw_only=True)
+    """Its way to the database, if it stays beside its pod and is not direct."""
+    served_by: str = attrs.field(default="", kw_only=True)
+    """The member that acknowledged its process's latest write, if that is known."""
 
     def complaint(self, load: str, what: object, hint: str) -> str:
         """The error message for a client that misbehaved, followed by its standard error."""
@@ -122,6 +135,7 @@ class Pool:
     _processes: itertools.count[int] = attrs.Factory(itertools.count)
     _notes: int = 0
     _direct: dict[str, Client] = attrs.field(factory=dict, init=False)
+    _routed: dict[tuple[str, Route], Client] = attrs.field(factory=dict, init=False)
 
     @property
     def listed(self) -> Sequence[PodInfo]:
@@ -131,6 +145,10 @@ class Pool:
     def direct(self, pod: str) -> Client:
         """Return the client that uses only this pod. It is not one of `clients`."""
         return self._direct.setdefault(pod, Client(pod, is_direct=True))
+
+    def through(self, pod: str, route: Route) -> Client:
+        """Return the client beside this pod that takes this route. It is not one of `clients`."""
+        return self._routed.setdefault((pod, route), Client(pod, route=route))
 
     @property
     def pods(self) -> list[str]:
@@ -165,10 +183,26 @@ class Pool:
             if operation.f == "release" and answer.outcome == "fail":
                 # It no longer relies on the lock, so it is no second holder if the lock expires.
                 answer = answer._replace(outcome="info")
+            if operation.returns is server and answer.outcome == "ok":
+                self._note_server(client, answer.value, t)
+                answer = answer._replace(value=operation.value)
         finally:  # without a record, the write of an interrupted run would look invented
             self._write(Reply(client, operation, answer, t, self.journal.now(), process), line)
         await self._replace_after(client, operation, answer)
         return answer
+
+    def _note_server(self, client: Client, name: str, t: float) -> None:
+        """Record the pod behind the address or host name that a server gave, when it changes."""
+        address = name.removeprefix("::ffff:")
+        pods = [
+            pod
+            for pod, network in self._networks.items()
+            if network.ip == address or pod.partition("/")[2] == name.partition(".")[0]
+        ]
+        pod = pods[0] if len(pods) == 1 else ""
+        if pod != client.served_by and not client.is_direct:
+            client.served_by = pod
+            self.journal.write(ServedBy(t, self.load, client.process, pod))
 
     async def peek(self, client: Client, operation: Operation, timeout: float = 0.0) -> Reply:
         """Like `call`, for a read that gets into the history only by `record`."""
@@ -239,7 +273,7 @@ class Pool:
         process = str(next(self._processes))
         namespace, _, name = network.pod.partition("/")
         environment = {
-            **self.environment,
+            **self._environment_of(client),
             "K8SLITE_POD": name,
             "K8SLITE_POD_IP": network.ip,
             "K8SLITE_NAMESPACE": namespace,
@@ -256,11 +290,18 @@ class Pool:
         self._begin_process(client, network, process)
         return True
 
+    def _environment_of(self, client: Client) -> dict[str, str]:
+        return {**self.environment, **dict(client.route.env if client.route else ())}
+
     def _begin_process(self, client: Client, network: PodNetwork, process: str) -> None:
         client.network, client.process = network, process
+        client.served_by = ""
         self.journal.write(ClientStarted(self.journal.now(), self.load, process, network.pod))
         if client.is_direct:
             self.journal.write(DirectClient(self.journal.now(), self.load, process))
+        elif route := client.route:
+            now = self.journal.now()
+            self.journal.write(EndpointClient(now, self.load, process, route.endpoint, route.anew))
 
     async def _ask(self, client: Client, operation: Operation, timeout: float) -> Answer:
         program, client.trouble = client.program, None
@@ -323,7 +364,7 @@ class Pool:
         is_current = client.told_of == list(self._networks.values())
         if answer.outcome == "fail":
             searches = self.reconnects and not (
-                client.is_direct or "CLIENT_HOST" in self.environment
+                client.is_direct or "CLIENT_HOST" in self._environment_of(client)
             )
             if searches and answer.error and not (is_current or client.holds):
                 await self._stop(client)
@@ -352,7 +393,7 @@ class Pool:
     async def aclose(self) -> None:
         with trio.CancelScope(shield=True):
             async with trio.open_nursery() as nursery:
-                for client in (*self.clients, *self._direct.values()):
+                for client in (*self.clients, *self._direct.values(), *self._routed.values()):
                     nursery.start_soon(self._stop, client)
 
 

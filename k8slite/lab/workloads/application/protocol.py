@@ -115,6 +115,11 @@ def token(value: Any) -> int | None:
     return number
 
 
+def server(value: Any) -> str:
+    """Read the address or host name of the server that took a write. "" if it is not given."""
+    return value if isinstance(value, str) else ""
+
+
 def elements(value: Any) -> list[int | str]:
     """The elements of a set. Those that are no numbers become text, and count as never written."""
     if isinstance(value, list):

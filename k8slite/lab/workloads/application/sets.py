@@ -13,12 +13,13 @@ import trio
 from k8slite.grammar.fields import BOOLEAN, Invalid, option
 from k8slite.lab.checkers.histories.history import HistoryChecker
 from k8slite.lab.checkers.histories.losses import LossLimit
-from k8slite.lab.checkers.histories.sets import SetHistory
+from k8slite.lab.checkers.histories.sets import RUN_LIMITS, SetHistory
 from k8slite.lab.journal import Phase, Record
 from k8slite.lab.journal.application_records import IndirectClients
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.workloads.application import protocol
 from k8slite.lab.workloads.application.convergence import Reading, State
+from k8slite.lab.workloads.application.endpoints import ENDPOINTS, Endpoint, Endpoints, settings_of
 from k8slite.lab.workloads.application.load import Driver, for_each, option_of
 from k8slite.lab.workloads.application.members import Members
 from k8slite.lab.workloads.application.pool import Client, Reply
@@ -61,7 +62,18 @@ class SetLoad(SettlingLoad):
         BOOLEAN, "with a built-in client: delete the load's key or table at the end", False
     )
 
+    endpoints: tuple[Endpoint, ...] = option(
+        ENDPOINTS, "with `direct`: further Services or Sentinels that take writes", ()
+    )
+    failover: str = option_of(SetHistory, "failover")
+    operator: str = option_of(SetHistory, "operator")
+
     def __attrs_post_init__(self) -> None:
+        for key in ("endpoints", "failover", "operator"):
+            if getattr(self, key) and not self.direct:
+                raise Invalid("needs `direct: true`, to see what each member does", key)
+        if any(e.sentinel_group for e in self.endpoints) and "redis" not in self.client.use:
+            raise Invalid("only the client `redis` can ask a Sentinel", "endpoints")
         for key, is_set in (("direct", self.direct), ("cleanUp", self.clean_up)):
             if is_set and not self.client.use:
                 raise Invalid("needs a built-in client, such as `client: redis`", key)
@@ -76,7 +88,10 @@ class SetLoad(SettlingLoad):
         checker = super().history_checker()
         if not isinstance(checker, SetHistory):  # a subclass may name its own
             return checker
-        return attrs.evolve(checker, max_loss=self.max_loss, max_outage=self.max_outage)
+        return attrs.evolve(checker, **{name: getattr(self, name) for name in RUN_LIMITS})
+
+    def environment(self) -> Mapping[str, str]:
+        return {"K8SLITE_NAME_SERVER": "1"} if self.direct else {}
 
     def driver(self) -> type[Driver]:
         return _SetDriver
@@ -107,6 +122,8 @@ class _SetDriver(SettlingDriver):
         self._reading = trio.Lock()
         self._is_ending = False
         self._members = Members(self.pool, Operation("read-member", returns=self._own_elements))
+        self._endpoints = Endpoints(self.pool, settings_of(self.load.client, self.load.endpoints))
+        self._has_met_fault = False
 
     async def survey(self, client: Client) -> tuple[Operation, Answer]:
         """Read the set, and avoid an earlier run's elements, which would hide equal ones' loss."""
@@ -118,10 +135,15 @@ class _SetDriver(SettlingDriver):
     def _own_elements(self, value: Any) -> list[int | str]:
         return [each for each in protocol.elements(value) if each not in self._earlier]
 
+    def new_write(self) -> Operation:
+        write = super().new_write()
+        return write._replace(returns=protocol.server) if self.load.direct else write
+
     def choose(self, client: Client) -> Operation:
         return self.new_write()
 
     def saw(self, client: Client, operation: Operation, answer: Answer) -> None:
+        self._members.saw(operation, answer)
         if answer.outcome == "ok" and self._healed.is_set():
             self._served[client.pod] = trio.current_time()
 
@@ -129,6 +151,7 @@ class _SetDriver(SettlingDriver):
         super().saw_record(record)
         if type(record) is Phase and record.name == "recovery":
             self._healed.set()
+            self._endpoints.saw_healing()
 
     async def prepare(self) -> None:
         """Read the set before the load: an element that was read once cannot be merely late."""
@@ -139,19 +162,29 @@ class _SetDriver(SettlingDriver):
         journal = self.pool.journal
         if self.load.direct:
             await self._members.prepare(READY_MADE[client.use].engine, self.convergence.expected)
+            self._endpoints.prepare()
         elif client.use and (host := dict(client.env).get("CLIENT_HOST")):
             journal.write(IndirectClients(journal.now(), self.pool.load, host))
 
     async def observe(self) -> None:
         async with trio.open_nursery() as nursery:
             if self.load.direct:
-                nursery.start_soon(self._members.write_to_each, self._write_directly)
+                nursery.start_soon(self._members.write_to_each, self._write_once)
+                nursery.start_soon(self._endpoints.write_through_each, self._write_once)
             await self._read_after_healing()
 
-    async def _write_directly(self, client: Client) -> Answer:
+    async def before_fault(self) -> None:
+        if self.load.direct and not self._has_met_fault:
+            self._has_met_fault = True
+            await self._endpoints.wait_until_started()
+            await self._members.outlast_lag()
+        await super().before_fault()
+
+    async def _write_once(self, client: Client) -> Answer:
         return await self.write_and_track(client, self.new_write())
 
     async def read_final_state(self) -> None:
+        await self._endpoints.stop()
         await self._members.stop()
         await super().read_final_state()
         has_replicas = bool(self.load.client.use) and len(self.pool.listed) > 1

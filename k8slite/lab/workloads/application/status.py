@@ -23,7 +23,7 @@ class Status:
 
     role: Literal["primary", "replica", "sentinel", "denied"]
     error: str = ""
-    """Why the login was denied."""
+    """Why the login was denied, or why the role is uncertain."""
     address: str = ""
     """The server's own end of the connection, if it can tell."""
     hostname: str = ""

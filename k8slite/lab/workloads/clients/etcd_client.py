@@ -7,7 +7,9 @@ import base64
 import json
 import os
 import sys
+import tempfile
 import time
+import warnings
 from typing import Any
 
 from etcd3gw.client import Etcd3Client
@@ -15,6 +17,8 @@ from etcd3gw.exceptions import Etcd3Exception
 
 ENV = os.environ
 DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
+ANEW = "K8SLITE_ANEW" in ENV  # it then opens a new connection for each operation
+TLS = ENV.get("CLIENT_TLS") == "1"
 PORT = ENV.get("CLIENT_PORT", "2379")
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", PORT)
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))
@@ -32,6 +36,20 @@ REFUSALS = (
 
 class NothingWritten(Etcd3Exception):
     """A request has failed that only prepares the write of its operation."""
+
+
+def pem_file(name: str) -> str | None:
+    """The file that a variable names. PEM text in the variable gets a file without a name."""
+    value = ENV.get(name, "")
+    if "-----BEGIN" not in value:
+        return value or None
+    with tempfile.TemporaryFile("w") as file:
+        file.write(value)
+        return f"/proc/self/fd/{os.dup(file.fileno())}"
+
+
+CERTIFICATE = pem_file("CLIENT_TLS_CERT")
+KEY = pem_file("CLIENT_TLS_KEY")
 
 
 def encode(text: str) -> str:
@@ -66,7 +84,9 @@ def connect() -> Etcd3Client:
 
 
 def open_to(host: str, port: str) -> Etcd3Client:
-    etcd = Etcd3Client(host, int(port), timeout=TIMEOUT, api_path=None)
+    etcd = Etcd3Client(host, int(port), "https" if TLS else "http", timeout=TIMEOUT, api_path=None)
+    etcd.session.verify = False  # certificates do not name the addresses of pods
+    etcd.session.cert = (CERTIFICATE, KEY) if CERTIFICATE and KEY else CERTIFICATE
     etcd.session.trust_env = False  # the machine's proxy does not lead to pods
     etcd.get_url("")  # asks for the version, so a member that is down is noticed before a write
     if user := ENV.get("CLIENT_USER"):
@@ -218,6 +238,7 @@ def inspect(connection: Any, f: str) -> tuple[Any, dict[str, Any]]:
 def main() -> None:
     if READS not in ("linearizable", "serializable"):
         sys.exit(f"CLIENT_READS is {READS!r}, but must be linearizable or serializable")
+    warnings.filterwarnings("ignore", "Unverified HTTPS request")
     connection = member = None
     for line in sys.stdin:
         operation = json.loads(line)
@@ -237,6 +258,9 @@ def main() -> None:
             answer = {"type": kind, "error": describe(error)}
             if connection:
                 connection.session.close()
+            connection = None
+        if ANEW and connection:
+            connection.session.close()
             connection = None
         print(json.dumps(answer), flush=True)
 

@@ -19,6 +19,8 @@ from pymysql.constants import CLIENT
 ENV = os.environ
 PODS = dict.fromkeys([ENV["K8SLITE_POD_IP"], *ENV["K8SLITE_POD_IPS"].split(",")])
 DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
+ANEW = "K8SLITE_ANEW" in ENV  # it then opens a new connection for each operation
+NAMES_SERVER = "K8SLITE_NAME_SERVER" in ENV  # an add then returns the server that took it
 HOSTS = [ENV["K8SLITE_POD_IP"]] if DIRECT else ENV.get("CLIENT_HOST", ",".join(PODS)).split(",")
 PORT = ENV.get("CLIENT_PORT", "3306")
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", PORT)
@@ -46,12 +48,17 @@ UNKNOWN_DATABASE, UNKNOWN_TABLE = 1049, 1146
 CONFLICTS = (1020, 1213)  # a row that has changed since the snapshot, a deadlock
 READ_ONLY = (1290, 1792, 1836)
 DENIALS = (1044, 1045, 1130, 1698)
-SYNTAX_ERROR, NO_PRIVILEGE = 1064, 1227
+SYNTAX_ERROR = 1064
+NO_PRIVILEGE = (1045, 1142, 1227)
+SOURCES = ("SHOW ALL SLAVES STATUS", "SHOW REPLICA STATUS", "SHOW SLAVE STATUS")
+GROUP_STATE = """SELECT member_state AS state FROM performance_schema.replication_group_members
+    WHERE member_id = @@server_uuid"""
+UNREAD_SOURCES = "the user may not read the replica status: grant it REPLICATION CLIENT"
 SYSTEM_DATABASES = ("information_schema", "mysql", "performance_schema", "sys", "lost+found")
 VARIABLES = (
     "read_only", "hostname", "wsrep_on", "group_replication_group_name", "sync_binlog",
     "innodb_flush_log_at_trx_commit", "rpl_semi_sync_master_enabled",
-    "rpl_semi_sync_source_enabled", "datadir",
+    "rpl_semi_sync_source_enabled", "datadir", "log_bin",
 )  # fmt: skip
 
 CREATE = f"""CREATE TABLE IF NOT EXISTS {TABLE} (id bigint AUTO_INCREMENT PRIMARY KEY,
@@ -61,6 +68,7 @@ INSERT = f"INSERT INTO {TABLE} (id, value) VALUES (%(key)s + 1, %(value)s) ON DU
 ROW = "WHERE id = %(key)s + 1"
 STATEMENTS = {
     "add": f"INSERT INTO {TABLE} (value) VALUES (%(value)s)",
+    "server": "SELECT @@hostname",
     "read all": f"SELECT value FROM {TABLE}",
     "read": f"SELECT value FROM {TABLE} {ROW}",
     "write": f"{INSERT} value = %(value)s",
@@ -111,24 +119,53 @@ def prepare(cursor: Any) -> None:
         cursor.execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {LEVEL}")
 
 
-def source_of(cursor: Any) -> dict[str, Any]:
-    """The server's replica status. Empty if it has no source, or the user may not ask."""
-    for word in ("REPLICA", "SLAVE"):
+def rows_of(cursor: Any, *spellings: str) -> list[dict[str, Any]] | None:
+    """Run the first statement that the server knows. Returns None if the user may not."""
+    for statement in spellings:
         try:
-            cursor.execute(f"SHOW {word} STATUS")
+            cursor.execute(statement)
         except pymysql.MySQLError as error:
-            if error.args[0] not in (SYNTAX_ERROR, NO_PRIVILEGE):
+            if error.args[0] not in (SYNTAX_ERROR, *NO_PRIVILEGE):
                 raise
         else:
             names = [column[0] for column in cursor.description or ()]
-            return dict(zip(names, cursor.fetchone() or (), strict=False))
-    return {}
+            return [dict(zip(names, row, strict=True)) for row in cursor.fetchall()]
+    return None
+
+
+def counter(cursor: Any, name: str) -> int | None:
+    """One of MariaDB's counters, which every user may read. MySQL lacks them."""
+    cursor.execute(f"SHOW GLOBAL STATUS LIKE '{name}'")
+    return next((int(value) for found, value in cursor.fetchall() if found == name), None)
+
+
+def replication_threads(cursor: Any) -> list[str] | None:
+    """The state of each thread of each source, such as Yes or No. None if that is unknown."""
+    sources = rows_of(cursor, *SOURCES)
+    if sources is None:
+        running = counter(cursor, "Slaves_running")
+        return None if running is None else ["Yes"] * running
+    return [state for row in sources for name, state in row.items() if name.endswith("_Running")]
+
+
+def is_replica(cursor: Any, threads: list[str] | None) -> bool:
+    """Whether a writable server only copies another one.
+
+    A promoted replica keeps its stopped source. A server that has replicas of its own is one of
+    a pair, or a primary that is fed from another site.
+    """
+    if set(threads or ()) <= {"No"}:
+        return False
+    replicas = rows_of(cursor, "SHOW REPLICAS", "SHOW SLAVE HOSTS")
+    return not (counter(cursor, "Slaves_connected") if replicas is None else replicas)
 
 
 def is_writable(cursor: Any) -> bool:
     cursor.execute("SELECT @@read_only")
+    if cursor.fetchone()[0] not in (0, "OFF"):
+        return False
     # Many charts leave their replicas writable, and a write there would stop replication.
-    return cursor.fetchone()[0] in (0, "OFF") and not (SKIPS_REPLICAS and source_of(cursor))
+    return not (SKIPS_REPLICAS and is_replica(cursor, replication_threads(cursor)))
 
 
 def connect() -> Any:
@@ -159,6 +196,8 @@ def execute(cursor: Any, operation: dict[str, Any]) -> dict[str, Any]:
     match f := operation["f"]:
         case "add" | "enqueue":
             query(cursor, "add", value=value)
+            if NAMES_SERVER:
+                result = query(cursor, "server")[0]
         case "read" if ENV["K8SLITE_WORKLOAD"] == "set":
             result = [json.loads(each) for each in query(cursor, "read all")]
         case "read" | "write":
@@ -243,10 +282,14 @@ def status_of(connection: Any) -> dict[str, Any]:
     cursor = connection.cursor()
     cursor.execute(f"SHOW GLOBAL VARIABLES WHERE Variable_name IN {VARIABLES}")
     settings = dict(cursor.fetchall())
-    source = source_of(cursor)
-    is_primary = settings.pop("read_only") == "OFF" and not source
-    replicates = all(state == "Yes" for name, state in source.items() if name.endswith("_Running"))
+    threads = replication_threads(cursor)
+    is_primary = settings.pop("read_only") == "OFF" and not is_replica(cursor, threads)
+    replicates = is_primary or threads is None or set(threads) == {"Yes"}
+    source = {} if is_primary else next(iter(rows_of(cursor, *SOURCES) or ()), {})
     lineage = settings.get("group_replication_group_name") or ""
+    if lineage:
+        states = rows_of(cursor, GROUP_STATE)
+        replicates = states is None or states == [{"state": "ONLINE"}]
     if settings.get("wsrep_on") == "ON":
         cursor.execute("SHOW GLOBAL STATUS LIKE 'wsrep%'")
         galera = dict(cursor.fetchall())
@@ -257,6 +300,7 @@ def status_of(connection: Any) -> dict[str, Any]:
     names = [name for (name,) in cursor if name not in SYSTEM_DATABASES and name[0] != "#"]
     return {
         "role": "primary" if is_primary else "replica",
+        "error": UNREAD_SOURCES if threads is None else "",
         "hostname": settings.pop("hostname"),
         "replicates": replicates,
         "source": source.get("Source_Host") or source.get("Master_Host") or "",
@@ -320,6 +364,10 @@ def main() -> None:
             kind = "fail" if harmless and operation["f"] != "release" else "info"
             answer = {"type": kind, "error": describe(error)}
             connection = after_error(connection, error)
+        if ANEW and connection:
+            with contextlib.suppress(pymysql.MySQLError):
+                connection.close()
+            connection = None
         print(json.dumps(answer), flush=True)
 
 

@@ -19,6 +19,8 @@ import psycopg2
 ENV = os.environ
 PODS = dict.fromkeys([ENV["K8SLITE_POD_IP"], *ENV["K8SLITE_POD_IPS"].split(",")])
 DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
+ANEW = "K8SLITE_ANEW" in ENV  # it then opens a new connection for each operation
+NAMES_SERVER = "K8SLITE_NAME_SERVER" in ENV  # an add then returns the server that took it
 PORT = ENV.get("CLIENT_PORT", ENV.get("PGPORT", "5432"))
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", PORT)
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))
@@ -45,8 +47,9 @@ CONFLICTS = ("40001", "40P01", "55P03")  # a serialization failure, a deadlock, 
 CREATE = f"""SET client_min_messages = warning;
     SELECT pg_advisory_xact_lock(0); CREATE TABLE IF NOT EXISTS {TABLE}
     (id bigserial PRIMARY KEY, key text UNIQUE, value jsonb, owner text, expires timestamptz)"""
+SERVER = " RETURNING host(inet_server_addr())"
 STATEMENTS = {
-    "add": f"INSERT INTO {TABLE} (value) VALUES (%(value)s)",
+    "add": f"INSERT INTO {TABLE} (value) VALUES (%(value)s){SERVER if NAMES_SERVER else ''}",
     "read all": f"SELECT value FROM {TABLE}",
     "read": f"SELECT value FROM {TABLE} WHERE key = %(key)s",
     "write": f"""INSERT INTO {TABLE} (key, value) VALUES (%(key)s, %(value)s)
@@ -75,6 +78,7 @@ STATUS = f"""SELECT pg_is_in_recovery(), host(inet_server_addr()),
     has_schema_privilege(current_schema(), 'CREATE'),
     (SELECT json_object_agg(name, setting) FROM pg_settings WHERE name IN {SETTINGS})"""
 UNDEFINED_TABLE = "42P01"
+INSPECTION_SECONDS = 5.0  # a smart shutdown waits for every connection, also for this one
 DENIALS = ("password", "pg_hba.conf", "does not exist", "permission denied", "not permitted")
 
 
@@ -102,7 +106,9 @@ def open_to(host: str, port: str, session: str) -> Any:
 
 def connect() -> Any:
     hosts = ENV["K8SLITE_POD_IP"] if DIRECT else ENV.get("CLIENT_HOST", ",".join(PODS))
-    connection = open_to(hosts, MEMBER_PORT if DIRECT else PORT, "read-write")
+    # libpq would search all addresses of a headless Service, which most applications do not.
+    session = "any" if ANEW and "," not in hosts else "read-write"
+    connection = open_to(hosts, MEMBER_PORT if DIRECT else PORT, session)
     connection.cursor().execute(CREATE)
     return connection
 
@@ -234,13 +240,23 @@ def inspect(connection: Any, f: str) -> tuple[Any, dict[str, Any]]:
         return None, {"type": "info" if is_silent else "fail", "error": describe(error)}
 
 
+def closed(connection: Any) -> Any:
+    """Close a connection, if there is one. Returns None to replace it."""
+    if connection:
+        connection.close()
+
+
 def main() -> None:
     if LEVEL is None:
         sys.exit(f"CLIENT_ISOLATION is {ISOLATION!r}, but must be one of {', '.join(LEVELS)}")
     connection = member = None
+    renew_at = 0.0
     for line in sys.stdin:
         operation = json.loads(line)
         if operation["f"] in INSPECTIONS:
+            if time.monotonic() > renew_at:
+                member = closed(member)
+                renew_at = time.monotonic() + INSPECTION_SECONDS
             member, answer = inspect(member, operation["f"])
             print(json.dumps(answer), flush=True)
             continue
@@ -254,9 +270,9 @@ def main() -> None:
             harmless = not sent or operation["f"] == "read" or is_refusal(error)
             kind = "fail" if harmless and operation["f"] != "release" else "info"
             answer = {"type": kind, "error": describe(error)}
-            if connection:
-                connection.close()
-            connection = None
+            connection = closed(connection)
+        if ANEW:
+            connection = closed(connection)
         print(json.dumps(answer), flush=True)
 
 

@@ -9,23 +9,27 @@ import contextlib
 import json
 import os
 import sys
+import tempfile
 import time
 import uuid
 from typing import Any
 
 import redis
 
-Connection: Any = redis.Connection  # it has no type annotations
 ENV = os.environ
 PODS = dict.fromkeys([ENV["K8SLITE_POD_IP"], *ENV["K8SLITE_POD_IPS"].split(",")])
 DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
+ANEW = "K8SLITE_ANEW" in ENV  # it then opens a new connection for each operation
+NAMES_SERVER = "K8SLITE_NAME_SERVER" in ENV  # an add then returns the server that took it
 HOSTS = [ENV["K8SLITE_POD_IP"]] if DIRECT else ENV.get("CLIENT_HOST", ",".join(PODS)).split(",")
-SENTINEL = "--sentinel" in sys.argv
+SENTINEL = ENV.get("CLIENT_SENTINEL", "1" if "--sentinel" in sys.argv else "0") == "1"
+TLS = ENV.get("CLIENT_TLS") == "1"
 PORT = ENV.get("CLIENT_PORT", "26379" if SENTINEL else "6379")
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", "6379" if SENTINEL else PORT)
 LOGIN = {"username": ENV.get("CLIENT_USER"), "password": ENV.get("CLIENT_PASSWORD")}
 DATABASE = int(ENV.get("CLIENT_DATABASE", 0))
 SETTINGS = ("appendonly", "appendfsync", "save", "min-replicas-to-write", "min-replicas-max-lag")
+RISKS = ("no-appendfsync-on-rewrite",)  # these are reported only if they are on
 TIMEOUT = float(ENV.get("CLIENT_TIMEOUT", 1))
 LEASE = int(ENV.get("CLIENT_LEASE", 5))
 REPLICAS = int(ENV.get("CLIENT_REPLICAS", 0))
@@ -38,6 +42,20 @@ ACQUIRE = "return redis.call('set', KEYS[1], ARGV[1], 'nx', 'ex', ARGV[2]) and r
 RELEASE = "return redis.call('get', KEYS[1]) == ARGV[1] and redis.call('del', KEYS[1])"
 
 
+def pem_file(name: str) -> str | None:
+    """The file that a variable names. PEM text in the variable gets a file without a name."""
+    value = ENV.get(name, "")
+    if "-----BEGIN" not in value:
+        return value or None
+    with tempfile.TemporaryFile("w") as file:
+        file.write(value)
+        return f"/proc/self/fd/{os.dup(file.fileno())}"
+
+
+CERTIFICATE = pem_file("CLIENT_TLS_CERT")
+KEY = pem_file("CLIENT_TLS_KEY")
+
+
 def call(connection: Any, *command: Any) -> Any:
     connection.send_command(*command)
     return connection.read_response()
@@ -45,13 +63,17 @@ def call(connection: Any, *command: Any) -> Any:
 
 def open_to(host: str, port: str, /, **login: Any) -> Any:
     limits = {"socket_timeout": TIMEOUT, "socket_connect_timeout": TIMEOUT}
-    return Connection(host, int(port), protocol=2, decode_responses=True, **limits, **login)
+    kind: Any = redis.SSLConnection if TLS else redis.Connection  # they have no type annotations
+    if TLS:  # certificates do not name the addresses of pods, so the server is not verified
+        login |= {"ssl_certfile": CERTIFICATE, "ssl_keyfile": KEY}
+        login |= {"ssl_cert_reqs": "none", "ssl_check_hostname": False}
+    return kind(host=host, port=int(port), protocol=2, decode_responses=True, **limits, **login)
 
 
 def ask_sentinel(host: str) -> Any:
     name = ENV.get("CLIENT_MASTER", "mymaster")
     password = ENV.get("CLIENT_SENTINEL_PASSWORD")
-    sentinel = open_to(host, PORT, password=password)
+    sentinel = open_to(host, PORT, username=ENV.get("CLIENT_SENTINEL_USER"), password=password)
     if address := call(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name):
         return address
     raise redis.RedisError(f"the Sentinel at {host} knows no {name!r}: set CLIENT_MASTER")
@@ -61,8 +83,15 @@ def role_of(connection: Any) -> Any:
     try:
         return call(connection, "ROLE")[0]
     except redis.exceptions.NoPermissionError:  # ROLE is in @dangerous, and HELLO is open to all
-        facts = call(connection, "HELLO", 2)
-        return facts[facts.index("role") + 1]
+        return pairs(call(connection, "HELLO", 2))["role"]
+
+
+def address_of(connection: Any) -> str:
+    """The server's own end of the connection, or "" before Redis 6.2."""
+    with contextlib.suppress(redis.ResponseError):
+        address: str = call(connection, "CLIENT", "INFO").partition("laddr=")[2].split(" ")[0]
+        return address.rpartition(":")[0].strip("[]")
+    return ""
 
 
 def connect() -> Any:
@@ -73,6 +102,7 @@ def connect() -> Any:
             address = ask_sentinel(host) if SENTINEL and not DIRECT else own
             connection = open_to(*address, db=DATABASE, **LOGIN)
             if role_of(connection) == "master":
+                connection.server = (address_of(connection) or address[0]) if NAMES_SERVER else None
                 return connection
             problems.append(f"{address[0]} is a replica")
         except redis.RedisError as error:
@@ -107,6 +137,7 @@ def execute(connection: Any, operation: dict[str, Any]) -> dict[str, Any]:
     match f:
         case "add":
             call(connection, "SADD", key, json.dumps(value))
+            result = connection.server
         case "read" if ENV["K8SLITE_WORKLOAD"] == "set":
             result = [json.loads(each) for each in call(connection, "SMEMBERS", key)]
         case "read":
@@ -175,25 +206,42 @@ def pairs(words: list[str]) -> dict[str, str]:
     return dict(zip(words[::2], words[1::2], strict=True))
 
 
+def info_of(connection: Any) -> dict[str, str]:
+    try:
+        lines = call(connection, "INFO").splitlines()
+    except redis.ResponseError as error:  # INFO is in @dangerous, and may have been renamed
+        if not isinstance(error, redis.exceptions.NoPermissionError) and "unknown" not in str(
+            error
+        ):
+            raise
+        facts = pairs(call(connection, "HELLO", 2))
+        return {"redis_mode": facts["mode"], "role": facts.get("role", "")}
+    return dict(line.split(":", 1) for line in lines if ":" in line)
+
+
+def settings_of(connection: Any, info: dict[str, str]) -> dict[str, str]:
+    settings = dict.fromkeys(SETTINGS, "unknown")
+    if "aof_enabled" in info:
+        settings["appendonly"] = "yes" if info["aof_enabled"] == "1" else "no"
+    if "connected_slaves" in info and "min_slaves_good_slaves" not in info:
+        settings["min-replicas-to-write"] = "0"
+    with contextlib.suppress(redis.ResponseError):  # many charts disable CONFIG
+        for name in (*SETTINGS, *RISKS, "dir"):
+            settings |= pairs(call(connection, "CONFIG", "GET", name))
+    return {name: value for name, value in settings.items() if name not in RISKS or value != "no"}
+
+
 def status_of(connection: Any) -> dict[str, Any]:
-    lines = call(connection, "INFO").splitlines()
-    info = dict(line.split(":", 1) for line in lines if ":" in line)
+    info = info_of(connection)
     mode = info.get("redis_mode") or info.get("server_mode")
     if mode == "sentinel":
         groups = [pairs(group) for group in call(connection, "SENTINEL", "MASTERS")]
         return {"role": "sentinel", "groups": groups}
-    settings = {"appendonly": "yes" if info.get("aof_enabled") == "1" else "no"}
-    with contextlib.suppress(redis.ResponseError):  # many charts disable CONFIG
-        for name in (*SETTINGS, "dir"):
-            settings |= pairs(call(connection, "CONFIG", "GET", name))
-    address = ""
-    with contextlib.suppress(redis.ResponseError):  # it needs Redis 6.2
-        address = call(connection, "CLIENT", "INFO").partition("laddr=")[2].split(" ")[0]
-    is_primary = info.get("role") == "master"
+    settings = settings_of(connection, info)
     return {
-        "role": "primary" if is_primary else "replica",
-        "address": address.rpartition(":")[0].strip("[]"),
-        "replicates": is_primary or info.get("master_link_status") == "up",
+        "role": "primary" if info.get("role") == "master" else "replica",
+        "address": address_of(connection),
+        "replicates": info.get("master_link_status", "up") == "up",
         "source": info.get("master_host", ""),
         "lineage": info.get("master_replid", ""),
         "sharded": mode == "cluster",
@@ -244,6 +292,9 @@ def main() -> None:
             answer = {"type": kind, "error": str(error)}
             if connection:
                 connection.disconnect()
+            connection = None
+        if ANEW and connection:
+            connection.disconnect()
             connection = None
         print(json.dumps(answer), flush=True)
 

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
 from k8slite.lab.checkers.application.leader import ApplicationLeader
+from k8slite.lab.checkers.histories.database_operators import NO_FIX
 from k8slite.lab.checkers.run.load import EnoughLoad
 from k8slite.lab.journal import measures
 from k8slite.lab.journal.diagnosis import Diagnosis
-from k8slite.lab.journal.verdict import Check, seconds
+from k8slite.lab.journal.verdict import Cause, Check, Result, seconds
 from k8slite.lab.tools.suites.database.scenarios import APP, LOAD, QUESTIONS
 from k8slite.lab.tools.suites.shared.results import Row
+
+OUTAGE_CHECK: Final = f"{measures.OUTAGE}/{LOAD}"
 
 
 @attrs.frozen
@@ -39,26 +42,56 @@ class DatabaseRow(Row):
         return ["-" if lost is None else f"{lost:,.0f}", "-" if outage is None else seconds(outage)]
 
     @property
-    def finding(self) -> str:
-        """The result of the writes, unless another check has kept the test from passing."""
+    def _shown(self) -> Check | None:
+        """The check of the writes, unless another has kept the test from passing."""
         writes = self._check(LOAD)
-        if writes is None or writes.result is not self.result:
-            return super().finding
-        return writes.text.removeprefix(f"{APP} ")
+        return writes if writes and writes.result is self.result else self.verdict.decisive
+
+    @property
+    def finding(self) -> str:
+        shown = self._shown
+        return (
+            shown.text.removeprefix(f"{APP} ") if shown and shown.name == LOAD else super().finding
+        )
+
+    @property
+    def further_failures(self) -> list[str]:
+        """What the other checks found, including what only a busy machine has put in doubt."""
+        checks = (check for check in self.verdict.checks if check is not self._shown)
+        failed = (c for c in checks if c.result is Result.FAIL or c.cause is Cause.STARVED)
+        return [check.text for check in failed] if self.result is Result.FAIL else []
 
     @property
     def diagnoses(self) -> list[Diagnosis]:
-        """Once a cause has a fix, leave out those that only quote the restarts that it led to."""
+        """Once a cause is known, leave out those that only quote the restarts that it led to."""
+        violations = (c.violation for c in self.verdict.checks if c.name.split("/")[-1] == LOAD)
+        own = {d.cause for v in violations if v for d in v.diagnoses} - {"unknownCause"}
         found = super().diagnoses
-        return [diagnosis for diagnosis in found if diagnosis.fix] or found
+        known = [diagnosis for diagnosis in found if diagnosis.fix or diagnosis.cause in own]
+        return [attrs.evolve(d, fix=d.fix or NO_FIX) for d in known or found]
 
     @property
     def notes(self) -> list[str]:
+        return [*(f"also failed: {text}" for text in self.further_failures), *self._caveats]
+
+    @property
+    def _caveats(self) -> list[str]:
         """Leave out pods that merely claim to lead, and a load that the outage has held up."""
         checks = map(self._check, (ApplicationLeader.name_for(APP), EnoughLoad.kind))
         told = [self.finding, *(check.caveat for check in checks if check)]
         told += (diagnosis.text for diagnosis in super().diagnoses)
-        return [note for note in super().notes if note not in told]
+        outage = self._check(OUTAGE_CHECK)
+        notes = [*super().notes, outage.remark if outage else ""]
+        return [note for note in notes if note and note not in told]
+
+    @property
+    def details(self) -> list[str]:
+        lines = [f"also: {text}" for text in self.further_failures]
+        for diagnosis in self.diagnoses:
+            lines += [f"cause: {diagnosis.text}", f"fix: {diagnosis.fix}"]
+        if self.result is Result.FAIL and not self.diagnoses:
+            lines.append(f"fix: {NO_FIX}")
+        return [*lines, *(f"note: {note}" for note in self._caveats)]
 
     def to_json(self) -> dict[str, Any]:
         lost = _measured(self, measures.LOST)
@@ -66,11 +99,13 @@ class DatabaseRow(Row):
             **super().to_json(),
             "lost": None if lost is None else int(lost),
             "lostSeconds": _measured(self, measures.LOST_TIME),
+            "lostUnrouted": int(_measured(self, measures.LOST_UNROUTED) or 0),
+            "replicationLag": _measured(self, measures.REPLICATION_LAG),
             "outage": _measured(self, measures.OUTAGE),
         }
 
 
 def _measured(row: Row, name: str) -> float | None:
-    checks = (c for c in row.verdict.checks if c.name in (LOAD, f"{measures.OUTAGE}/{LOAD}"))
+    checks = (c for c in row.verdict.checks if c.name in (LOAD, OUTAGE_CHECK, f"members/{LOAD}"))
     values = (m.value for check in checks for m in check.measurements if m.name == name)
     return next((value for value in values if not math.isnan(value)), None)

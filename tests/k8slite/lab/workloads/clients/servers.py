@@ -13,6 +13,7 @@ from tests.needs import require_tool
 from tests.ports import free_port
 
 NOBODY = 65534
+SMALL_MARIADB = ("--innodb-log-file-size=4M", "--innodb-buffer-pool-size=16M")
 
 
 @attrs.frozen
@@ -72,10 +73,10 @@ def redis(directory, port, *flags):
 
 
 @contextlib.contextmanager
-def sentinel(directory, port):
+def sentinel(directory, port, more=""):
     own = str(free_port())
     Path(directory, "sentinel.conf").write_text(
-        f"bind 127.0.0.1\nport {own}\nsentinel monitor shop 127.0.0.1 {port} 1\n"
+        f"bind 127.0.0.1\nport {own}\nsentinel monitor shop 127.0.0.1 {port} 1\n{more}"
     )
     command = [require_tool("redis-server"), "sentinel.conf", "--sentinel"]
     with redis(directory, port) as server, started(command, cwd=directory):
@@ -83,11 +84,11 @@ def sentinel(directory, port):
 
 
 @contextlib.contextmanager
-def etcd(directory, port):
-    url, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
+def etcd(directory, port, *more, scheme="http"):
+    url, peer = f"{scheme}://127.0.0.1:{port}", f"http://127.0.0.1:{free_port()}"
     flags = [f"--listen-client-urls={url}", f"--advertise-client-urls={url}"]
     flags += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
-    flags += [f"--initial-cluster=default={peer}", "--election-timeout=500"]
+    flags += [f"--initial-cluster=default={peer}", "--election-timeout=500", *more]
     with started([require_tool("etcd"), *flags], cwd=directory) as process:
         yield Server(process, {"CLIENT_PORT": port})
 
@@ -105,11 +106,21 @@ def postgresql(directory, port):
         yield Server(process, {"CLIENT_PORT": port, "CLIENT_USER": "shop"})
 
 
+def create_mariadb_accounts(directory):
+    """Create the system tables, and root without a password. The core package has no installer."""
+    server = Path(require_tool("mariadbd")).resolve()
+    tables = next(server.parents[1].glob("share/m*/m*_system_tables.sql"))
+    script = "CREATE DATABASE mysql;\nUSE mysql;\nSET @auth_root_socket = NULL;\n"
+    script += tables.read_text() + tables.with_stem(f"{tables.stem}_data").read_text()
+    command = [server, "--no-defaults", f"--datadir={directory}", "--user=root", "--bootstrap"]
+    subprocess.run([*command, *SMALL_MARIADB], input=script, text=True, check=True)
+
+
 @contextlib.contextmanager
-def mariadb(directory, port):
+def mariadb(directory, port, *flags):
     command = [require_tool("mariadbd"), "--no-defaults", f"--datadir={directory}", "--user=root"]
-    command += ["--skip-grant-tables", "--bind-address=127.0.0.1", f"--port={port}"]
-    command += ["--socket=socket", "--innodb-log-file-size=4M", "--innodb-buffer-pool-size=16M"]
+    command += ["--bind-address=127.0.0.1", f"--port={port}", "--socket=socket", *SMALL_MARIADB]
+    command += flags or ["--skip-grant-tables"]
     with started(command) as process:
         try:
             yield Server(process, {"CLIENT_PORT": port})

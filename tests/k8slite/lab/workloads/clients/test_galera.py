@@ -24,7 +24,7 @@ class Member:
                 "wsrep_gcomm_uuid": UUIDS[name],
                 "wsrep_local_index": str(list(UUIDS).index(name)),
             },
-            "REPLICA STATUS": {},
+            "SLAVES STATUS": {},
             "DATABASES": {},
         }
         if has_table:

@@ -224,17 +224,3 @@ def test_mysql_takes_any_password_and_creates_no_table_that_exists():
             with client("mariadb", "set", env | {"CLIENT_PASSWORD": "ä€"}) as ask:
                 repeated(lambda: ask("add", 2))
             assert creations(admin) == before
-
-
-@pytest.mark.long
-def test_mysql_can_skip_a_replica_that_is_not_read_only():
-    import pymysql
-
-    with servers.server_for("mariadb") as server:
-        port = int(server.env["CLIENT_PORT"])
-        with client("mariadb", "set", server.env | {"CLIENT_SKIP_REPLICAS": "1"}) as ask:
-            repeated(lambda: ask("add", 1))
-            with pymysql.connect(host="127.0.0.1", port=port, user="root") as admin:
-                admin.cursor().execute("CHANGE MASTER TO MASTER_HOST = '127.0.0.1'")
-            assert [ask("add", 2)["type"], ask("add", 3)["type"]] == ["fail", "fail"]
-            assert ask("read-member") == ok([1])

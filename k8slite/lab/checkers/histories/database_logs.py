@@ -1,0 +1,94 @@
+"""Finds and quotes the log lines that show why a database failed. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from typing import Final
+
+from k8slite.lab.checkers.fatal_errors import message_of
+from k8slite.lab.checkers.histories.database_runs import DatabaseRun
+from k8slite.lab.journal import LogLine
+from k8slite.lab.journal.diagnosis import Diagnosis
+
+QUOTE_MAX: Final = 160
+DISCARDED: Final = re.compile(
+    r"Flushing old data|running pg_rewind|rewinding from|initialized a new cluster"
+    r"|[Ii]nitializing database|requires a full state transfer"
+)
+"""What servers log when they give up their data, or start without any."""
+ALARM: Final = re.compile(r"(?i)\b(error|fatal|panic|failed|unable|refused|timeout)\b")
+REFUSALS: Final = (
+    (
+        re.compile(r"has already been bootstrapped|Was the raft log corrupted, truncated, or lost"),
+        "memberNotReplaced",
+        "etcd refuses a known member that has lost its data",
+        "when the data directory is empty, run `etcdctl member remove` and `etcdctl member add`, "
+        "and start with `--initial-cluster-state=existing`",
+    ),
+    (
+        re.compile(r"not be safe to bootstrap the cluster from this node"),
+        "unsafeBootstrap",
+        "Galera refuses to bootstrap from a member that was not the last to stop",
+        "set `safe_to_bootstrap: 1` in grastate.dat of the member with the highest seqno",
+    ),
+    (
+        re.compile(r"forked off current database system timeline|is not a child of this server's"),
+        "divergedTimeline",
+        "the member has WAL that the new primary lacks, and was not rewound",
+        "run `pg_rewind` before it rejoins, or with Patroni set `use_pg_rewind: true`",
+    ),
+    (
+        re.compile(r"database system identifier differs"),
+        "emptyPrimary",
+        "the standbys refuse a primary that has initialized a new database",
+        "promote a replica, and start a member with an empty disk only as its replica",
+    ),
+)
+"""The log line with which a member refuses to rejoin, and its cause, description and fix."""
+
+
+def lines_of(run: DatabaseRun, pods: Collection[str] | None = None) -> list[LogLine]:
+    """What these pods, or by default all pods, have logged since the first fault."""
+    since = run.faults[0].start if run.faults else run.load.t
+    lines = (line for line in run.journal.of(LogLine) if line.t >= since and "/" in line.source)
+    sources = ("",) if pods is None else tuple(f"{pod}/" for pod in pods)
+    return [line for line in lines if line.source.startswith(sources)]
+
+
+def first_line(
+    run: DatabaseRun, pattern: re.Pattern[str], pods: Collection[str] = ()
+) -> LogLine | None:
+    """The first matching line of these pods, or by default of any member."""
+    lines = lines_of(run, pods or [member.pod for member in run.members])
+    return next((line for line in lines if pattern.search(line.text)), None)
+
+
+def refusal_of(run: DatabaseRun, pods: Collection[str]) -> Diagnosis | None:
+    """Explain why one of these members does not rejoin, if it says so itself."""
+    lines = lines_of(run, pods)
+    for pattern, cause, text, fix in REFUSALS:
+        if line := next((line for line in reversed(lines) if pattern.search(line.text)), None):
+            return Diagnosis(cause, quoting(text, line, pattern), fix)
+    return None
+
+
+def last_error(run: DatabaseRun, pods: Collection[str]) -> LogLine | None:
+    return next((line for line in reversed(lines_of(run, pods)) if ALARM.search(line.text)), None)
+
+
+def quoting(text: str, line: LogLine | None, pattern: re.Pattern[str] | None = None) -> str:
+    """Append a log line to a sentence, if there is one."""
+    return f"{text}; {quote(line, pattern)}" if line else text
+
+
+def quote(line: LogLine, pattern: re.Pattern[str] | None = None) -> str:
+    text = " ".join(message_of(line.text).split())
+    match = pattern.search(text) if pattern else None
+    end = max(QUOTE_MAX, match.end() if match else 0)
+    excerpt = text[end - QUOTE_MAX : end]
+    if end > QUOTE_MAX:
+        excerpt = f"...{excerpt}"
+    if end < len(text):
+        excerpt = f"{excerpt}..."
+    return f'at {line.t:.1f}s, {line.source.split("/")[1]} logged "{excerpt}"'

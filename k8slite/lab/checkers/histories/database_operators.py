@@ -1,0 +1,48 @@
+"""Words a fix for a database that an operator manages. No verdict depends on this. Pure.
+
+An operator overwrites or rejects most settings of its servers, so only a fix that it is known to
+accept is offered as one.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from attrs import evolve
+
+from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.verdict import Check
+
+NO_FIX: Final = "none is known"
+SYNCHRONOUS: Final = "set `spec.postgresql.synchronous: {method: any, number: 1}` in the Cluster"
+FIXES: Final = {
+    "postgresql.cnpg.io": {
+        "asynchronousReplication": SYNCHRONOUS,
+        "unfencedPrimary": (
+            f"{SYNCHRONOUS}; or, to only limit the loss, keep the isolation check on and set "
+            "`spec.smartShutdownTimeout: 0`"
+        ),
+        "refusedConnections": "set `spec.smartShutdownTimeout: 0` in the Cluster",
+        "memberNotRebuilt": f"{NO_FIX}; to repair the member, delete its claim and its pod",
+    },
+    "redis.redis.opstreelabs.in": {},
+}
+"""By the API group of the custom resource, the fix for each cause."""
+OUTSIDE_THE_RESOURCE: Final = ("managerDown", "replicasInService")
+"""The causes whose fixes change nothing that the operator manages."""
+
+
+def in_operators_terms(check: Check, group: str) -> Check:
+    """Replace the fixes of a failed check, if a custom resource of this API group owns the pods."""
+    if not (group and check.violation):
+        return check
+    diagnoses = [evolve(d, fix=_fix_of(d, group)) for d in check.violation.diagnoses]
+    return evolve(check, violation=evolve(check.violation, diagnoses=diagnoses))
+
+
+def _fix_of(diagnosis: Diagnosis, group: str) -> str:
+    if known := FIXES.get(group, {}).get(diagnosis.cause):
+        return known
+    if not diagnosis.fix or diagnosis.cause in OUTSIDE_THE_RESOURCE:
+        return diagnosis.fix
+    return f"{NO_FIX} for this operator; without an operator: {diagnosis.fix}"

@@ -1,0 +1,63 @@
+"""Follows a database's clients, for `wait: {until: {followed: APP}}` and `fenced`. Pure."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Final
+
+from k8slite.lab.checkers.histories.circumstances import pod_name
+from k8slite.lab.checkers.histories.database_runs import DatabaseRun
+from k8slite.lab.checkers.histories.failovers import is_fenced, takeover, unfollowed
+from k8slite.lab.journal import AppState, Call, ClientStarted, Journal, LoadStarted, Record
+from k8slite.lab.journal.application_records import (
+    DirectClient,
+    EndpointClient,
+    ServedBy,
+    WriteEndpoint,
+)
+
+KEPT: Final = (
+    LoadStarted, AppState, ClientStarted, DirectClient, EndpointClient, ServedBy, WriteEndpoint,
+)  # fmt: skip
+CALLS_MAX: Final = 1500
+"""About half a minute of writes. Judging all calls at each look would take too long."""
+NO_LOAD: Final = "no `set` load with `direct: true` writes to it"
+
+
+class DatabaseObserver:
+    """Answers with the functions that judge the run later, from its latest writes."""
+
+    def __init__(self, app: str) -> None:
+        self._app = app
+        self._records: list[Record] = []
+        self._calls: deque[Call] = deque(maxlen=CALLS_MAX)
+
+    def saw_record(self, record: Record) -> None:
+        if isinstance(record, Call) and record.f == "add":
+            self._calls.append(record)
+        elif isinstance(record, KEPT):
+            self._records.append(record)
+
+    def _runs(self) -> list[DatabaseRun]:
+        journal = Journal([*self._records, *self._calls])
+        loads = (load for load in journal.of(LoadStarted) if load.app == self._app)
+        return [run for load in loads if (run := DatabaseRun(journal, load)).endpoints]
+
+    def has_followed(self, former: str, since: float) -> tuple[bool, str]:
+        """Whether all endpoints lead to a successor of the primary that was hit, and why not."""
+        runs = self._runs()
+        for run in runs:
+            state = takeover(run, {former}, since)
+            if state is None:
+                return False, f"no replica has taken over from {pod_name(former)}"
+            if stale := unfollowed(run, {former}, state.t):
+                return False, f"{stale[0].name} does not lead to {pod_name(state.leaders[0])}"
+        return bool(runs), NO_LOAD
+
+    def is_fenced(self, former: str) -> tuple[bool, str]:
+        """Whether the primary that was hit has stopped acknowledging writes, and why not."""
+        runs = self._runs()
+        if not runs:
+            return False, NO_LOAD
+        has_stopped = all(is_fenced(run, former) for run in runs)
+        return has_stopped, f"{pod_name(former)} has not been seen to refuse writes"
