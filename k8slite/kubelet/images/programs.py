@@ -6,6 +6,7 @@
 | script | its interpreter, as a program |
 | in a conda environment | the files of its package, and of the packages that this depends on |
 | Python | its standard library, and the packages and scripts of its environment |
+| of a Node.js package, like npm | that package, with the packages that it requires |
 | of a JDK or JRE | that installation, without what only builds other runtimes |
 """
 
@@ -26,6 +27,7 @@ import attrs
 
 from k8slite.kubelet.images.elf import interpreter_of, is_elf
 from k8slite.kubelet.images.host_files import CannotBuild, HostFiles
+from k8slite.kubelet.images.node_packages import NODE, built_in_modules, is_npm, packages_of
 from k8slite.kubelet.images.python_packages import Selection, select
 from k8slite.kubelet.images.python_selection import Choice, choose
 from k8slite.kubelet.images.python_uses import Uses
@@ -41,7 +43,7 @@ CONDA_UNNEEDED: Final = re.compile(r"(include|man|share/(man|doc|info))/.*|.*\.a
 STDLIB_UNNEEDED: Final = re.compile(r"test|idlelib|site-packages|dist-packages|config-\d.*")
 JAVA_UNNEEDED: Final = re.compile(r"demo|docs|include|jmods|man|sample|src\.zip")
 JAVA_LIBRARIES: Final = ("lib/libjava.so", "lib/*/libjava.so", "jre/lib/*/libjava.so")
-WITH_OWN_FILES: Final = re.compile(r"(perl|ruby|php|node|nodejs|erl|go|dotnet|R|lua|tclsh)[0-9.]*")
+WITH_OWN_FILES: Final = re.compile(r"(perl|ruby|php|erl|go|dotnet|R|lua|tclsh)[0-9.]*")
 """These read their standard libraries at run time, from places that no ELF header names."""
 LEFT_OUT_SHOWN: Final = 8
 ZONEINFO: Final = "/usr/share/zoneinfo"
@@ -117,6 +119,9 @@ class Programs:
         if not os.path.exists(path):
             raise CannotBuild(f"{path} does not exist on this machine")
         self.files.add_content(os.path.abspath(path), self._loader)
+        # Interpreters name their directories after themselves, as in /usr/share/perl5.
+        for name in filter(WITH_OWN_FILES.fullmatch, Path(path).resolve().parts):
+            self.notes[:] = [note for note in self.notes if note != _lacks_modules(name)]
 
     @property
     def has_python(self) -> bool:
@@ -151,10 +156,11 @@ class Programs:
             self.files.add_tree(home, interpreter_of(program), is_unneeded)
             self.files.env["JAVA_HOME"] = home
         elif WITH_OWN_FILES.fullmatch(real.name) and not _conda_prefix(str(real)):
-            self.notes.append(
-                f"{real.name} comes without the modules that it reads at run time: "
-                "add their directories with --include"
-            )
+            if _lacks_modules(real.name) not in self.notes:  # scripts may share an interpreter
+                self.notes.append(_lacks_modules(real.name))
+        elif NODE.fullmatch(real.name):
+            for path in built_in_modules(str(real)):
+                self.files.add_content(path)
 
     def _add_script(self, path: str, depth: int) -> None:
         with open(path, "rb") as file:
@@ -187,6 +193,18 @@ class Programs:
             self._add(interpreter, depth + 1)
             if name == by_name:
                 self._put_on_path(interpreter)
+            if NODE.fullmatch(os.path.basename(interpreter)):
+                self._add_node_package(path)
+
+    def _add_node_package(self, script: str) -> None:
+        for directory in packages_of(script):
+            self.files.add_tree(directory, self._loader)
+        # Unlike dash, busybox's sh replaces itself with a script's command, and so would hide that
+        # the command never gets SIGTERM.
+        shell = os.path.realpath("/bin/sh")
+        if is_npm(script) and self.provided and os.path.basename(shell) == "dash":
+            self.files.add_program(shell)
+            self.files.env["npm_config_script_shell"] = shell
 
     def _add_python(self, python: str) -> None:
         if python in self._pythons:
@@ -275,6 +293,13 @@ class Programs:
             for name in package.get("files", ()):
                 if not CONDA_UNNEEDED.fullmatch(name):
                     self.files.add_content(os.path.join(prefix, name), loader)
+
+
+def _lacks_modules(interpreter: str) -> str:
+    return (
+        f"{interpreter.rstrip('0123456789.')} comes without the modules that it reads at run time: "
+        "add their directories with --include"
+    )
 
 
 def _is_site(path: str) -> bool:
