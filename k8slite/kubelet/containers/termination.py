@@ -14,12 +14,13 @@ import trio
 
 from k8slite.api.meta import Obj, deleting, key
 from k8slite.kubelet.containers.hooks import run_hook
+from k8slite.kubelet.containers.server_watch import ServerWatch, watch_server
 from k8slite.kubelet.context import Context
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import find_container, init_containers, is_sidecar
-from k8slite.kubelet.runtime.interface import ContainerStatus, RuntimeFailure
+from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus, RuntimeFailure
 from k8slite.kubelet.volumes.volume_files import remove_pod_directory
-from raftkv.base.reports import report
+from raftkv.base.reports import LISTENERS, report
 
 log = logging.getLogger(__name__)
 
@@ -63,6 +64,7 @@ async def _stop(
     left = max(0.0, ends_at - trio.current_time())
     if hook and grace > 0:
         left = max(left, AFTER_HOOK_SECONDS)
+    watch = await _watch_server(context, pod, container, status) if left > 0 else None
     _report(pod, status, "signal", grace=left)
     try:
         with context.metrics.operation("stop_container"):
@@ -75,6 +77,23 @@ async def _stop(
     with contextlib.suppress(RuntimeFailure):
         ended = await context.runtime.container_status(status.id)
         _report(pod, status, "exit", code=ended.exit_code)
+    if watch is not None:
+        fields = await trio.to_thread.run_sync(watch.result)
+        report("serverStopped", pod=key(pod), container=status.name, **fields)
+
+
+async def _watch_server(
+    context: Context, pod: Obj, container: Obj, status: ContainerStatus
+) -> ServerWatch | None:
+    if not (status.pid and LISTENERS and deleting(pod)):
+        return None
+    # The container may have exited during its preStop hook, and its PID may be in use again.
+    with contextlib.suppress(RuntimeFailure):
+        status = await context.runtime.container_status(status.id)
+        if status.state is ContainerState.RUNNING:
+            ports = {port["containerPort"] for port in container.get("ports") or ()}
+            return await trio.to_thread.run_sync(watch_server, status.pid, ports)
+    return None
 
 
 def _report(pod: Obj, status: ContainerStatus, stage: str, **fields: object) -> None:

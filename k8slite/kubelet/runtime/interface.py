@@ -240,8 +240,8 @@ class ContainerStatus:
     spec_hash: str = ""
     init: bool = False
     termination_message_file: str = ""
-    user: Identity | None = None
-    """The user it runs as, if the runtime reports it."""
+    user: Identity | None = None  # the user it runs as, if the runtime reports it
+    pid: int = attrs.field(default=0, eq=False)  # of its first process on this host, if known
 
 
 @attrs.frozen

@@ -96,6 +96,24 @@ class ContainerStopping(NamedTuple):
     """The exit code of the container, or of the hook that failed."""
 
 
+class ServerStopped(NamedTuple):
+    """A container of a terminating pod has exited. It had a listening process at the signal."""
+
+    t: float
+    pod: str
+    container: str
+    server: str
+    """The name of the process that listened."""
+    launchers: str = ""
+    """Its ancestors from process 1 on, as in `npm start > sh`, or "" if it is process 1."""
+    traced: bool = False
+    """Whether the following fields were observed. Process 1 is never traced."""
+    signalled: bool = False
+    """Whether the server got SIGTERM, or another signal that asks servers to stop."""
+    killed: bool = False
+    """Whether SIGKILL ended the server, as it does when process 1 exits."""
+
+
 class PodStopped(NamedTuple):
     """The serving containers of a terminating pod have ended, with at most this exit code."""
 
@@ -157,6 +175,7 @@ ServiceRecord = (
     | PodTerminating
     | PodSettings
     | ContainerStopping
+    | ServerStopped
     | PodStopped
     | ContainerRestarted
     | Unschedulable

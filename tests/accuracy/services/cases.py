@@ -28,7 +28,7 @@ BUGS = {
     "short-sleep": Bug("terminatingPod", {"sleep": 1}),
     "broken-hook": Bug("hookFailed", {"hook": "/usr/local/bin/sleep 5"}),
     "abrupt-exit": Bug("droppedRequests", ABRUPT, servers=("python", "node", "nginx")),
-    "shell": Bug("ignoredSigterm", {"execs": False, "latency": 0.5, "grace": 10}, servers=DIRECT),
+    "shell": Bug("missedSigterm", {"execs": False, "latency": 0.5, "grace": 10}, servers=DIRECT),
     "short-grace": Bug("gracePeriod", {"latency": 8, "grace": 6}, servers=DIRECT),
     "backend": Bug("containerExitedFirst", {"has_sidecar": False}, servers=("nginx",)),
     "no-probe": Bug("notListening", {"readiness": "", "start_up": 4}, ("rollout", "crash")),

@@ -167,7 +167,10 @@ def follow(status: ContainerStatus, directory: Path, now: float) -> ContainerSta
             return status
         if alive(state["shim"], state["shim_start"]):
             return attrs.evolve(
-                status, state=ContainerState.RUNNING, started_at=state["started_at"]
+                status,
+                state=ContainerState.RUNNING,
+                started_at=state["started_at"],
+                pid=state.get("pid", 0),
             )
         # The shim may have written exit.json after the first read.
         ended = read_json(directory / "exit.json") or {

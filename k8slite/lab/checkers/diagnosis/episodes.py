@@ -16,6 +16,8 @@ LAG_SECONDS: Final = 1.5
 """How long a change usually takes to reach the API from a kubelet, or a proxy from the API."""
 ROUTED_SECONDS: Final = 2 * LAG_SECONDS
 """For how long a proxy may still act on endpoints that have changed."""
+RETURN_SECONDS: Final = 15.0
+"""How long the kubelet of a healed node may take to report that a container has ended."""
 POD_SUFFIX: Final = re.compile(r"(-[4-9bcdf]{6,10})?-\w{5}$|-\d+$")
 """What a controller appends to its own name: a template's hash and a random part, or an ordinal."""
 

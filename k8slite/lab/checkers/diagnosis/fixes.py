@@ -44,9 +44,15 @@ def probe_a_request(settings: PodSettings) -> str:
     return "use an httpGet readiness probe that succeeds only once the pod can serve requests"
 
 
-def finish_requests(settings: PodSettings, container: str) -> str:
-    """Say how to make a server finish its open requests when it is stopped."""
-    program = dict(settings.programs).get(container, "")
+def serve_open_connections(program: str) -> str:
+    """Say how to keep a server from refusing requests on open connections while it stops."""
+    fix = "after SIGTERM, keep answering requests on open connections, with `Connection: close`"
+    return f"{fix} (in Fastify, set return503OnClosing: false)" if program == "node" else fix
+
+
+def finish_requests(settings: PodSettings, container: str, server: str = "") -> str:
+    """Say how to make a server finish its open requests. `server` is its observed name."""
+    program = server if server in GRACEFUL_SIGNALS else dict(settings.programs).get(container, "")
     if signal := GRACEFUL_SIGNALS.get(program):
         return (
             f"{program} needs {signal} to finish open requests: check the image's STOPSIGNAL, "

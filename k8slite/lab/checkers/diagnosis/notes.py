@@ -14,7 +14,10 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     faults_on,
     services_of,
 )
+from k8slite.lab.checkers.diagnosis.launchers import untraced_hint
 from k8slite.lab.checkers.diagnosis.outages import Outage, dependency_outages
+from k8slite.lab.checkers.diagnosis.probe_failures import failure_events
+from k8slite.lab.checkers.diagnosis.restarts import unrequested_restarts
 from k8slite.lab.checkers.diagnosis.rules import RECONNECT_SECONDS
 from k8slite.lab.checkers.diagnosis.turnover import (
     KILLED,
@@ -42,7 +45,7 @@ STRAY_SHARE_MAX: Final = 0.1
 
 def shutdown_notes(journal: Journal, told: Collection[str]) -> Iterator[str]:
     """Describe each kind of flawed shutdown once, unless its cause is among those `told`."""
-    if "ignoredSigterm" in told:
+    if not {"ignoredSigterm", "missedSigterm"}.isdisjoint(told):
         told = {*told, "gracePeriod"}
     served = {pod for _, service in _loaded_services(journal) for pod in service.pods}
     alike: dict[tuple[str, str], dict[str, Diagnosis]] = {}
@@ -57,7 +60,7 @@ def shutdown_notes(journal: Journal, told: Collection[str]) -> Iterator[str]:
         if others:
             more = f" and {len(others) - NAMED_MAX} more" if others[NAMED_MAX:] else ""
             text += f", and likewise {', '.join(others[:NAMED_MAX])}{more}"
-        yield f"{text}: {flaws[first].fix}"
+        yield f"{text}: {flaws[first].fix}" if flaws[first].fix else text
 
 
 def _was_undisturbed(journal: Journal, shutdown: Shutdown) -> bool:
@@ -85,16 +88,18 @@ def _flaws(shutdown: Shutdown, stop: Stop, *, is_served: bool) -> Iterator[Diagn
     name = shutdown.name
     if len(shutdown.stops) > 1:
         name = f"the container {stop.container} of {name}"
-    is_overdue = stop.exit >= stop.deadline - SKEW_SECONDS
-    if stop.code == KILLED and is_overdue and not stop.hook_timed_out:
+    if fault := shutdown.launcher_fault(stop):
+        yield fault
+    elif stop.code == KILLED and stop.is_overdue and not stop.hook_timed_out:
         text = f"{name} was killed with SIGKILL at the end of its grace period"
         fix = "make it exit on SIGTERM, or raise terminationGracePeriodSeconds if it needs longer"
-        if stop.container in shutdown.settings.shells:
+        if shutdown.may_be_behind_shell(stop):
             fix = "start the program with `exec`, and make it exit on SIGTERM"
-        yield Diagnosis("gracePeriod", text, fix)
+        yield Diagnosis("gracePeriod", text, fix + untraced_hint(stop.server))
     elif stop.code not in STOPPED_CODES and is_served and stop.container in shutdown.servers:
+        # Nothing shows that it dropped a request, or else a cause would say so.
         text = f"{name} exited with code {stop.code} when it was told to stop"
-        yield Diagnosis("droppedRequests", text, "check that it first finishes open requests")
+        yield Diagnosis("droppedRequests", text)
 
 
 def pass_notes(journal: Journal) -> Iterator[str]:
@@ -143,22 +148,42 @@ def _errors_after_return(
             continue
         seen.append(other.pods)
         outages = list(dependency_outages(journal, other))
-        late: list[tuple[float, Op]] = []
+        late: dict[str, list[tuple[float, Op]]] = {}
         for outage in outages:
             if not any(s.start <= outage.stop and outage.start <= s.end for s in own_faults):
                 starts = [span.start for span in journal.faults if span.end > outage.stop]
                 starts += [later.start for later in outages if later.start > outage.stop]
                 requests = list(_after_return(other, outage, min(starts, default=math.inf), ops))
                 deleted = {d.pod for d in journal.of(PodTerminating) if d.t <= outage.stop}
-                late += _avoidable(requests, was_replaced=bool(deleted & other.pods))
-        if late:
-            count = "1 request" if len(late) == 1 else f"{len(late):,} requests"
-            errors = common_errors([op for _, op in late])
-            longest = seconds(max(delay for delay, _ in late))
-            yield (
-                f"{count} failed ({errors}) up to {longest} after {other.name} had returned: "
-                "look for stale pooled connections, cached addresses or a long back-off"
-            )
+                was_replaced = bool(deleted & other.pods)
+                for delay, op in _avoidable(requests, was_replaced=was_replaced):
+                    reason = _why_late(journal, service, outage, op)
+                    late.setdefault(reason, []).append((delay, op))
+        for reason, alike in late.items():
+            count = "1 request" if len(alike) == 1 else f"{len(alike):,} requests"
+            errors = common_errors([op for _, op in alike])
+            longest = seconds(max(delay for delay, _ in alike))
+            when = f"up to {longest} after {other.name} had returned"
+            yield f"{count} failed ({errors}) {when}{reason}"
+
+
+def _why_late(journal: Journal, service: ServiceHistory, outage: Outage, op: Op) -> str:
+    """Return the end of the note on a request that failed after a dependency's outage."""
+    restarts = (r for r in journal.derived(unrequested_restarts) if r.pod in service.pods)
+    restarted = {r.pod for r in restarts if outage.start <= r.t <= op.end + ROUTED_SECONDS}
+    was_empty = not all(service.at(t).ready for t in (op.sent - ROUTED_SECONDS, op.sent))
+    if op.pod == "" or (op.pod is None and was_empty):
+        reason = f", because {service.name} had no ready endpoint yet"
+        probes = failure_events(journal, service.pods, "readiness")
+        if restarted or not any(event.t >= outage.start - 1 for event in probes):
+            return reason
+        return (
+            f"{reason}: its readiness probe had failed during the outage, so lower that probe's "
+            "periodSeconds or successThreshold"
+        )
+    if op.pod in restarted or op.failure in (Failure.REFUSED, Failure.NOT_SENT):
+        return ""  # no old connection of the server has failed it
+    return ": look for stale pooled connections, cached addresses or a long back-off"
 
 
 def _avoidable(

@@ -19,10 +19,11 @@ from k8slite.lab.checkers.diagnosis.episodes import (
     usual_count,
     was_ready_between,
 )
-from k8slite.lab.checkers.diagnosis.fixes import mechanism_of, replicate, spread
-from k8slite.lab.checkers.diagnosis.restarts import SLOW_PROBE, causes_of, unrequested_restarts
+from k8slite.lab.checkers.diagnosis.fixes import replicate, spread
+from k8slite.lab.checkers.diagnosis.probe_failures import explain_probe, failure_events
+from k8slite.lab.checkers.diagnosis.restarts import causes_of, unrequested_restarts
 from k8slite.lab.checkers.windows import Interval, merged
-from k8slite.lab.journal import FaultSpan, Journal, Op, PodEvent, Readiness
+from k8slite.lab.journal import FaultSpan, Journal, Op, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.service_records import PodSettings, PodTerminating, Unschedulable
 from k8slite.lab.journal.traits import Trait
@@ -268,15 +269,11 @@ def _marked_unready(journal: Journal, gap: _Gap, pods: set[str]) -> Diagnosis | 
         names = " and ".join(sorted({each.name for each in nodes}))
         return gap.because(f"{gap.who(pods)} ran on {names}, which became NotReady", slow=True)
     # An Event that repeats has only the time of its last occurrence.
-    events = (e for e in journal.of(PodEvent) if e.reason == "Unhealthy" and e.t >= gap.start - 2)
-    failures = [e for e in events if e.pod in pods and e.text.startswith("Readiness")]
-    if pods == {event.pod for event in failures}:
-        is_slow = all(SLOW_PROBE.search(event.text) for event in failures)
-        fix = "keep shared dependencies out of the readiness probe, if it checks any"
-        if mechanism_of(gap.settings, "readiness") == "tcpSocket":  # which cannot check any
-            fix = ""
-        reason = f"{gap.who(pods)} failed the readiness probe"
-        return gap.because(reason, fix, "readinessProbe", slow=is_slow)
+    events = failure_events(journal, pods, "readiness")
+    if pods == {event.pod for event in events if event.t >= gap.start - 2}:
+        failed = explain_probe(journal, pods, "readiness", gap.start)
+        reason = f"{gap.who(pods)} failed the readiness probe{failed.detail}"
+        return gap.because(reason, failed.fix, "readinessProbe", slow=failed.depends_on_speed)
     return None
 
 

@@ -10,14 +10,14 @@ from typing import Final, NamedTuple
 from k8slite.lab.checkers.crashes import STOP_SIGNALS, log_of
 from k8slite.lab.checkers.diagnosis.episodes import (
     LAG_SECONDS,
+    RETURN_SECONDS,
     faults_on,
     services_of,
-    settings_of,
     short,
     state_at,
     was_ready_between,
 )
-from k8slite.lab.checkers.diagnosis.fixes import mechanism_of
+from k8slite.lab.checkers.diagnosis.probe_failures import explain_probe
 from k8slite.lab.checkers.fatal_errors import fatal_error
 from k8slite.lab.journal import Journal, PodEvent
 from k8slite.lab.journal.causes import was_repeated
@@ -28,13 +28,6 @@ from k8slite.lab.journal.traits import Trait
 
 PROBE_KILL: Final = re.compile(r"Container (\S+) failed (liveness|startup) probe")
 """The kubelet's Event, which is the only trace of why it killed a container."""
-SLOW_PROBE: Final = re.compile(r"(?i)time(d )?out|deadline")
-FIXES: Final = {
-    "liveness": "let the liveness probe check only the process itself, never its dependencies",
-    "startup": "raise the startup probe's failureThreshold",
-}
-RETURN_SECONDS: Final = 15.0
-"""How long the kubelet of a healed node may take to report that a container has ended."""
 
 
 class Restart(NamedTuple):
@@ -91,7 +84,8 @@ def _of_container(
             yield Restart(each.t, each.pod, why)
         elif own or not _was_requested(journal, each, since):
             if kill := next(iter(own or alike), None):
-                yield Restart(each.t, pod, _by_probe(journal, kill, container, name))
+                own_kill = kill._replace(t=min(kill.t, each.t))
+                yield Restart(each.t, pod, _by_probe(journal, own_kill, container, name))
             else:
                 yield Restart(each.t, pod, _by_exit(journal, each, since, name))
         since = each.t
@@ -140,18 +134,12 @@ def _lost_service(journal: Journal, pod: str, t: float) -> str:
 
 def _by_probe(journal: Journal, kill: PodEvent, container: str, name: str) -> Diagnosis:
     probe = "startup" if "failed startup probe" in kill.text else "liveness"
-    events = (e for e in journal.of(PodEvent) if (e.pod, e.reason) == (kill.pod, "Unhealthy"))
-    failures = [each.text for each in events if each.text.lower().startswith(probe)]
     text = f"{name} was restarted because its {probe} probe failed"
     for span in faults_on(journal, kill.pod):
         if span.has(Trait.FREEZES) and span.start - 1 <= kill.t <= span.end + LAG_SECONDS:
             return Diagnosis(f"{probe}Probe", f"{text} while it was frozen")  # as a probe should
-    is_slow = probe == "startup" or all(map(SLOW_PROBE.search, failures))
-    fix = FIXES[probe]
-    mechanism = mechanism_of(settings_of(journal, kill.pod), probe, [container])
-    if probe == "liveness" and mechanism == "tcpSocket":  # it checks only the process already
-        fix = "keep accepting connections, or raise the liveness probe's failureThreshold"
-    return Diagnosis(f"{probe}Probe", text, fix, is_slow)
+    failed = explain_probe(journal, [kill.pod], probe, kill.t, [container])
+    return Diagnosis(f"{probe}Probe", text + failed.detail, failed.fix, failed.depends_on_speed)
 
 
 def _was_requested(journal: Journal, restart: ContainerRestarted, previous: float) -> bool:

@@ -9,7 +9,8 @@ from typing import Final
 import attrs
 
 from k8slite.lab.checkers.diagnosis.episodes import LAG_SECONDS, ROUTED_SECONDS, settings_of, short
-from k8slite.lab.checkers.diagnosis.fixes import FINISH, finish_requests
+from k8slite.lab.checkers.diagnosis.fixes import FINISH, finish_requests, serve_open_connections
+from k8slite.lab.checkers.diagnosis.launchers import USE_EXEC, blame_launcher, untraced_hint
 from k8slite.lab.journal import Journal, Op, PodEvent, Readiness
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import propagation_delay
@@ -19,6 +20,7 @@ from k8slite.lab.journal.service_records import (
     PodSettings,
     PodStopped,
     PodTerminating,
+    ServerStopped,
 )
 from k8slite.lab.journal.verdict import seconds
 
@@ -30,6 +32,8 @@ PROXY_SECONDS: Final = 2.0
 MARGIN_SECONDS: Final = 3
 REACTION_SECONDS: Final = 1.0
 """A server that still takes requests so long after SIGTERM has not reacted to it."""
+CROSSING_SECONDS: Final = 0.1
+"""A request that is sent this long before SIGTERM may reach a busy server's handler after it."""
 LAST_ANSWERS: Final = 2
 """A server that is shutting down may still answer once on each idle connection."""
 
@@ -50,6 +54,16 @@ class Stop:
     """The end of the grace period."""
     exit: float = math.inf
     code: int = 0
+    server: ServerStopped | None = None
+    """What the kubelet saw of the process that listened."""
+
+    @property
+    def is_overdue(self) -> bool:
+        return self.exit >= self.deadline - SKEW_SECONDS
+
+    @property
+    def server_name(self) -> str:
+        return self.server.server if self.server else ""
 
     @property
     def has_hook(self) -> bool:
@@ -87,6 +101,15 @@ class Shutdown:
         """The seconds of a preStop sleep that outlasts the proxies."""
         return math.ceil(self.delay) + MARGIN_SECONDS
 
+    def launcher_fault(self, stop: Stop) -> Diagnosis | None:
+        return blame_launcher(self.name, stop.server, is_early=not stop.is_overdue)
+
+    def may_be_behind_shell(self, stop: Stop) -> bool:
+        """Whether only the manifest tells that a shell is process 1. Some shells `exec` unasked."""
+        server = stop.server
+        is_unknown = server is None or (bool(server.launchers) and not server.traced)
+        return is_unknown and stop.container in self.settings.shells
+
 
 def shutdowns(journal: Journal) -> list[Shutdown]:
     found = []
@@ -97,6 +120,10 @@ def shutdowns(journal: Journal) -> list[Shutdown]:
         until = min((t for t in ready if t > deleted.t), default=math.inf)
         reports = [r for r in journal.of(ContainerStopping) if r.pod == pod and since < r.t < until]
         stops = _reported(reports) or [_estimated(journal, deleted)]
+        seen = (s for s in journal.of(ServerStopped) if s.pod == pod and since < s.t < until)
+        by_container = {server.container: server for server in seen}
+        for stop in stops:
+            stop.server = by_container.get(stop.container)
         settings = settings_of(journal, pod)
         servers = settings.servers if reports and settings.servers else [s.container for s in stops]
         active = (span.fault.step for span in journal.faults if span.start <= deleted.t <= span.end)
@@ -161,7 +188,7 @@ def explain(shutdown: Shutdown, op: Op, requests: Sequence[Op]) -> Diagnosis | N
         is_cut = op.sent < stop.deadline or op.reused or op.failure is Failure.LOST
         if stop.code == KILLED and op.end >= stop.deadline and is_cut and not stop.hook_timed_out:
             return _killed(shutdown, stop, later)
-        return failed_hook(shutdown, stop) or _stopped_early(shutdown, stop, op, later)
+        return failed_hook(shutdown, stop) or _stopped_early(shutdown, stop, op, requests)
     if any(stop.hook <= op.end and not stop.only_sleeps for stop in servers):
         first = min(stop.hook for stop in servers)
         # Only a pod that never answers a new connection again was stopped by its hook.
@@ -204,24 +231,24 @@ def failed_hook(shutdown: Shutdown, stop: Stop) -> Diagnosis | None:
 
 def _killed(shutdown: Shutdown, stop: Stop, later: Sequence[Op]) -> Diagnosis:
     """Explain a request that SIGKILL has cut off. `later` were sent to the pod after SIGTERM."""
+    also_sleep = "" if stop.has_hook else f"; also {_more_sleep(shutdown, stop)}"
+    if fault := shutdown.launcher_fault(stop):
+        return attrs.evolve(fault, fix=fault.fix + also_sleep)
     killed = f"until it was killed at the end of its grace period (exit code {KILLED})"
-    is_wrapped = stop.container in shutdown.settings.shells
+    is_wrapped = shutdown.may_be_behind_shell(stop)
     late = [op for op in later if stop.signal + REACTION_SECONDS < op.sent < stop.deadline]
     if sum(op.outcome == "ok" for op in late) > LAST_ANSWERS or (is_wrapped and late):
-        fix = f"{FINISH}; an entrypoint script must `exec` the server"
-        if is_wrapped:
-            fix = "start the server with `exec`, because a shell does not forward SIGTERM"
-        if not stop.has_hook:
-            fix += f"; also {_more_sleep(shutdown, stop)}"
-        return Diagnosis("ignoredSigterm", f"{shutdown.name} ignored SIGTERM {killed}", fix)
+        fix = USE_EXEC if is_wrapped else FINISH + untraced_hint(stop.server)
+        text = f"{shutdown.name} ignored SIGTERM {killed}"
+        return Diagnosis("ignoredSigterm", text, fix + also_sleep)
     fix = "raise terminationGracePeriodSeconds above the preStop sleep plus the longest request"
-    if not later:  # nothing shows whether it was shutting down
-        fix = f"make sure that SIGTERM reaches the server, and {fix}"
-    return Diagnosis("gracePeriod", f"{shutdown.name} had open requests {killed}", fix)
+    text = f"{shutdown.name} had open requests {killed}"
+    return Diagnosis("gracePeriod", text, fix + untraced_hint(stop.server))
 
 
-def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, later: Sequence[Op]) -> Diagnosis:
-    """Tell a pod that proxies still chose after SIGTERM from one that cut open requests."""
+def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, requests: Sequence[Op]) -> Diagnosis:
+    """Tell a pod that proxies still chose after SIGTERM from one that failed open connections."""
+    later = (other for other in requests if stop.signal < other.sent < shutdown.until)
     # Closing a port also resets the newest connections, which are still in its backlog.
     was_chosen = any(other.outcome != "ok" and not other.reused for other in later)
     was_queued = was_chosen and op.sent > stop.signal - REACTION_SECONDS
@@ -229,15 +256,42 @@ def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, later: Sequence[Op]) 
     # The userspace proxy hides the pod, and passes its refusal on as a reset.
     was_refused = op.pod is None and bool(stop.container) and op.sent > stop.signal
     if op.reused or (was_open and not was_queued and not was_refused):
-        text = f"{shutdown.name} dropped open requests while it was terminating"
-        return Diagnosis(
-            "droppedRequests", text, finish_requests(shutdown.settings, stop.container)
-        )
+        return shutdown.launcher_fault(stop) or _on_open_connection(shutdown, stop, op, requests)
     text = f"requests reached {shutdown.name} while it was terminating"
     if stop.has_hook and stop.container:
         text += f", after a preStop hook of {seconds(stop.hook_seconds)}"
     is_slow = stop.hook_seconds > shutdown.delay or (stop.has_hook and not stop.container)
     return Diagnosis("terminatingPod", text, _more_sleep(shutdown, stop), is_slow)
+
+
+def _on_open_connection(
+    shutdown: Shutdown, stop: Stop, op: Op, requests: Sequence[Op]
+) -> Diagnosis:
+    """Tell a server that refused new requests after SIGTERM from one that dropped open ones."""
+    if _is_refusal(stop, op, requests):
+        how = op.error if op.failure is Failure.STATUS else "it closed them without a response"
+        text = f"{shutdown.name} refused new requests on open connections after SIGTERM ({how})"
+        program = stop.server_name if op.reply.status == 503 else ""
+        return Diagnosis("refusedRequests", text, serve_open_connections(program))
+    text = f"{shutdown.name} dropped open requests while it was terminating"
+    fix = finish_requests(shutdown.settings, stop.container, stop.server_name)
+    return Diagnosis("droppedRequests", text, fix + untraced_hint(stop.server))
+
+
+def _is_refusal(stop: Stop, op: Op, requests: Sequence[Op]) -> bool:
+    """Whether the server turned a request away because it came after SIGTERM."""
+    if not (op.reused and stop.container):  # an estimate of the signal's time is too rough
+        return False
+    first_new = stop.signal - CROSSING_SECONDS
+    older = [other for other in requests if other.sent <= first_new and other.end >= stop.signal]
+    # A server that exits, or that closes all connections, cuts old and new requests alike.
+    has_cut = any(other.outcome != "ok" for other in older)
+    if op.failure is Failure.STATUS:
+        has_drained = any(other.outcome == "ok" and other.end > op.end for other in older)
+        is_recent = op.sent > stop.signal - SKEW_SECONDS
+        return (has_drained and is_recent) or (op.sent > first_new and not has_cut)
+    went_on = op.end < stop.exit - SKEW_SECONDS
+    return op.failure is Failure.LOST and op.sent > stop.signal and went_on and not has_cut
 
 
 def _more_sleep(shutdown: Shutdown, stop: Stop) -> str:

@@ -112,14 +112,18 @@ class Upstreams:
         """
         first = self._bursts[op][0]
         shutdown = departure.shutdown
-        if not any(
-            stop.code == turnover.KILLED
-            and stop.signal + turnover.REACTION_SECONDS < first.sent
-            and stop.deadline - LAG_SECONDS <= first.end
+        killed = [
+            stop
             for stop in shutdown.stops
             if stop.container in shutdown.servers
-        ):
+            and stop.code == turnover.KILLED
+            and stop.signal + turnover.REACTION_SECONDS < first.sent
+            and stop.deadline - LAG_SECONDS <= first.end
+        ]
+        if not killed:
             return []
+        if fault := shutdown.launcher_fault(killed[0]):
+            return [fault]
         text = (
             f"{shutdown.name} ignored SIGTERM, so {self._via} kept sending it requests over pooled "
             "connections until it was killed"

@@ -24,7 +24,7 @@ from k8slite.lab.journal import (
 )
 from k8slite.lab.journal.cluster_records import QuorumForced
 from k8slite.lab.journal.component_records import MembershipProposed, MomentEnded, MomentHeld
-from k8slite.lab.journal.service_records import ContainerStopping
+from k8slite.lab.journal.service_records import ContainerStopping, ServerStopped
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.world import Report
 
@@ -151,6 +151,8 @@ class Components:
                 write(QuorumForced(t, **fields))
             elif event == "containerStopping":
                 write(ContainerStopping(t, **fields))
+            elif event == "serverStopped":
+                write(ServerStopped(t, **fields))
             elif event == "leaseSought":
                 write(LeaseSought(t, **fields))
             elif event == "leaseWrite":

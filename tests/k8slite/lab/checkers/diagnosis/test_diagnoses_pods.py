@@ -118,8 +118,8 @@ SHUTDOWNS = {
         [SLEEPS, LATE_BACKEND],
         (35, 35, "status 503"),
         REUSED,
-        "droppedRequests",
-        "finish",
+        "refusedRequests",
+        "keep answering",
     ),
     "an unrelated container": (
         [SLEEPS, BACKEND],
