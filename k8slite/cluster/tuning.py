@@ -132,5 +132,6 @@ def kubelet(own: KubeletTimings, timings: Timings) -> KubeletTimings:
         pressure_transition=timings.node_pressure,
         on_beat=True,
         container_poll=timings.container_poll,
+        probes_wait_for_tick=not timings.protections.instant_restarts,
         keeps_back_off=not timings.protections.instant_restarts,
     )

@@ -33,7 +33,7 @@ class KubeletTimings:
     relist: float = 10.0
     """The interval between listings of all containers, in case events are lost."""
     resync: float = 60.0
-    """The interval between checks of each pod, which also update its volumes."""
+    """The least interval between checks of an idle pod, which also update its volumes."""
     image_garbage: float = 300.0
     """The interval between checks of the image disk's usage."""
     static_pods: float = 2.0
@@ -58,6 +58,9 @@ class KubeletTimings:
     """The interval at which container events are noticed, as by upstream's PLEG; 0: at once."""
     keeps_back_off: bool = False
     """Whether `Kubelet.forget_back_off` leaves the back-off as it is."""
+    probes_wait_for_tick: bool = False
+    """Whether probe periods count from the pod's arrival, as upstream. Otherwise they count from
+    the end of each container's initial delay, so that its first probe comes as early as allowed."""
 
     def pause(self, period: float, now: float) -> float:
         """Return the seconds until periodic work is next due. `now` is the time of day."""

@@ -56,6 +56,7 @@ from k8slite.kubelet.problem import describe
 from k8slite.kubelet.restarts import JointRestarts
 from k8slite.kubelet.runtime.interface import ContainerState, ContainerStatus
 from k8slite.kubelet.status import OWN_FIELDS, Facts, make_status
+from k8slite.kubelet.syncs import PodSyncs
 from k8slite.recovery import recover
 
 log = logging.getLogger(__name__)
@@ -99,6 +100,7 @@ class PodWorker:
         self._removed = False
         self._volumes = PodVolumes(context)
         self._setup = PodSetup(context, self._volumes, self._retry_delay)
+        self._syncs = PodSyncs(context, self._volumes)
         self._resizer = Resizer(context)
         self._joint_restarts = JointRestarts(
             context.paths.joint_restarts(self.uid) if context.on_disk else None
@@ -178,6 +180,7 @@ class PodWorker:
                 changed=self._health_changed,
                 report=self._report_probe,
                 count=partial(self._context.metrics.probed, self.pod),
+                waits_for_tick=self._context.config.timings.probes_wait_for_tick,
             )
             while not self._is_over():
                 await self._step(self._sync)
@@ -215,8 +218,8 @@ class PodWorker:
         interrupted, self._interrupt = self._interrupt.cancelled_caught, None
         if interrupted:
             return
-        # Random, so that the node's pods are not all checked at once.
-        wait = self._context.config.timings.resync * (0.9 + 0.2 * self._context.host.rng.random())
+        # Random, so that the node's pods are not all checked at once, by as much as in Kubernetes.
+        wait = self._context.config.timings.resync * (1 + 0.5 * self._context.host.rng.random())
         if wake_at is not None:
             wait = min(wait, max(0.0, wake_at - self._context.host.now()))
         with trio.move_on_after(wait):
@@ -284,8 +287,7 @@ class PodWorker:
                 if self._report(observed)["phase"] in TERMINAL:
                     return self._context.host.now()
             if not made.actions and not killed:
-                if observed.sandbox is not None and self._volumes.are_due():
-                    await self._volumes.renew(self.pod, observed.sandbox.ip)
+                await self._syncs.settle(self.pod, observed, self._probes)
                 return self._soonest(made.wake_at, resize_at)
             killed = made.replaced
             self._restart.update(killed)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 import os
 import stat
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 from pathlib import Path
 
 import attrs
@@ -54,6 +55,7 @@ log = logging.getLogger(__name__)
 
 RENEWAL_SECONDS = 3.0
 """How long a container that restarts waits for changed volumes."""
+ROOT_CA = ("configMap", "kube-root-ca.crt")
 MEMORY = "/dev/shm"
 MEMORY_BYTES = 64 * 1024 * 1024
 VARIABLES_BYTES_MAX = 64 * 1024
@@ -94,11 +96,33 @@ class PodVolumes:
 
     async def renew(self, pod: Obj, pod_ip: str) -> None:
         """Update the files of a pod that runs. If that fails, the old ones stay."""
-        if not self._context.on_disk or not pod["spec"].get("volumes"):
+        if pod["spec"].get("volumes"):
+            await self._try_update(pod, partial(self.make, pod, pod_ip))
+
+    async def renew_objects(self, pod: Obj, pod_ip: str) -> None:
+        """Like `renew`, but only for the volumes with the user's Secrets and ConfigMaps.
+
+        So it costs most pods no request, and never waits for a pod's disk.
+        """
+        volumes = [
+            volume
+            for volume in used_volumes(pod["spec"])
+            if volume["name"] in self._made and set(object_references(volume)) - {ROOT_CA}
+        ]
+
+        async def update() -> None:
+            narrowed = {**pod, "spec": {**pod["spec"], "volumes": volumes}}
+            await self._set_up_volumes(pod, await self._contents(narrowed, pod_ip))
+
+        if volumes:
+            await self._try_update(pod, update)
+
+    async def _try_update(self, pod: Obj, update: Callable[[], Awaitable[None]]) -> None:
+        if not self._context.on_disk:
             return
         try:
             with trio.move_on_after(RENEWAL_SECONDS):
-                await self.make(pod, pod_ip)
+                await update()
         except VolumeFailure as failure:
             self._context.event(pod, "Warning", "FailedMount", str(failure))
             self.made_at = self._context.host.now()

@@ -6,6 +6,7 @@ Owns the results. `sync` sets the running containers; `changed` is called when a
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Callable, Collection
 
 import attrs
@@ -17,12 +18,17 @@ from k8slite.kubelet.pods import find_container, saved_status
 from k8slite.kubelet.probes.machine import ProbeKind, ProbeSpec, ProbeState, is_over, observe
 from k8slite.kubelet.probes.outcome import Outcome
 from k8slite.kubelet.probes.prober import probe
+from k8slite.kubelet.probes.schedule import Ticker
 from k8slite.kubelet.problem import describe
 from k8slite.kubelet.runtime.interface import ContainerStatus, Runtime
 from raftkv.base.host import Host
 from raftkv.base.starvation import stretched
 
 log = logging.getLogger(__name__)
+
+HURRY_SECONDS = 1.0
+"""The least time from a readiness probe to one out of turn. Kubernetes' kubelet syncs a pod at most
+once after each listing of containers."""
 
 Report = Callable[[Obj, str, str], None]
 Count = Callable[[str, ProbeKind, bool, float], None]
@@ -36,6 +42,8 @@ class _Watched:
     status: ContainerStatus
     states: dict[ProbeKind, ProbeState]
     scopes: list[trio.CancelScope] = attrs.field(factory=list)
+    hurry: trio.Event = attrs.field(factory=trio.Event)
+    """Set to run the readiness probe before its next tick."""
 
 
 class ProbeManager:
@@ -43,7 +51,7 @@ class ProbeManager:
 
     `report` is called with a reason and a message when a probe fails or has a warning, to record an
     event. `count` is called after each probe with the container's name, the kind, whether it
-    succeeded, and its seconds.
+    succeeded, and its seconds. For `waits_for_tick`, see `KubeletTimings.probes_wait_for_tick`.
     """
 
     def __init__(
@@ -55,6 +63,7 @@ class ProbeManager:
         changed: Callable[[], None],
         report: Report,
         count: Count = lambda *_: None,
+        waits_for_tick: bool = False,
     ) -> None:
         self._host = host
         self._runtime = runtime
@@ -62,6 +71,10 @@ class ProbeManager:
         self._changed = changed
         self._report = report
         self._count = count
+        self._waits_for_tick = waits_for_tick
+        self._began = trio.current_time()
+        self._tickers: dict[tuple[str, ProbeKind], Ticker] = {}
+        """By container name, because they keep their phase when a container restarts."""
         self._watched: dict[str, _Watched] = {}
         self._stopped: tuple[ProbeKind, ...] = ()
 
@@ -93,6 +106,13 @@ class ProbeManager:
                 scope = trio.CancelScope()
                 watched.scopes.append(scope)
                 self._nursery.start_soon(self._run, watched, spec, pod_ip, scope)
+
+    def probe_unready(self) -> None:
+        """Run the readiness probes of started containers that are not ready, out of turn."""
+        ready = self.ready()
+        for key, watched in self._watched.items():
+            if _started(watched) and key not in ready:
+                watched.hurry.set()
 
     def stop(self, *kinds: ProbeKind) -> None:
         """Stop probes of these kinds, as the pod is being stopped. Their results remain."""
@@ -142,15 +162,37 @@ class ProbeManager:
     ) -> None:
         with scope:
             age = self._host.now() - watched.status.started_at
-            if age > spec.period:  # adopted: spread the first probes
-                await trio.sleep(spec.period * self._host.rng.random())
-            await trio.sleep(max(0.0, spec.initial_delay - age))
-            while spec.kind not in self._stopped:
-                if spec.kind is ProbeKind.STARTUP or _started(watched):
+            delay_end = trio.current_time() + spec.initial_delay - age
+            ticker = self._ticker_of(watched, spec, age, delay_end)
+            if not self._waits_for_tick:
+                await trio.sleep_until(delay_end)
+            probed_at = -math.inf
+            while True:
+                await _wait_for_turn(watched, spec, ticker, probed_at)
+                if spec.kind in self._stopped:
+                    return
+                is_allowed = spec.kind is ProbeKind.STARTUP or _started(watched)
+                if is_allowed and trio.current_time() >= delay_end:
+                    is_first = math.isinf(probed_at)
+                    probed_at = trio.current_time()
                     await self._once(watched, spec, pod_ip)
+                    if is_first and _is_probed_again(watched, spec):
+                        watched.hurry.set()
                     if is_over(spec, watched.states[spec.kind]):
                         return
-                await trio.sleep(spec.period)
+
+    def _ticker_of(
+        self, watched: _Watched, spec: ProbeSpec, age: float, delay_end: float
+    ) -> Ticker:
+        now = trio.current_time()
+        if age > spec.period:  # adopted: spread the first probes
+            return Ticker(spec.period, max(delay_end, now + spec.period * self._host.rng.random()))
+        if not self._waits_for_tick:
+            return Ticker(spec.period, max(delay_end, now))
+        first = Ticker(spec.period, self._began + spec.period)
+        ticker = self._tickers.setdefault((watched.status.name, spec.kind), first)
+        ticker.skip(now)
+        return ticker
 
     async def _once(self, watched: _Watched, spec: ProbeSpec, pod_ip: str) -> None:
         began = trio.current_time()
@@ -193,6 +235,29 @@ class ProbeManager:
             pod_ip=pod_ip,
             timeout=stretched(spec.timeout),
         )
+
+
+async def _wait_for_turn(
+    watched: _Watched, spec: ProbeSpec, ticker: Ticker, probed_at: float
+) -> None:
+    """Wait for the next tick. A readiness probe that is hurried begins a new period instead."""
+    with trio.move_on_at(ticker.due):
+        if spec.kind is not ProbeKind.READINESS:
+            await trio.sleep_forever()
+        await watched.hurry.wait()
+        await trio.sleep_until(probed_at + HURRY_SECONDS)
+        ticker.due = trio.current_time()
+    ticker.take(trio.current_time())
+    if spec.kind is ProbeKind.READINESS:
+        watched.hurry = trio.Event()
+
+
+def _is_probed_again(watched: _Watched, spec: ProbeSpec) -> bool:
+    """Whether a first probe is soon repeated, as Kubernetes syncs a pod again after a start."""
+    is_at_start = not spec.initial_delay and ProbeKind.STARTUP not in watched.states
+    return (
+        spec.kind is ProbeKind.READINESS and is_at_start and not watched.states[spec.kind].verdict
+    )
 
 
 def _first_state(kind: ProbeKind, pod: Obj, status: ContainerStatus) -> ProbeState:

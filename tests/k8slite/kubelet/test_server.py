@@ -264,11 +264,11 @@ async def test_counters_of_containers_and_probes(autojump_clock: trio.testing.Mo
             'kubelet_runtime_operations_total{operation_type="start_container"} 3',
         } <= set(await scrape("/metrics"))
         who = 'container="c",namespace="default",pod="p",probe_type="Readiness"'
-        assert {
-            f'prober_probe_total{{{who},pod_uid="u",result="failed"}} 2',
-            f'prober_probe_total{{{who},pod_uid="u",result="successful"}} 1',
-            f"prober_probe_duration_seconds_count{{{who}}} 3",
-        } <= set(await scrape("/metrics/probes"))
+        counts = dict(line.rsplit(" ", 1) for line in await scrape("/metrics/probes"))
+        failed = int(counts[f'prober_probe_total{{{who},pod_uid="u",result="failed"}}'])
+        assert failed in (3, 4)  # the exit of `bad` causes a probe, which may merge with another
+        assert counts[f'prober_probe_total{{{who},pod_uid="u",result="successful"}}'] == "1"
+        assert counts[f"prober_probe_duration_seconds_count{{{who}}}"] == str(failed + 1)
         node.api.end("default/p", 0)
         await node.until(lambda: not node.kubelet.pods())
         assert await scrape("/metrics/probes") == []
