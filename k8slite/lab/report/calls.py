@@ -1,18 +1,22 @@
 """Sorts the calls of applications' clients into the lanes that `assets/application.js` draws. Pure.
 
 A lane is named `calls/APP/POD`, or `marks/APP/POD` for the calls that a check has marked, such as
-lost writes. POD is the own pod of the clients, and empty in a history that another tool recorded.
+lost writes. POD is the database member that acknowledged the call, or else the client's own pod. It
+is empty in a history that another tool recorded.
 The HTTP requests that a pod got are in `requests//POD`.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections import deque
 from collections.abc import Iterable, Iterator
+from operator import attrgetter
 from typing import Any, Final
 
 from k8slite.lab.checkers.histories.history import call_text
 from k8slite.lab.journal import Call, ClientStarted, Journal, LoadStarted, Op, Record
+from k8slite.lab.journal.application_records import ServedBy
 from k8slite.lab.journal.verdict import Cause, Check
 from k8slite.lab.report.requests import Requests
 
@@ -31,6 +35,7 @@ class Lanes:
         self._requests = requests
         self._apps: dict[str, str] = {}
         self._pods: dict[tuple[str, str], str] = {}
+        self._servers: dict[tuple[str, str], list[ServedBy]] = {}
         self._early: dict[str, deque[Call]] = {}
         """The calls that test a load's clients, before its application is known."""
 
@@ -43,6 +48,8 @@ class Lanes:
                     self._add("calls", call, "")
             case ClientStarted():
                 self._pods[record.load, record.process] = record.pod
+            case ServedBy():
+                self._servers.setdefault((record.load, record.process), []).append(record)
             case Call() if record.load not in self._apps:
                 self._early.setdefault(record.load, deque(maxlen=EARLY_MAX)).append(record)
             case Call():
@@ -91,7 +98,11 @@ class Lanes:
             }
 
     def _place(self, call: Call) -> tuple[str, str]:
-        return self._apps.get(call.load) or call.load, self._pods.get((call.load, call.process), "")
+        client = call.load, call.process
+        servers = self._servers.get(client, ()) if call.outcome == "ok" else ()
+        index = bisect_right(servers, call.t, key=attrgetter("t"))
+        server = servers[index - 1].pod if index else ""
+        return self._apps.get(call.load) or call.load, server or self._pods.get(client, "")
 
     def _add(self, prefix: str, call: Call, label: str) -> Requests:
         lane = self._lane("/".join((prefix, *self._place(call))))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve
@@ -9,7 +10,7 @@ from attrs import evolve
 from k8slite.lab.journal import measures
 from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
-from raftkv.base.page import Html, tag
+from raftkv.base.page import Child, Html, tag
 
 
 def sentence_of(verdict: Verdict) -> str:
@@ -46,7 +47,15 @@ def remarks_of(verdict: Verdict) -> Iterator[tuple[str, str]]:
 
 def remark_rows(remarks: Iterable[tuple[str, str]]) -> list[Html]:
     """Format labelled lines for the banner of a report."""
-    return [tag("div", tag("b", f"{label.capitalize()}: "), text) for label, text in remarks]
+    return [
+        tag("div", tag("b", f"{label.capitalize()}: "), with_code(text)) for label, text in remarks
+    ]
+
+
+def with_code(text: str) -> list[Child]:
+    """Show the parts of a sentence that are between backticks as code."""
+    parts = re.split(r"`([^`]+)`", text)
+    return [tag("code", part) if index % 2 else part for index, part in enumerate(parts)]
 
 
 def listed_checks(verdict: Verdict) -> Sequence[Check]:

@@ -22,7 +22,13 @@ from k8slite.lab.journal.verdict import (
     seconds,
 )
 from k8slite.lab.report import anomaly, sequence, updates, views
-from k8slite.lab.report.conclusion import listed_checks, remark_rows, remarks_of, sentence_of
+from k8slite.lab.report.conclusion import (
+    listed_checks,
+    remark_rows,
+    remarks_of,
+    sentence_of,
+    with_code,
+)
 from k8slite.lab.report.pods import pods_section
 from raftkv.base.page import (
     Child,
@@ -100,7 +106,7 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
     return banner(
         verdict.result.value,
         verdict.name or "Chaos run",
-        [tag("strong", reason), about if description else None],
+        [tag("strong", with_code(reason)), about if description else None],
         remark_rows(remarks_of(verdict)),
         facts((name, value) for name, value in known.items() if value),
         _overview(listed_checks(verdict)),
@@ -164,9 +170,13 @@ def _violation(journal: Journal, check: Check, violation: Violation, *, is_first
     return tag(
         "section",
         tag("h2", title),
-        tag("p", violation.text),
+        tag("p", with_code(violation.text)),
         [
-            tag("p", tag("strong", f"Cause: {each.text}. "), each.fix and f"Usual fix: {each.fix}.")
+            tag(
+                "p",
+                tag("strong", with_code(f"Cause: {each.text}. ")),
+                with_code(each.fix and f"Usual fix: {each.fix}."),
+            )
             for each in violation.diagnoses
         ],
         when,
@@ -198,7 +208,9 @@ def _checks(checks: Sequence[Check]) -> Html:
 
 
 def _check(check: Check) -> Html:
-    words = tag("span", " ", check.text, class_=None if check.result is Result.FAIL else "muted")
+    words = tag(
+        "span", " ", with_code(check.text), class_=None if check.result is Result.FAIL else "muted"
+    )
     remark = tag("div", check.remark, class_="muted") if check.remark else None
     return tag(
         "tr",

@@ -9,6 +9,7 @@ from typing import Any, Final
 from k8slite.lab import journal as records
 from k8slite.lab.checkers.excuses import real_late_work
 from k8slite.lab.journal import Journal, LogLine, Member, Record
+from k8slite.lab.journal.application_records import ServedBy
 from k8slite.lab.journal.causes import up_to_date
 from k8slite.lab.journal.cluster_records import QuorumForced
 from k8slite.lab.journal.component_records import LeaseExpiry
@@ -72,7 +73,7 @@ def whole_run(journal: Journal, verdict: Verdict) -> dict[str, Any]:
             drawn += journal.of(kind)
     requests = {name: Requests(name, ops) for name, ops in journal.ops.items()}
     lanes = Lanes(requests)
-    for kind in (records.LoadStarted, records.ClientStarted, records.Call, records.Op):
+    for kind in (records.LoadStarted, records.ClientStarted, ServedBy, records.Call, records.Op):
         for record in journal.of(kind):
             lanes.add(record)
     proofs = lanes.mark(journal, verdict.checks)

@@ -85,7 +85,11 @@ export function failoverRows(run, role) {
     .flatMap((failover) => {
       const outcome = failover.ended ? `in ${duration(failover.total)}` : "without any write";
       const title = `${leaseTitle(failover.role)}: ${failover.old} to ${failover.new} ${outcome}`;
-      const phases = phasesOf(failover);
+      // A pod that leads again may only have restarted, without any election.
+      const isSame = failover.old === failover.new && !failover.term;
+      const phases = phasesOf(failover).map((phase) =>
+        isSame && phase.name === "election" ? { ...phase, name: "no leader" } : phase,
+      );
       const lines = [title, ...phases.map(({ name, seconds }) => `${name}: ${duration(seconds)}`)];
       const parts = phases.map(({ from, seconds, colour, name }) => ({
         from,

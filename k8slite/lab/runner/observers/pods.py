@@ -14,7 +14,7 @@ from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client, with_query
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.lab.checkers.fatal_errors import fatal_lines
+from k8slite.lab.checkers.fatal_errors import COLOUR, fatal_lines
 from k8slite.lab.journal import (
     FaultEvidence,
     FaultStarted,
@@ -230,7 +230,7 @@ class PodObserver:
             with contextlib.suppress(ValueError):
                 # A node's clock may be skewed, and no record may lie in the future.
                 t = min(self.time_of(stamp), self._journal.now())
-                entry = LogLine(t, f"{key}/{container}", text[:TEXT_MAX])
+                entry = LogLine(t, f"{key}/{container}", COLOUR.sub("", text)[:TEXT_MAX])
                 lines.setdefault((container, line[:TEXT_MAX]), entry if t >= 0 else None)
                 times.append(t)
         for old in list(lines)[: -10 * TAIL_LINES]:

@@ -85,7 +85,7 @@ class Endpoints:
     """By endpoint, whether each new connection since the healing has succeeded."""
     _errors: dict[str, str] = attrs.Factory(dict)
     _healed: float | None = None
-    _pause: float = PAUSE_SECONDS
+    _is_ending: bool = False
     _stop: trio.Event = attrs.Factory(trio.Event)
     _running: trio.Lock = attrs.Factory(trio.Lock)
 
@@ -118,7 +118,10 @@ class Endpoints:
         while not self._stop.is_set():
             if pod in self._pool.pods:
                 self._saw(route, await write(client))
-            with trio.move_on_after(self._pause):
+            is_awaited = self._is_ending and not is_steady(self._outcomes[route.endpoint])
+            with trio.move_on_after(
+                LAST_PAUSE_SECONDS if is_awaited and route.anew else PAUSE_SECONDS
+            ):
                 await self._stop.wait()
 
     def _saw(self, route: Route, answer: Answer) -> None:
@@ -147,7 +150,7 @@ class Endpoints:
 
     async def stop(self) -> None:
         """Wait until all endpoints serve new connections, and then for the calls in flight."""
-        self._pause = LAST_PAUSE_SECONDS
+        self._is_ending = True
         if self._healed is not None:
             left = self._healed + STEADY_SECONDS - trio.current_time()
             with trio.move_on_after(stretched(max(left, LAST_SECONDS))):

@@ -129,6 +129,9 @@ class Application:
                 answer = self._answer and await self._answer(self, client, op)
                 await client.print(answer or self.honest(client, op))
 
+    async def before_fault(self, loads):
+        """A test can override this to let the loads prepare for the fault, as the runner does."""
+
     def lead(self, *pods):
         leaders = [f"default/{pod}" for pod in pods]
         self.journal.write(AppState(self.journal.now(), "db", leaders=leaders))
@@ -166,6 +169,7 @@ class Application:
         ):
             journal.write(Phase(journal.now(), "steps"))
             await trio.sleep(1)
+            await self.before_fault(loads)
             journal.write(FaultStarted(journal.now(), 1, "partition", "the fault", step=step))
             self.is_faulty = True
             begin and begin(self)

@@ -11,7 +11,8 @@ import attrs
 
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
-from k8slite.lab.journal import Journal, LoadStarted
+from k8slite.lab.journal import Call, Journal, LoadStarted
+from k8slite.lab.journal.application_records import DirectClient
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.leniency import leniency_caveat, leniency_notes
 from k8slite.lab.journal.verdict import (
@@ -22,7 +23,7 @@ from k8slite.lab.journal.verdict import (
     Verdict,
     overall,
 )
-from k8slite.lab.report.conclusion import remark_rows
+from k8slite.lab.report.conclusion import remark_rows, with_code
 from k8slite.lab.report.results.summary import COLOURS, printable, remark_lines
 from k8slite.lab.tools.suites.preflight.findings import Findings
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
@@ -46,8 +47,17 @@ class Requests(NamedTuple):
 def requests_in(journal: Journal) -> Requests | None:
     loads = (load.load for load in journal.of(LoadStarted))
     own = [load for load in loads if load_subject(journal, load) is Subject.APPLICATION]
-    ops = [op for load in own for op in journal.ops.get(load, ())]
-    return Requests(len(ops), sum(op.outcome != "ok" for op in ops)) if ops else None
+    outcomes = [outcome for load in own for outcome in _outcomes(journal, load)]
+    return Requests(len(outcomes), len(outcomes) - outcomes.count("ok")) if outcomes else None
+
+
+def _outcomes(journal: Journal, load: str) -> list[str]:
+    """A database has more clients than the load schedules. Its replicas rightly refuse theirs."""
+    direct = {client.process for client in journal.of(DirectClient) if client.load == load}
+    if not direct:
+        return [op.outcome for op in journal.ops.get(load, ())]
+    calls = (call for call in journal.of(Call) if call.load == load)
+    return [call.outcome for call in calls if call.outcome == "ok" or call.process not in direct]
 
 
 @attrs.frozen
@@ -253,13 +263,14 @@ class Results:
             name = tag("strong", row.test.name)
             question = tag("div", row.questions[row.test.kind], class_="muted")
             first = [tag("a", "first attempt", href=row.first_report)] if row.first_report else []
+            notes = [tag("div", with_code(note), class_="muted") for note in row.notes]
             return [
                 [tag("a", name, href=row.report) if row.report else name, question, *first],
                 badge(row.result.value),
                 *row.figures,
-                [row.finding, *(tag("div", each, class_="muted") for each in row.notes)],
-                [tag("div", each.text) for each in row.diagnoses],
-                [tag("div", each.fix) for each in row.diagnoses],
+                [with_code(row.finding), notes],
+                [tag("div", with_code(each.text)) for each in row.diagnoses],
+                [tag("div", with_code(each.fix)) for each in row.diagnoses],
             ]
 
         headings = ("Test", "Result", *self.kind.columns, "Finding", "Cause", "Usual fix")

@@ -54,6 +54,8 @@ class Story:
     engine: str = "postgresql"
     settings: dict = field(default_factory=dict)
     members: tuple = PODS
+    also_hit: tuple = ()
+    has_reads: bool = True
     names_servers: bool = True
     """Journals of 1.7, and some proxies, do not tell which member took a write."""
     writes: list = field(default_factory=list)
@@ -103,7 +105,7 @@ class Story:
         for pod in self.members:
             records += [ClientStarted(0.0, "data", pod, pod), r.DirectClient(0.0, "data", pod)]
             records += [r.MemberSettings(0.0, "data", pod, self.engine, self.settings)]
-            records += [r.MemberRead(END, "data", pod, True, len(kept))]
+            records += [r.MemberRead(END, "data", pod, True, len(kept))] * self.has_reads
         for stretch, call in self.writes if self.names_servers else ():
             records += [r.ServedBy(call.t, "data", "app", stretch.pod)] * (call.process == "app")
         return Journal([*records, *self.records, *self.calls])
@@ -113,7 +115,7 @@ class Story:
             yield FaultStarted(FAULT, 1, "maintenance", "the fault", self.members)
             yield PodTerminating(FAULT + 0.1, OLD)
         else:
-            yield FaultStarted(FAULT, 1, self.fault, "the fault", [OLD])
+            yield FaultStarted(FAULT, 1, self.fault, "the fault", [OLD, *self.also_hit])
         yield FaultTraits.of(FAULT, 1, TRAITS[self.fault])
         yield FaultEnded(HEALING, 1)
 
