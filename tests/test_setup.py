@@ -105,6 +105,21 @@ def test_make_test_installs_no_heavy_program(machine):
     assert all(machine.calls(each) for each in heavy.split("|"))
 
 
+def test_only_the_campaigns_install_go_and_maven(machine):
+    machine.add("id", "echo 0")
+    machine.add("micromamba")
+    machine.add("go", "echo go version go1.19.8 linux/amd64")
+    machine.setup("long")
+    assert machine.calls("maven|jdk|go-nocgo") == []
+    machine.setup("campaigns")
+    assert machine.calls("default-jdk-headless maven")
+    assert machine.calls("go-nocgo")
+    (machine.clone / ".venv/bin/go").unlink(missing_ok=True)
+    machine.add("go", "echo go version go1.26.0 linux/amd64")
+    machine.setup("campaigns")
+    assert machine.calls("go-nocgo") == []
+
+
 def test_failed_downloads_are_retried(machine):
     (machine.clone / "offline").touch()
     assert "run make test-long again" in machine.setup("long", code=1)

@@ -1,0 +1,26 @@
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: pages.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {kind: Page, plural: pages}
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    subresources: {status: {}}
+    schema:
+      openAPIV3Schema:
+        type: object
+        required: [spec]
+        properties:
+          spec:
+            type: object
+            required: [text]
+            properties:
+              text: {type: string}
+          status:
+            type: object
+            properties:
+              observedGeneration: {type: integer, format: int64}

@@ -1,0 +1,26 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: pages}
+spec:
+  replicas: 2
+  selector:
+    matchLabels: {app: pages}
+  template:
+    metadata:
+      labels: {app: pages}
+    spec:
+      serviceAccountName: pages
+      # A standby on the leader's node would fail together with it.
+      topologySpreadConstraints:
+      - maxSkew: 1
+        topologyKey: kubernetes.io/hostname
+        whenUnsatisfiable: ScheduleAnyway
+        labelSelector:
+          matchLabels: {app: pages}
+      containers:
+      - name: pages
+        image: pages-java:1
+        args: [--leader-elect]
+        env:
+        - name: POD_NAMESPACE
+          valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
