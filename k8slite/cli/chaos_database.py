@@ -23,7 +23,7 @@ ENGINES: Final = {
 }
 OWN_FLAGS: Final = (
     "engine", "pods", "port", "container", "primary", "service", "sentinel_group", "user",
-    "password", "database", "client_env", "max_loss", "max_outage", "allow_data_loss",
+    "password", "database", "client_env", "max_loss", "max_outage",
 )  # fmt: skip
 DESCRIPTION: Final = """\
 Fail the primary of Redis, Valkey, PostgreSQL, MySQL, MariaDB or etcd under load, and report the
@@ -70,8 +70,6 @@ def add_commands(actions: Any) -> None:
     words = "the StatefulSet or other owner of the database's pods (default: the only database)"
     add("workload", metavar="[NAMESPACE/]WORKLOAD", nargs="?", help=words)
     chaos_suites.add_cluster_flags(parser, TESTS, NODES)
-    words = "with --name, accept that the tests may destroy all data of the database"
-    add("--allow-data-loss", action="store_true", help=words)
     words = (
         "the most unreplicated writes to lose, as a number or a time (default: any bounded loss)"
     )
@@ -136,7 +134,6 @@ def _run(arguments: argparse.Namespace) -> int:
     suite = DatabaseSuite(
         hints=hints,
         options=options,
-        allows_data_loss=arguments.allow_data_loss,
         words=["k8slite", "chaos", "database", *named, *flags],
         **chaos_suites.suite_fields(arguments, TESTS, nodes=NODES, control_planes=1),
     )

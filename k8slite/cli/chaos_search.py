@@ -143,7 +143,7 @@ def add_commands(actions: Any) -> None:
     add(
         "--allow-data-loss",
         action="store_true",
-        help="with --name, let lose-disk and corrupt destroy data that the cluster already has",
+        help="with --name, let faults and tasks destroy data that the cluster already has",
     )
     add(
         "--shard",

@@ -67,6 +67,8 @@ def add_cluster_flags(
     words = "how long each command and the pods' start may take (default: 2m plus probe delays)"
     add("--setup-timeout", metavar="TIME", type=seconds, help=words)
     add("--dry-run", action="store_true", help="only check the manifests, without a cluster")
+    words = "with --name, accept that the tests may destroy data that the cluster already has"
+    add("--allow-data-loss", action="store_true", help=words)
     words = "run only these tests"
     add("--only", metavar="TEST", type=test_names, nargs="+", action="extend", help=words)
     jobs = "as many as CPU and memory allow; but with your own commands, all in turn on one cluster"
@@ -114,7 +116,7 @@ def check_flags(arguments: argparse.Namespace, noun: str) -> None:
 
 def repeated_flags(arguments: argparse.Namespace, own: Iterable[str]) -> Iterator[str]:
     """Rebuild the shared flags and a command's `own`, except those for tests and outputs."""
-    for key in (*TEMPORARY, "name", "namespace", "setup_timeout", "jobs", *own):
+    for key in (*TEMPORARY, "name", "namespace", "setup_timeout", "jobs", "allow_data_loss", *own):
         flag = cluster_flags.flag_of(key)
         given = getattr(arguments, key)
         for value in given if isinstance(given, list) else [given]:
@@ -153,6 +155,7 @@ def suite_fields(
         "archives": _archives(arguments),
         "jobs": arguments.jobs,
         "is_verbose": arguments.verbose,
+        "allows_data_loss": arguments.allow_data_loss,
     }
 
 

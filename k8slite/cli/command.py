@@ -32,6 +32,7 @@ from k8slite.cli import (
     proxy,
     status,
     store,
+    trash,
     up,
     version,
 )
@@ -49,7 +50,7 @@ GROUPS: Final = {
     "get started": "demo doctor up status down",
     "test and observe": "chaos dashboard logs node store bench",
     "manage clusters": "list start stop restart scale wait describe kubeconfig image",
-    "back up and repair": "backup restore repair remove replace",
+    "back up and repair": "backup restore trash repair remove replace",
     "use with other tools": "kind envtest completion",
 }
 LONG_RUNNING: Final = ("chaos run", "chaos search", "chaos operator", "chaos matrix", "dashboard")
@@ -91,7 +92,7 @@ def parser(called: str = "bench") -> argparse.ArgumentParser:
     )
     made.add_argument("--version", action=_Version, nargs=0, help="show the version and exit")
     commands = made.add_subparsers(title="commands", metavar="COMMAND")
-    for group in (up, end, operate, status, describe, logs, node, store, backup):
+    for group in (up, end, operate, status, describe, logs, node, store, backup, trash):
         group.add_commands(commands)
     chaos.add_commands(commands, called=called in ("bench", "chaos"))
     for group in (dashboard, cloud, images, proxy, kind_launcher, envtest, doctor, demo, version):

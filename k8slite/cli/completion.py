@@ -35,6 +35,10 @@ def values(
             return [*_shipped(), *paths(word, (".yaml", ".yml", ".json"))]
         case "chaos scenarios", "NAME":
             return _shipped()
+        case "trash restore" | "trash discard", "ID":
+            from k8slite.cluster.trash import Trash
+
+            return Trash(find(cluster)).ids()
         case "logs", "TARGET":
             return [*_components(_spec_of(cluster)), "supervisor", "all"]
         case "restart", "TARGET":

@@ -153,6 +153,11 @@ class Disk:
         """Let syncs through from now on, whatever faults are set later."""
         self._control(IS_HEALED, b"\1")
 
+    def sync(self) -> None:
+        """Make the files durable, unless the disk hangs."""
+        if self.is_mounted() and not self.control_file.read_bytes()[FAULTS]:
+            _run("sync", "-f", self.directory)
+
     def counters(self) -> tuple[int, int]:
         """Return how many syncs were delayed, and how many were held."""
         with contextlib.suppress(FileNotFoundError, struct.error):

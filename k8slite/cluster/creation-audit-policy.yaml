@@ -34,7 +34,3 @@ rules:
 - level: Metadata
   userGroups: [k8slite:runs]
   verbs: [update, delete, deletecollection]
-- level: Metadata
-  userGroups: [k8slite:runs, system:serviceaccounts]
-  resources:
-  - resources: [pods/exec, pods/attach]

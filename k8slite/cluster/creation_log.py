@@ -77,7 +77,7 @@ def record(directory: Path, user: User, obj: Obj) -> None:
 
 
 def record_change(directory: Path, user: User, verb: str, old: Obj, new: Obj | None) -> None:
-    """Log an update, a deletion or an exec, if it may be a run's."""
+    """Log an update or a deletion, if it may be a run's."""
     if RUNS_GROUP not in user.groups and POD_UID not in user.extra:
         return
     paths = _open_logs(directory, old)

@@ -10,4 +10,6 @@ In a user's cluster, deleting needs proof. The run has its own credentials, and 
 who creates and changes each object (`cluster/creation_log.py`). From that log, `provenance.py`
 derives the run's objects, and `impact.py` what it did to others. After any such change,
 `cleanup_plan.py` keeps everything. k8slite's own actions use `open_own_api`, so they do not count.
+Nothing can tell what the user needs, so `cleanup.py` moves the rest to the cluster's trash
+(`cluster/trash.py`), and `restoring.py` prepares it for its return.
 """

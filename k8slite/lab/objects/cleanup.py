@@ -1,9 +1,16 @@
-"""Deletes a run's objects from a cluster that others use too, and describes what stays."""
+"""Moves a run's objects to the trash of a cluster that others use too, and describes what stays.
+
+The objects are saved before the first change. Then every volume gets the Retain policy, so that no
+deletion can reach its data, even if an operator deletes the claim or this process is killed. A
+volume moves to the trash when its claim is gone.
+"""
 
 from __future__ import annotations
 
+import math
 import shlex
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from typing import Final
 
 import attrs
@@ -14,6 +21,8 @@ from k8slite.api.kinds import by_gvk
 from k8slite.api.meta import Obj
 from k8slite.api.status import CONFLICT, NOT_FOUND, ignoring
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.trash import Keeper, holds_files
 from k8slite.lab.objects.cleanup_plan import (
     DEFINITION,
     RECLAIM_POLICY,
@@ -28,7 +37,6 @@ from k8slite.lab.objects.provenance import BINDINGS, Provenance, claim_reference
 from k8slite.lab.objects.removal import (
     FINALIZE_SECONDS,
     POLL_SECONDS,
-    PROVISIONED_BY,
     RETRY_SECONDS,
     Remover,
     due_for_deletion,
@@ -36,11 +44,13 @@ from k8slite.lab.objects.removal import (
 )
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.templates import REPLICATED, of_kind
+from k8slite.lab.objects.volume_origins import empty_dirs_of, origin_of
 
 RETENTION: Final = "persistentVolumeClaimRetentionPolicy"
 ADOPTING: Final = (*REPLICATED, "DaemonSet", "Job")
 """The kinds whose controllers adopt an orphan again, unless they are being deleted."""
 REASONS: Final = {
+    Reason.EXTERNAL: "the trash cannot take the data of another storage driver",
     Reason.RETAINED: "the reclaim policy is Retain",
     Reason.UNLISTED: "some of the contents cannot be listed",
     Reason.UNPROVEN: "creator unknown",
@@ -55,11 +65,15 @@ class Cleaner(Remover):
 
     _provenance: Provenance
     _new_records: Callable[[], Iterable[bytes]]
+    _layout: Layout
+    _keeper: Keeper
     _keeps_retained: bool = False
     _has_collector: bool = True
     """Whether the garbage collector runs. Without it nothing cascades, and orphaning never ends."""
-    damaged: Collection[Ref] = ()
-    """The pods whose data a fault has destroyed."""
+    limit: trio.CancelScope = attrs.Factory(trio.CancelScope)
+    """The caller's timeout. It stands still while data is copied to the trash."""
+    _saved: dict[str, Obj] = attrs.Factory(dict)
+    """The objects in the trash by their UIDs, as they were before the cleanup changed them."""
     plan: Plan | None = None
     """The latest plan, which tells what is left after a timeout."""
 
@@ -73,11 +87,15 @@ class Cleaner(Remover):
         self.plan = plan_cleanup(
             self._provenance,
             now,
-            keeps_retained=self._keeps_retained,
+            can_keep=lambda volume: origin_of(volume, self._layout) is not None,
+            is_retained=self._is_retained,
             unlisted=self.unlisted or (),
-            damaged=self.damaged,
         )
         return now, self.plan
+
+    def _is_retained(self, volume: Obj) -> bool:
+        original = self._saved.get(meta.uid(volume), volume)
+        return self._keeps_retained and original["spec"].get(RECLAIM_POLICY) == "Retain"
 
     async def clean(self, now: Inventory, plan: Plan) -> None:
         """Start from the result of `look`, and return when containers and volumes are gone too."""
@@ -93,22 +111,53 @@ class Cleaner(Remover):
             self.problem = f"{label_of([*pods.values(), *ours][0])} is still there"
             is_patient = trio.current_time() < patient_until
             try:
-                if await self._disarm(ours, plan, is_patient):
+                await self._save(ours)
+                if await self._disarm(ours, is_patient):
                     for obj in due_for_deletion(ours, bool(pods), is_patient):
                         with ignoring(NOT_FOUND, CONFLICT):
                             await self._release_dependents(obj, now, plan)
-                            await self._delete_alone(obj, plan)
-            except REQUEST_ERRORS as error:
+                            if await self._keep_data(obj, now, plan):
+                                await self._delete_alone(obj, plan)
+            except (*REQUEST_ERRORS, OSError) as error:
                 self.problem += f" ({error})"
                 await trio.sleep(RETRY_SECONDS)
             await trio.sleep(POLL_SECONDS)
             now, plan = await self.look()  # others may have begun to use an object meanwhile
 
-    async def _disarm(self, ours: Sequence[Obj], plan: Plan, is_patient: bool) -> bool:
-        """Switch off the policies that may delete older data. Returns whether that is complete."""
+    async def _save(self, ours: Sequence[Obj]) -> None:
+        """Put the objects that are not yet in the trash there, with their emptyDir volumes."""
+        if not (new := [obj for obj in ours if meta.uid(obj) not in self._saved]):
+            return
+        for pod in of_kind(new, "Pod"):
+            for origin in empty_dirs_of(pod, self._layout):
+                if holds_files(origin.directory):
+                    await self._in_thread(partial(self._keeper.move_volume, origin))
+        await self._in_thread(partial(self._keeper.keep_objects, new))
+        self._saved |= {meta.uid(obj): obj for obj in new}
+
+    async def _keep_data(self, obj: Obj, now: Inventory, plan: Plan) -> bool:
+        """Move a volume's data to the trash. Returns False if the object cannot be deleted yet."""
+        origin = origin_of(obj, self._layout) if meta.uid(obj) in plan.provisioned else None
+        if origin is None:
+            return True
+        if claim_reference(obj).get("uid") in {meta.uid(other) for other in now.values()}:
+            return False
+        await self._in_thread(partial(self._keeper.move_unused_volume, origin))
+        return True
+
+    async def _in_thread(self, work: Callable[[], None]) -> None:
+        seconds_left = self.limit.deadline - trio.current_time()
+        self.limit.deadline = math.inf
+        try:
+            await trio.to_thread.run_sync(work)
+        finally:
+            self.limit.deadline = trio.current_time() + seconds_left
+
+    async def _disarm(self, ours: Sequence[Obj], is_patient: bool) -> bool:
+        """Switch off the policies that may delete data. Returns whether that is complete."""
         is_complete = True
         for obj in ours:
-            if spec := _retaining_spec(obj, plan):
+            if spec := _retaining_spec(obj):
                 await self._patch(obj, {}, spec=spec)
                 is_complete = False
             elif of_kind([obj], "StatefulSet") and self._has_controllers and is_patient:
@@ -137,12 +186,6 @@ class Cleaner(Remover):
 
     async def _delete_alone(self, obj: Obj, plan: Plan) -> None:
         ref = ref_of(obj)
-        if meta.uid(obj) in plan.provisioned and PROVISIONED_BY in meta.annotations(obj):
-            # Only its provisioner can delete the data, and does so once the volume is released.
-            is_released = obj.get("status", {}).get("phase") == "Released"
-            if is_released and obj["spec"].get(RECLAIM_POLICY) != "Delete":
-                await self._patch(obj, {}, spec={RECLAIM_POLICY: "Delete"})
-            return
         graces: Sequence[int | None] = () if meta.deleting(obj) else (None,)
         if of_kind([obj], "Pod") and not mounts_any(obj, set(map(meta.key, plan.written_claims))):
             graces = 1, 0  # a kubelet kills at once only if a deletion that it has seen is forced
@@ -161,12 +204,12 @@ class Cleaner(Remover):
             )
 
 
-def _retaining_spec(obj: Obj, plan: Plan) -> Obj | None:
+def _retaining_spec(obj: Obj) -> Obj | None:
     """Return the patch that keeps an object's deletion from reaching data, if it needs one."""
     ref = ref_of(obj)
     if of_kind([obj], "StatefulSet") and "Delete" in obj["spec"].get(RETENTION, {}).values():
         return {RETENTION: {"whenDeleted": "Retain", "whenScaled": "Retain"}}
-    if (ref.group, ref.kind) in BINDINGS and meta.uid(obj) not in plan.provisioned:
+    if (ref.group, ref.kind) in BINDINGS:
         field = "deletionPolicy" if ref.group else RECLAIM_POLICY
         if obj["spec"].get(field) != "Retain":
             return {field: "Retain"}
@@ -201,8 +244,6 @@ def _why(kept: Kept, impact: Impact) -> str:
         return f"needed by {label_of(kept.needed_by)}"
     if kept.reason is Reason.CHANGED:
         return describe_changes(impact)
-    if kept.reason is Reason.BACKUP:
-        return f"possibly a backup: the run may have changed the data of {_some(impact.exposed)}"
     return REASONS[kept.reason]
 
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import enum
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Final
 
 import attrs
@@ -35,7 +35,6 @@ from k8slite.lab.objects.templates import of_kind, templates_in
 
 DEFINITION: Final = "CustomResourceDefinition"
 RECLAIM_POLICY: Final = "persistentVolumeReclaimPolicy"
-DATA_KINDS: Final = (("", CLAIM), (SNAPSHOTS, "VolumeSnapshot"))
 AUTOMANAGED: Final = "kube-aggregator.kubernetes.io/automanaged"
 ACCOUNT_NAME: Final = "kubernetes.io/service-account.name"
 
@@ -44,7 +43,7 @@ class Reason(enum.Enum):
     """Why an object that appeared during the run stays."""
 
     CHANGED = enum.auto()
-    BACKUP = enum.auto()
+    EXTERNAL = enum.auto()
     NEEDED = enum.auto()
     RETAINED = enum.auto()
     UNLISTED = enum.auto()
@@ -76,17 +75,18 @@ def plan_cleanup(
     provenance: Provenance,
     now: Inventory,
     *,
-    keeps_retained: bool = False,
+    can_keep: Callable[[Obj], bool],
+    is_retained: Callable[[Obj], bool] = lambda volume: False,
     unlisted: Collection[tuple[str, str]] = (),
-    damaged: Collection[Ref] = (),
 ) -> Plan:
     """Plan the cleanup.
 
-    `unlisted` has the groups and kinds that are missing from `now`, and `damaged` has the pods
-    whose data a fault has destroyed.
+    `can_keep` says whether the trash can take the data of a volume or a snapshot content, and
+    `is_retained` whether a volume is to outlive its claim. `unlisted` has the groups and kinds that
+    are missing from `now`.
     """
     ours = provenance.created_by_run()
-    impact = impact_of(provenance, ours, now, damaged)
+    impact = impact_of(provenance, ours, now)
     now = {ref: obj for ref, obj in now.items() if not _is_automatic(obj, provenance)}
     older = set(map(meta.uid, provenance.before.values()))
     provisioned = _provisioned(provenance, ours)
@@ -101,9 +101,9 @@ def plan_cleanup(
             kept.append(Kept(obj, reason))
         elif impact.changed:
             kept.append(Kept(obj, Reason.CHANGED))
-        elif impact.exposed and (ref.group, ref.kind) in DATA_KINDS:
-            kept.append(Kept(obj, Reason.BACKUP))
-        elif keeps_retained and uid in provisioned and obj["spec"].get(RECLAIM_POLICY) == "Retain":
+        elif uid in provisioned and not can_keep(obj):
+            kept.append(Kept(obj, Reason.EXTERNAL))
+        elif uid in provisioned and is_retained(obj):
             kept.append(Kept(obj, Reason.RETAINED))
         elif unlisted and (of_kind([obj], "Namespace") or _defined_kind(obj) in unlisted):
             kept.append(Kept(obj, Reason.UNLISTED))

@@ -71,6 +71,21 @@ class ObjectClient:
                 self.created.append(stored)
         return applied
 
+    async def create(self, obj: Obj) -> Obj | None:
+        """Create an object, or return None if its name is in use. Raises ManifestRefused."""
+        status, stored = await self._send(obj, _create, tolerated=(409,))
+        return None if status == 409 else stored
+
+    async def set_owners(self, stored: Obj, owners: list[Obj]) -> None:
+        """Replace the owner references of an object. Raises ManifestRefused."""
+
+        def patch(resource: r.Resource, namespace: str, obj: Obj) -> r.Request:
+            body = {"metadata": {"uid": meta.uid(obj), "ownerReferences": owners}}
+            path = resource.path(namespace, meta.name(obj))
+            return r.Request("PATCH", path, body, "application/merge-patch+json")
+
+        await self._send(stored, patch, tolerated=(404, 409))
+
     async def delete(self, objects: Iterable[Obj]) -> None:
         """Delete the objects that exist, without waiting for them. Raises ManifestRefused."""
         for obj in reversed(list(objects)):

@@ -2,14 +2,11 @@
 
 After such a change, the user may depend on any object of the run: on a backup, on Helm's latest
 record, or on a Service that an upgrade has added. No list of references could tell which.
-
-API servers cannot see what happens inside a volume. So for claims we only know whether the run
-could have changed their data.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from typing import Final
 
 import attrs
@@ -17,7 +14,7 @@ import attrs
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.cluster.creation_log import contents_of
-from k8slite.lab.objects.ownership import Inventory, Ref, is_of_the_cluster, ref_of
+from k8slite.lab.objects.ownership import Inventory, Ref, is_of_the_cluster
 from k8slite.lab.objects.provenance import Change, Provenance, owner_uids
 from k8slite.lab.objects.templates import of_kind
 
@@ -28,19 +25,14 @@ CLAIM: Final = "PersistentVolumeClaim"
 class Impact:
     changed: list[Ref]
     """The objects of others that the run changed or deleted."""
-    exposed: list[Ref]
-    """The claims of others whose data the run may have changed or deleted."""
     is_observed: bool = True
     """False if the API servers did not record changes, so that anybody's change counts."""
 
 
-def impact_of(
-    provenance: Provenance, ours: set[str], now: Inventory, damaged: Collection[Ref] = ()
-) -> Impact:
-    """Judge a run whose objects have the UIDs `ours`. Faults destroyed data of `damaged` pods."""
-    judge = _Judge(provenance, ours, now)
-    changed = list(dict.fromkeys(judge.changed()))
-    return Impact(changed, sorted(set(judge.exposed(damaged))), provenance.records_changes)
+def impact_of(provenance: Provenance, ours: set[str], now: Inventory) -> Impact:
+    """Judge a run whose objects have the UIDs `ours`."""
+    changed = dict.fromkeys(_Judge(provenance, ours, now).changed())
+    return Impact(list(changed), provenance.records_changes)
 
 
 def written_claims(pod: Obj) -> Iterator[Ref]:
@@ -81,8 +73,7 @@ class _Judge:
 
     def changed(self) -> Iterator[Ref]:
         for change in self._changes:
-            if not change.is_exec:
-                yield from self._changed_by(change)
+            yield from self._changed_by(change)
         for ref, old in self._older.items():
             new = self._now.get(ref)
             is_replaced = new and meta.uid(new) in self._ours and not owner_uids(new)
@@ -104,18 +95,3 @@ class _Judge:
                 yield ref
         elif not change.has_failed and self._is_foreign(ref):
             yield ref
-
-    def exposed(self, damaged: Collection[Ref]) -> Iterator[Ref]:
-        entered = {*damaged, *(change.ref for change in self._changes if change.is_exec)}
-        created = (creation.obj for creation in self._provenance.creations.values())
-        for pod in of_kind([*self._provenance.before.values(), *created], "Pod"):
-            if meta.uid(pod) in self._ours or ref_of(pod) in entered:
-                claims = (ref for ref in written_claims(pod) if ref in self._now)
-                yield from filter(self._is_foreign, claims)
-        for ref, claim in self._older.items():
-            if ref.kind == CLAIM:
-                # A deletion can cascade, or come from an operator that the run has instructed.
-                new = self._now.get(ref)
-                is_gone = not new or meta.deleting(new) or meta.uid(new) != meta.uid(claim)
-                if is_gone or not self._provenance.records_changes:
-                    yield ref

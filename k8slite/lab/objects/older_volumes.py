@@ -1,8 +1,10 @@
-"""Keeps generated faults, such as a search's `lose-disk`, from destroying the user's data."""
+"""Finds the user's data that generated faults and tasks, such as a search's, would destroy."""
 
 from __future__ import annotations
 
 import contextlib
+import enum
+import math
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final, Self
 
@@ -14,11 +16,34 @@ from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.objects.ownership import ref_of
-from k8slite.lab.objects.provenance import is_claim_of
-from k8slite.lab.objects.templates import templates_in
+from k8slite.lab.objects.provenance import is_claim_of, owner_uids
+from k8slite.lab.objects.templates import of_kind, templates_in
 from k8slite.lab.targets.pods import PodInfo, Pods
 
 FLAG: Final = "--allow-data-loss"
+NODE_FAILURES: Final = ("node.kubernetes.io/unreachable", "node.kubernetes.io/not-ready")
+
+
+class Harm(enum.Enum):
+    """How a fault or a task destroys data."""
+
+    DAMAGES_VOLUMES = enum.auto()
+    CLEARS_MEMORY = enum.auto()
+    """It empties the emptyDir volumes whose medium is memory."""
+    REPLACES_PODS = enum.auto()
+    """Pods take their emptyDir volumes and their generic ephemeral volumes with them."""
+    FAILS_NODES = enum.auto()
+    """Pods are replaced unless they tolerate the failure for long enough."""
+
+
+@attrs.frozen
+class Hazard:
+    """A fault or a task that can destroy data, with the pods that it may hit."""
+
+    name: str
+    harm: Harm
+    selections: Sequence[Pods]
+    seconds: float = math.inf
 
 
 @attrs.frozen
@@ -27,6 +52,8 @@ class VolumeUsers:
 
     claims: Sequence[Obj]
     workloads: Sequence[Obj]
+    unused: Collection[tuple[str, str]] = ()
+    """The emptyDir volumes without any file, each as the UID of its pod and its name."""
 
     @classmethod
     async def read(cls, client: Client) -> Self:
@@ -38,6 +65,29 @@ class VolumeUsers:
     @property
     def uids(self) -> frozenset[str]:
         return frozenset(map(meta.uid, [*self.claims, *self.workloads]))
+
+    def endangered_by(self, hazard: Hazard, manifests: Iterable[Obj] = ()) -> list[str]:
+        """Name the volumes whose present data a hazard can destroy."""
+        if hazard.harm is Harm.DAMAGES_VOLUMES:
+            return self.older_volumes(hazard.selections, self.uids, manifests)
+        pods = [pod for pod in PodInfo.of(of_kind(self.workloads, "Pod")) if not pod.has_ended]
+        hit = [pod for pod in pods if any(s.matches(pod) for s in hazard.selections)]
+        if hazard.harm is Harm.REPLACES_PODS:  # a rollout also replaces the pods' siblings
+            owners = {uid for pod in hit for uid in owner_uids(pod.obj)}
+            hit = [pod for pod in pods if pod in hit or owners.intersection(owner_uids(pod.obj))]
+        if hazard.harm is Harm.FAILS_NODES:
+            hit = [pod for pod in hit if _tolerated_seconds(pod.obj) < hazard.seconds]
+        only_memory = hazard.harm is Harm.CLEARS_MEMORY
+        return sorted(name for pod in hit for name in self._own_volumes(pod, only_memory))
+
+    def _own_volumes(self, pod: PodInfo, only_memory: bool) -> Iterator[str]:
+        """Name the volumes with data that last only as long as their pod."""
+        for volume in pod.obj["spec"].get("volumes") or ():
+            if "emptyDir" in volume and (pod.uid, volume["name"]) not in self.unused:
+                if not only_memory or (volume["emptyDir"] or {}).get("medium"):
+                    yield f"emptyDir {volume['name']} of pod {pod.key}"
+            elif "ephemeral" in volume and not only_memory:
+                yield f"claim {pod.key}-{volume['name']}"
 
     def older_volumes(
         self, selections: Sequence[Pods], older: Collection[str], manifests: Iterable[Obj] = ()
@@ -84,11 +134,25 @@ def _has_older_data(claim: Obj, older: Collection[str]) -> bool:
     return meta.uid(claim) in older or bool(volume and volume != f"pvc-{meta.uid(claim)}")
 
 
-def refuse_loss(kinds: Sequence[str], volumes: Sequence[str]) -> None:
-    """Raise Invalid if these kinds of faults would hit any volumes."""
-    if volumes:
+def _tolerated_seconds(pod: Obj) -> float:
+    """Return how long a pod stays on a node that has failed."""
+    tolerations = pod["spec"].get("tolerations") or ()
+    relevant = (t for t in tolerations if t.get("key") in (*NODE_FAILURES, None))
+    return float(min((t.get("tolerationSeconds", math.inf) for t in relevant), default=0))
+
+
+def describe_loss(names: Sequence[str], volumes: Sequence[str]) -> str:
+    """Say that these faults, tasks or tests would hit these volumes. Returns "" without volumes."""
+    if not volumes:
+        return ""
+    culprits = " and ".join(filter(None, (", ".join(names[:-1]), names[-1])))
+    return f"{culprits} would destroy data that was in the cluster before: {', '.join(volumes)}"
+
+
+def refuse_loss(loss: str) -> None:
+    """Raise Invalid if `describe_loss` has found a loss."""
+    if loss:
         raise Invalid(
-            f"{' and '.join(kinds)} would destroy data that was in the cluster before: "
-            f"{', '.join(volumes)}. Pass {FLAG} if you can afford to lose it, or leave out --name "
-            "to use a temporary cluster"
+            f"{loss}. Pass {FLAG} if you can afford to lose it, or leave out --name to use a "
+            "temporary cluster"
         )

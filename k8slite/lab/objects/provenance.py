@@ -61,12 +61,11 @@ class Creation:
 
 @attrs.frozen
 class Change:
-    """A request that may have changed or deleted an object, or that ran a command in a pod."""
+    """A request that may have changed or deleted an object."""
 
     user: Obj
     ref: Ref
     """It has no name if a whole collection was deleted."""
-    is_exec: bool = False
     uid: str = ""
     """Only k8slite's API server records it. That server omits requests without an effect."""
     has_failed: bool = False
@@ -100,9 +99,8 @@ class Provenance:
                     self._add(entry["user"], entry["object"])
                     self.records_changes &= "version" in entry
                 elif target := entry.get("target"):
-                    is_exec = entry["verb"] == "exec"
-                    change = Change(entry["user"], ref_of(target), is_exec, meta.uid(target))
-                    self.changes.append(change)
+                    if entry["verb"] != "exec":  # only the API servers of 1.7 log that
+                        self.changes.append(Change(entry["user"], ref_of(target), meta.uid(target)))
                 elif "dryRun=" not in entry["requestURI"]:
                     self._add_audit_event(entry)
 
@@ -135,14 +133,13 @@ class Provenance:
                 self._add(users[0], obj)
 
     def _add_by_name(self, event: Obj, ref: Ref) -> None:
-        is_exec = event["objectRef"].get("subresource") in ("exec", "attach")
         if _is_creation(event):
             self._by_name.setdefault(ref, []).append(event)
-        elif is_exec or _is_change(event):
+        elif _is_change(event):
             has_failed = event["responseStatus"]["code"] >= FIRST_ERROR
             is_patched = event["verb"] == "patch" and not has_failed
             result = event.get("responseObject") if is_patched else None
-            self.changes.append(Change(event["user"], ref, is_exec, "", has_failed, result))
+            self.changes.append(Change(event["user"], ref, "", has_failed, result))
 
     def is_run(self, user: Obj, ours: set[str]) -> bool:
         """Whether a request has the credentials of the run, or the token of one of its pods."""

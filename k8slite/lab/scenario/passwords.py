@@ -28,11 +28,11 @@ def passwords_of(*scenarios: Scenario) -> Passwords:
 
 
 def saved_text(
-    document: Mapping[str, Any], passwords: Passwords, file: str
+    document: Mapping[str, Any], passwords: Passwords, file: str, header: str = ""
 ) -> tuple[str, list[str]]:
     """Return the YAML of a file without passwords, and messages about the lines to look at."""
     passwords.learn(document)
-    marked = dump(passwords.hide_in_file(document))
+    marked = header + dump(passwords.hide_in_file(document))
     text = marked.replace(DOUBTFUL, HIDDEN)
 
     def lines_with(text: str, word: str) -> list[str]:

@@ -45,7 +45,6 @@ async def _to_container(call: Call, verb: str) -> Answer:
         query += [("command", word) for word in commands]
     if not (flags["stdin"] or flags["stdout"] or flags["stderr"]):
         raise bad_request("you must specify at least 1 of stdin, stdout, stderr")
-    call.announce_change("exec", {"apiVersion": "v1", "kind": "Pod", **pod})
     return await _to_kubelet(call, pod, verb, container, query)
 
 

@@ -26,14 +26,19 @@ def secret_parameters(scenario: Scenario) -> list[str]:
 
 
 def failure_file(
-    scenario: Scenario, base: str | list[str], failure: Failure, sentence: str, cut: bool
+    scenario: Scenario,
+    base: str | list[str],
+    failure: Failure,
+    sentence: str,
+    cut: bool,
+    warning: str = "",
 ) -> str:
     """Render a scenario that extends the file `base` with the steps of a failure.
 
     Pass `cut` if the search skipped some of the scenario's `expect` entries.
     """
     best = failure.proven().best
-    return trial_file(scenario, base, best, "failure", [f"{sentence}.", best.reason], cut)
+    return trial_file(scenario, base, best, "failure", [warning, f"{sentence}.", best.reason], cut)
 
 
 def trial_file(

@@ -127,6 +127,8 @@ class Search:
     directory: Path
     part: Part
     keep_going: bool = False
+    warning: str = ""
+    """What its faults and tasks can destroy in the user's cluster. Each saved scenario says so."""
     _progress: Progress = attrs.field(factory=Progress, init=False)
     _stats: TrialStats = attrs.field(factory=TrialStats, init=False)
     _states: set[int] = attrs.field(factory=set, init=False)
@@ -283,6 +285,7 @@ class Search:
         name = f"survey-{trial.number}" if trial.use is Use.SURVEY else str(trial.number)
         base = self._base_from(self.directory / TRIALS)
         notes = [f"{trial.name.capitalize()} of a search: {trial.result.value}.", trial.reason]
+        notes.insert(0, self.warning)
         text = trial_file(self.experiment.scenario, base, trial, name, notes, self.has_cut_expect)
         report_files(self.directory / TRIALS).write(f"{name}.yaml", text)
         if self._journal and trial.result is not Result.FAIL:
@@ -422,7 +425,9 @@ class Search:
         sentence = finding_words(self.subject.name, findings[-1], self.part.is_simulated)
         scenario = self.experiment.scenario
         base = self._base_from(self.directory)
-        text = failure_file(scenario, base, findings[-1], sentence, self.has_cut_expect)
+        text = failure_file(
+            scenario, base, findings[-1], sentence, self.has_cut_expect, self.warning
+        )
         report_files(self.directory).write(f"{finding_name(len(findings) - 1)}.yaml", text)
         further = tuple(findings[1:])
         self._save(attrs.evolve(self.part, failure=findings[0], further=further, file=FILE))

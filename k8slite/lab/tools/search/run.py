@@ -18,6 +18,7 @@ from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.table import extended
 from k8slite.lab.experiments.experiment import directory_names, plan
 from k8slite.lab.journal.secrets.hashed import hidden_for_hash
+from k8slite.lab.objects.older_volumes import describe_loss, refuse_loss
 from k8slite.lab.report.directory import check_report, report_files
 from k8slite.lab.scenario.files import find_file, read_scenarios, shipped
 from k8slite.lab.scenario.format import mapping_of
@@ -32,12 +33,13 @@ from k8slite.lab.tools.search.results import Part, SearchResult
 from k8slite.lab.tools.search.scope import Scope
 from k8slite.lab.tools.search.subject import (
     asked_kinds,
-    faults_of,
     holds_under_any_faults,
     jobs_of,
+    steps_of,
     subject_of,
 )
-from k8slite.lab.worlds.processes.data_guard import guarded
+from k8slite.lab.worlds.processes.clusters import find_running
+from k8slite.lab.worlds.processes.data_guard import endangered, read_volume_users
 
 __all__ = ["Progress", "Search", "identity_of", "plan_search", "search_scenario"]
 
@@ -103,10 +105,16 @@ def plan_search(
         raise Invalid(
             "--until-covered needs `apps`, and cannot be combined with --simulate or --no-points"
         )
-    if name and not allow_data_loss:
+    loss = ""
+    if name:
+        users = read_volume_users(find_running(name))
         with extended(scenario.extensions):
-            safe = guarded(experiment.scenario, name, faults_of(subject.space))
-        experiment = attrs.evolve(experiment, scenario=safe)
+            loss = describe_loss(*endangered(users, scenario, steps_of(subject.space)))
+        if not allow_data_loss:
+            refuse_loss(loss)
+            # Pods that only a command creates are unknown yet, so each injection checks again.
+            guarded = attrs.evolve(experiment.scenario, protected_uids=users.uids)
+            experiment = attrs.evolve(experiment, scenario=guarded)
     scope = Scope((), tuple(skip_stages), tuple(skip_paths), until_covered)
     scope.check([task.name for app in scenario.apps for task in app.maintenance])
     notes = [OWN_STEPS] if written.steps else []
@@ -162,6 +170,7 @@ def plan_search(
         jobs=(jobs, jobs) if jobs else (1, jobs_of(experiment)),
         directory=directory,
         keep_going=keep_going,
+        warning=loss and f"WARNING: with --name {name}, the search's {loss}.",
         part=_continued(part, directory, seed is None, [load.name for load in scenario.loads]),
     )
 

@@ -12,13 +12,12 @@ from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.base.user_code import is_ours
 from k8slite.lab.experiments.capacity import clusters_max, mentions, why_alone
 from k8slite.lab.experiments.experiment import Experiment
-from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import FAULTS
-from k8slite.lab.scenario.steps import Inject, Manifests, Run
+from k8slite.lab.scenario.steps import Inject, Maintenance, Manifests, Run
 from k8slite.lab.scenario.values import Scenario, holds_under_any_faults
 from k8slite.lab.targets.tasks import KUBERNETES_TASKS, ROUTINE_TASKS
 from k8slite.lab.tools.search.fault_kinds import CRASHES, DISK_KINDS, FAIR, IO_ERROR, KINDS, TRACE
-from k8slite.lab.tools.search.planned_fault import Stage
+from k8slite.lab.tools.search.planned_fault import CONTROL_GROUPS, Stage
 from k8slite.lab.tools.search.schedule import PlannedFault
 from k8slite.lab.tools.search.scope import Scope, skips
 from k8slite.lab.tools.search.space import Group, Space, roles_of
@@ -93,9 +92,14 @@ def subject_of(
     )
 
 
-def faults_of(space: Space) -> list[Fault]:
-    """Return an example of each kind of fault that the search injects at random times."""
-    return [_example(kind, group).fault for group in space.groups for kind in group.kinds]
+def steps_of(space: Space) -> list[Inject | Maintenance]:
+    """Return an example of each kind of fault and task that the search may use."""
+    steps: list[Inject | Maintenance] = []
+    for group in space.groups:
+        steps += [_example(kind, group) for kind in group.kinds]
+        app = "" if group.name in CONTROL_GROUPS else group.name
+        steps += [Maintenance(task=task, app=app) for task in (*group.tasks, *group.routines)]
+    return steps
 
 
 def _example(kind: str, group: Group) -> Inject:

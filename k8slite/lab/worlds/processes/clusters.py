@@ -22,6 +22,7 @@ from k8slite.cluster.options.reading import is_realistic, is_upstream, new_spec,
 from k8slite.cluster.processes.template import without_template
 from k8slite.cluster.running_code import why_outdated
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
+from k8slite.cluster.trash import Trash
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.checkers.conditions.http import HttpProbe
 from k8slite.lab.faults.pods import hits_pods, needs_disks
@@ -166,6 +167,9 @@ def open_new_cluster(
             with without_template() if keep else contextlib.nullcontext():
                 started = start.start(spec.name, layout, spec)
             deletion.callback(_delete, started)
+            if not keep:
+                with contextlib.suppress(OSError):
+                    Trash(layout).switch_off()
             if audits_pods:
                 with contextlib.suppress(OSError):
                     pod_audit.switch_file(layout).touch()

@@ -2,7 +2,7 @@
 
 Before a run, the objects of the last one are removed with their volumes. A cluster of our own is
 replaced if the next run wants another, or if the last one has left it changed. A cluster of the
-user is never replaced, and loses only what a run provably created (see `tracking.py`).
+user is never replaced, and only what a run provably created goes to its trash (`tracking.py`).
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from k8slite.lab.workloads.command import CommandLoad
 from k8slite.lab.world import WorldError
 from k8slite.lab.worlds.processes import clusters
 from k8slite.lab.worlds.processes.tracking import REMOVE_SECONDS, TrackedRun, not_removed
+from k8slite.lab.worlds.processes.trash_of_runs import TrashOfRuns
 from k8slite.lab.worlds.processes.world import ProcessWorld, open_process_world
 from raftkv.base.starvation import Meter, stretched, stretching, times_of
 
@@ -54,6 +55,8 @@ class _Cluster:
     """The last run in our own cluster, until its objects are removed."""
     tracked: TrackedRun | None = None
     """The last run in the user's cluster, until its objects are removed."""
+    trash: TrashOfRuns | None = None
+    """What the runs have moved to the trash of the user's cluster."""
     parameters: tuple[tuple[str, str], ...] = ()
     """The parameters of the last run."""
     inherited: list[str] = attrs.Factory(list)
@@ -98,6 +101,8 @@ class Series:
         with self._stack:
             if cluster and cluster.tracked:
                 self._stack.callback(cluster.tracked.close)
+            if cluster and cluster.trash:
+                self._stack.callback(cluster.trash.report, cluster.tell)
             if cluster and not cluster.is_ours and (problem := _clear(cluster)):
                 if not self.is_single:
                     raise WorldError(not_removed(cluster.spec.name, problem))
@@ -138,6 +143,9 @@ class Series:
                 stack.enter_context(run.acting())
             world = stack.enter_context(open_process_world(cluster.layout, pods=pods))
             world.protected_uids = scenario.protected_uids
+            if cluster.trash:
+                cleanup = cluster.tracked.keeper if cluster.tracked else None
+                cluster.trash.begin_run(world.injected, cleanup)
             if cluster.is_ours and not (self.is_single or keep):
                 if not cluster.runs:
                     cluster.before = trio.run(_inventory, world, scenario.setup_timeout)
@@ -169,6 +177,7 @@ class Series:
         if cluster is None or cluster.spec.name != spec.name:
             self.close()
             cluster = self._cluster = _Cluster(layout, spec, False, scenario)
+            cluster.trash = TrashOfRuns.open(layout, spec.name)
         elif problem := _clear(cluster):
             raise WorldError(not_removed(cluster.spec.name, problem))
         elif cluster.inherited and cluster.parameters != scenario.parameters:

@@ -8,7 +8,6 @@ import json
 import os
 import secrets
 import tempfile
-import time
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
@@ -16,19 +15,18 @@ from typing import Final
 
 import trio
 
-from k8slite.api import meta
 from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
 from k8slite.cluster import control, creation_log, pod_audit
 from k8slite.cluster.layout import Layout, NoSuchCluster, write_file
 from k8slite.cluster.requests import Restart
+from k8slite.cluster.trash import CLEANUP, Keeper, Trash
 from k8slite.lab.base.user_code import first_error
-from k8slite.lab.faults.pod_faults import destroys_data
 from k8slite.lab.injection.processes.inspection.requests import ObservePods
 from k8slite.lab.injection.processes.remote import ASK_SECONDS
 from k8slite.lab.objects.cleanup import Cleaner, describe_changes, describe_leftovers
 from k8slite.lab.objects.cleanup_plan import Reason
-from k8slite.lab.objects.ownership import Footprint, Ref, ref_of
+from k8slite.lab.objects.ownership import Footprint, ref_of
 from k8slite.lab.objects.provenance import Provenance
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.templates import of_kind
@@ -69,7 +67,7 @@ class TrackedRun:
         """After `clean`, the claims that stay and contain data of the run."""
         self.why_unclean = ""
         """After `clean`, why the next run will find changes or objects of this one, or ""."""
-        self._began = time.time()
+        self.keeper = Keeper(Trash(layout), CLEANUP)
         self._layout = layout
         self._tell = tell
         self._manifests = manifests
@@ -153,7 +151,7 @@ class TrackedRun:
             RUN_CREDENTIALS.reset(token)
 
     def clean(self) -> str:
-        """Delete the run's objects, and list what stays. Returns why that has failed, or ""."""
+        """Move the run's objects to the trash, and list what stays. Returns the problem, or ""."""
         try:
             with open_process_world(self._layout) as world:
                 return trio.run(self._clean, world)
@@ -177,6 +175,8 @@ class TrackedRun:
                 unlisted=set() if self._is_last else None,
                 provenance=self.provenance,
                 new_records=self._records,
+                layout=self._layout,
+                keeper=self.keeper,
                 keeps_retained=self._is_last,
                 has_collector=is_selected and not world.spec.api_only,
             )
@@ -193,7 +193,7 @@ class TrackedRun:
         async with self._open_cleaner(world) as cleaner:
             try:
                 with trio.move_on_after(stretched(seconds)) as limit:
-                    cleaner.damaged = await self._damaged_pods(world)
+                    cleaner.limit = limit
                     now, plan = await cleaner.look()
                     # The manifests may have changed a workload of the user, whose pods stay.
                     named = Footprint(self.provenance.before, True, self._manifests)
@@ -208,11 +208,6 @@ class TrackedRun:
                 self._report(cleaner)
         return cleaner.problem
 
-    async def _damaged_pods(self, world: ProcessWorld) -> list[Ref]:
-        injections = await world.faults(self._began)
-        hit = (name for i in injections if destroys_data(i.fault.effect) for name in i.targets)
-        return [Ref("Pod", *meta.split_key(name)) for name in hit if "/" in name]
-
     def _report(self, cleaner: Cleaner) -> None:
         for group, kind in sorted(cleaner.unlisted or ()):
             self._tell(f"note: kept any {kind}.{group} objects, whose conversion webhook failed")
@@ -221,12 +216,12 @@ class TrackedRun:
         for text in describe_leftovers(plan, self.provenance.before, str(self._layout.kubeconfig)):
             self._tell(f"note: {text}")
         reasons = {entry.reason for entry in plan.kept}
-        if not plan.impact.is_observed and reasons & {Reason.CHANGED, Reason.BACKUP}:
+        if not plan.impact.is_observed and Reason.CHANGED in reasons:
             self._tell(f"note: {UNOBSERVED}")
         if plan.impact.changed:
             self.why_unclean = describe_changes(plan.impact)
-        elif Reason.BACKUP in reasons:
-            self.why_unclean = "the cleanup kept the run's claims"
+        elif Reason.EXTERNAL in reasons:
+            self.why_unclean = "the cleanup kept the volumes of another storage driver"
 
 
 async def _wait_until_healthy(world: ProcessWorld) -> None:

@@ -36,9 +36,9 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.world import InjectorError
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.injection.requests import ListFaults
-from k8slite.lab.objects.older_volumes import VolumeUsers, refuse_loss
+from k8slite.lab.objects.older_volumes import VolumeUsers, describe_loss, refuse_loss
 from k8slite.lab.runner.observers.sources import file_reports, matching
-from k8slite.lab.targets.pods import Pods
+from k8slite.lab.scenario.hazards import pods_hit_by
 from k8slite.lab.world import (
     IS_OWN_CLIENT,
     CannotInject,
@@ -87,6 +87,8 @@ class ProcessWorld:
         """When each command began and ended, in seconds since 1970."""
         self.protected_uids: frozenset[str] | None = None
         """As in a `Scenario`."""
+        self.injected: list[int] = []
+        """The IDs of the faults that this world has injected."""
         self._stack = stack
         self._credentials = RUN_CREDENTIALS.get({}).get(layout.root)
         self._faults = RemoteFaults(layout.socket, owned=True)
@@ -184,23 +186,20 @@ class ProcessWorld:
         except control.Refused as error:
             raise CannotInject(str(error)) from error
         self._active[injection.id] = injection
+        self.injected.append(injection.id)
         return injection
 
     async def _spare_older_volumes(self, fault: Fault, older: frozenset[str]) -> None:
         """Raise Invalid if the fault might hit an older volume, or CannotInject if unknown."""
         if not fault.aims_at_pods:
             return
-        # A target that the pod objects alone cannot resolve may be any pod.
-        selections = [
-            target if isinstance(target, Pods) and not target.node_labels else Pods()
-            for target in fault.targets()
-        ]
+        selections = [pods for target in fault.targets() for pods in pods_hit_by(target)]
         try:
             async with self.open_api(1) as client:
                 users = await VolumeUsers.read(client)
         except REQUEST_ERRORS as error:
             raise CannotInject(f"the claims cannot be listed: {error}") from None
-        refuse_loss([fault.kind], users.older_volumes(selections, older))
+        refuse_loss(describe_loss([fault.kind], users.older_volumes(selections, older)))
 
     async def heal(self, injection: Injection) -> Injection:
         try:

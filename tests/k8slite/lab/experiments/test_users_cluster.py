@@ -119,14 +119,11 @@ def unrelated_claim(user, name):
 
 
 def adopted_claim(user, name):
-    """Not mixed with the others, since a run that writes to the user's claim keeps its claims."""
     older = user.create(claim(f"data-{name}-0"))
     user.write_to(older)
     yield [database(name, "Delete")]
     user.cluster.wait_for(older, check=lambda obj: obj["metadata"].get("ownerReferences"))
     eventually(lambda: len(user.cluster.list("pvc")) == 2)
-    user.need(user.cluster.wait_for(claim(f"data-{name}-1"), fields={"status.phase": "Bound"}))
-    user.write_to(claim(f"data-{name}-1"))
 
 
 def adopted_pod(user, name):

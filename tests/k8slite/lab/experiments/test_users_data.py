@@ -189,3 +189,17 @@ def test_a_search_destroys_older_data_only_with_the_flag(tmp_path):
         plan_search(file, **options | {"faults": ["fair"]})
         allowed = plan_search(file, **options, allow_data_loss=True)
         assert allowed.experiment.scenario.protected_uids is None
+        assert "lose-disk would destroy" in allowed.warning
+
+        cached = workload("deploy", "cached")
+        spec = cached["spec"]["template"]["spec"]
+        spec["volumes"] = [{"name": "cache", "emptyDir": {}}]
+        spec["containers"][0]["volumeMounts"] = [{"name": "cache", "mountPath": "/cache"}]
+        cluster.wait_for(cluster.apply(cached)[0], "Available")
+        file = write_scenario(tmp_path, apps=[{"name": "a", "pods": "default/app=cached"}])
+        options["faults"] = ["fair"]
+        plan_search(file, **options)
+        [directory] = find(cluster.name).nodes.glob("*/pods/*/volumes/*empty-dir/cache")
+        (directory / "file").touch()
+        with pytest.raises(Invalid, match=r"evict and reschedule would destroy .* emptyDir cache"):
+            plan_search(file, **options)

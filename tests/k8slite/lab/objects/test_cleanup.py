@@ -3,6 +3,7 @@
 import copy
 import itertools
 import json
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -13,12 +14,15 @@ from k8slite.api.kinds import Kind, by_name
 from k8slite.api.status import ApiError
 from k8slite.apiserver.user import User
 from k8slite.cluster import creation_log
+from k8slite.cluster.layout import Layout
+from k8slite.controllers.volume_provider import NAME
 from k8slite.lab.objects.cleanup import RETENTION, Cleaner, describe_leftovers
 from k8slite.lab.objects.cleanup_plan import ACCOUNT_NAME, RECLAIM_POLICY, Reason, plan_cleanup
 from k8slite.lab.objects.ownership import ref_of
 from k8slite.lab.objects.provenance import POD_UID, SNAPSHOTS, Provenance
 from k8slite.lab.objects.removal import PROVISIONED_BY, Remover
 from k8slite.lab.objects.replacement import RESTARTED_AT
+from k8slite.lab.objects.volume_origins import origin_of
 from k8slite.lab.tools.suites.shared.rollback import is_restart_of
 
 RUN = {"username": "admin", "groups": ["run"]}
@@ -32,6 +36,7 @@ CUSTOM = {
     "content": Kind(SNAPSHOTS, "v1", "VolumeSnapshotContent", "contents", namespaced=False),
 }
 DATABASE = {"volumeClaimTemplates": [{"metadata": {"name": "d"}}]}
+LAYOUT = Layout(Path("/nonexistent"))
 TOYS = {"group": "example.com", "names": {"kind": "Toy"}}
 
 
@@ -51,6 +56,8 @@ class Cluster:
         self.now = {}
         self.kinds = {}
         self.requests = []
+        self.kept = []
+        """The names of the objects and the volumes that went to the trash."""
         self._uids = itertools.count()
 
     def add(self, creator, label, *owners, **spec):
@@ -70,10 +77,11 @@ class Cluster:
             self.provenance.read([json.dumps({"version": 2, "user": creator, "object": obj})])
         return obj
 
-    def volume(self, creator, claim, policy):
+    def volume(self, creator, claim, policy, driver=NAME):
         spec = {"claimRef": claim["metadata"], RECLAIM_POLICY: policy}
+        spec["hostPath"] = {"path": str(LAYOUT.volumes / "volume")}
         volume = self.add(creator, "pv/volume", **spec)
-        volume["metadata"]["annotations"] = {PROVISIONED_BY: "driver"}
+        volume["metadata"]["annotations"] = {PROVISIONED_BY: driver}
         return volume
 
     def change(self, user, verb, obj):
@@ -88,13 +96,37 @@ class Cluster:
         self.now[ref_of(obj)] = obj | fields
         return obj | fields
 
-    def plan(self, **options):
-        return plan_cleanup(self.provenance, self.now, **options)
+    def cleaner(self, is_on_node=lambda pod: False, **options):
+        class Listing(Cleaner):
+            async def inventory(_):
+                return copy.deepcopy(self.now)
+
+            async def _in_thread(_, work):  # the test's clock would jump meanwhile
+                work()
+
+        options |= {"kinds": self.kinds, "provenance": self.provenance, "new_records": list}
+        return Listing(self, is_on_node, layout=LAYOUT, keeper=self, **options)
+
+    def plan(self, keeps_retained=False, **options):
+        return plan_cleanup(
+            self.provenance,
+            self.now,
+            can_keep=lambda volume: origin_of(volume, LAYOUT) is not None,
+            is_retained=self.cleaner(keeps_retained=keeps_retained)._is_retained,
+            **options,
+        )
+
+    def keep_objects(self, objects):
+        self.kept += map(meta.name, objects)
+
+    def move_unused_volume(self, origin):
+        self.kept.append(str(origin))
 
     def doomed(self, **options):
         return " ".join(map(meta.name, self.plan(**options).delete))
 
     async def delete(self, kind, name, namespace, **options):
+        assert name in self.kept
         self.requests.append(SimpleNamespace(name=name, patch=None, **options))
         assert namespace == ("ns" if kind.namespaced else None)
         self.now = {ref: obj for ref, obj in self.now.items() if meta.uid(obj) != options["uid"]}
@@ -105,15 +137,9 @@ class Cluster:
         for key, fields in patch.items():
             self.now[kind.kind, namespace or "", name, kind.group][key] |= fields
 
-    async def clean(self, is_on_node=lambda pod: False, **options):
+    async def clean(self, **options):
         """Clean up for a second, and return whether that has ended."""
-
-        class Listing(Cleaner):
-            async def inventory(_):
-                return copy.deepcopy(self.now)
-
-        options |= {"kinds": self.kinds, "provenance": self.provenance, "new_records": list}
-        cleaner = Listing(self, is_on_node, **options)
+        cleaner = self.cleaner(**options)
         with trio.move_on_after(1) as limit:
             await cleaner.clean(*await cleaner.look())
         return not limit.cancelled_caught
@@ -363,14 +389,6 @@ async def test_data_that_a_manifest_attached_is_retained_first(cluster, autojump
     assert patches == [{RECLAIM_POLICY: "Retain"}, {"deletionPolicy": "Retain"}]
 
 
-async def test_the_runs_retained_volume_is_reclaimed_only_once_released(cluster, autojump_clock):
-    volume = cluster.volume(CONTROLLER, cluster.add(RUN, "pvc/claim"), "Retain")
-    for phase, policy in (("Bound", "Retain"), ("Released", "Delete")):
-        volume["status"] = {"phase": phase}
-        assert not await cluster.clean()
-        assert volume["spec"][RECLAIM_POLICY] == policy
-
-
 def test_a_rollback_spares_the_revisions_of_the_users_edits(cluster):
     web = cluster.add(OLDER, "deploy/web", template={"metadata": {}, "spec": {"image": 1}})
     metadata = {"annotations": {RESTARTED_AT: "now"}, "labels": {"pod-template-hash": "a"}}
@@ -409,8 +427,11 @@ async def test_the_inventory_has_every_kind_that_can_be_listed_and_deleted():
 def test_a_snapshot_content_belongs_to_whoever_created_its_snapshot(cluster):
     for creator, name in ((RUN, "ours"), (USER, "theirs")):
         snapshot = cluster.add(creator, f"snapshot/{name}", source={})
-        cluster.add(CONTROLLER, f"content/of-{name}", volumeSnapshotRef=snapshot["metadata"])
+        spec = {"volumeSnapshotRef": snapshot["metadata"], "driver": NAME, "source": {}}
+        cluster.add(CONTROLLER, f"content/of-{name}", **spec)
     assert cluster.doomed() == "ours of-ours"
+    cluster.now["VolumeSnapshotContent", "", "of-ours", SNAPSHOTS]["spec"]["driver"] = "other"
+    assert cluster.doomed() == ""
 
 
 async def test_a_kind_that_can_be_listed_again_protects_no_namespace(cluster, autojump_clock):

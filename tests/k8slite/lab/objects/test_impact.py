@@ -16,7 +16,6 @@ from tests.k8slite.lab.objects.test_cleanup import (
     USER,
     Cluster,
     audited,
-    mounting,
     token_of,
 )
 
@@ -64,21 +63,9 @@ def test_changes_to_the_runs_own_and_derived_objects_keep_nothing(cluster):
     assert cluster.doomed() == ""
 
 
-@pytest.mark.parametrize("way", ["mount", "exec", "fault", "cascade"])
-def test_the_runs_claims_stay_if_it_could_reach_the_data_of_an_older_claim(cluster, way):
-    claim = cluster.add(OLDER, "pvc/data")
-    database = cluster.add(OLDER, "pod/db", **mounting("data"))
-    cluster.change(RUN, "exec", cluster.add(OLDER, "pod/stateless"))
-    cluster.change(USER, "exec", database)
-    del cluster.now[ref_of(cluster.add(RUN, "pod/reader", **mounting("data", readOnly=True)))]
+def test_an_exec_in_the_log_of_a_1_7_server_is_no_change(cluster):
+    cluster.change(RUN, "exec", cluster.add(OLDER, "pod/db"))
     assert cluster.doomed() == EVERYTHING
-    if way == "mount":
-        del cluster.now[ref_of(cluster.add(RUN, "pod/writer", **mounting("data")))]
-    elif way == "exec":
-        cluster.change(RUN, "exec", database)
-    elif way == "cascade":
-        cluster.change(CONTROLLER, "delete", claim)
-    assert cluster.doomed(damaged=[ref_of(database)] * (way == "fault")) == "job"
 
 
 def read_audit_log(cluster, *events):
@@ -133,8 +120,6 @@ def test_with_the_log_of_an_older_server_any_change_keeps_everything(cluster):
         [VERSION_1 % cluster.add(UNKNOWN, "cm/new")["metadata"]["uid"].encode()]
     )
     assert cluster.doomed() == f"{EVERYTHING} new"
-    cluster.add(OLDER, "pvc/data")
-    assert cluster.doomed() == "job new"
     cluster.edit(theirs, data={"a": "b"})
     assert cluster.doomed() == ""
 

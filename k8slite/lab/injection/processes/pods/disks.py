@@ -22,6 +22,7 @@ from k8slite.client.client import Client
 from k8slite.cloud import disks
 from k8slite.cloud.disks import Disk
 from k8slite.cluster.context import Context
+from k8slite.cluster.trash import Keeper, Origin, Trash, holds_files
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.volume_files import mounts_below
 from k8slite.kubelet.volumes.volumes import claim_name
@@ -55,6 +56,7 @@ class PodDisks:
         self._layout, self._spec, self._client = context.layout, context.spec, client
         self._pods, self._counters = pods, counters
         self._home = disks.home_of(context.layout.volumes)
+        self.trash = Trash(context.layout)
         self._volumes: dict[str, Volumes] = {}
         """The volumes of each pod, by its uid. They never change, so later faults need no API."""
         self._seen: dict[tuple[int, Disk], tuple[int, int]] = {}
@@ -195,21 +197,54 @@ class PodDisks:
             if _is_hit(volume, effect):
                 self._disk(volume).power_off(keeps=keeps)
 
+    def heal(self, pods: Sequence[PodInfo], effect: PodEffect) -> None:
+        """Free the processes that wait for the disks that an effect hits, and lose no write."""
+        for origin in self._origins(pods, effect):
+            Disk(self._home, origin.directory).heal()
+
+    async def copy_to(self, keeper: Keeper, pods: Sequence[PodInfo]) -> None:
+        """Keep a copy of the volumes of pods whose containers have been killed."""
+        for origin in self._origins(pods):
+            if holds_files(origin.directory):
+                await trio.to_thread.run_sync(keeper.copy_volume, origin)
+
+    def _origins(self, pods: Sequence[PodInfo], effect: PodEffect | None = None) -> list[Origin]:
+        """Describe the volumes that an effect hits. A shared volume is listed once."""
+        found = {}
+        for pod in sorted(pods, key=lambda pod: pod.key):
+            for volume in (volume for volume in self._own([pod]) if _is_hit(volume, effect)):
+                claim = volume.claim.partition("/")[2]
+                user = (claim, "") if claim else (volume.name, pod.name)
+                found[volume.directory] = Origin(volume.directory, pod.namespace, *user)
+        return list(found.values())
+
     async def strike(
-        self, fault_id: int, part: PodFault, pods: Sequence[PodInfo], seed: int = 0
+        self,
+        fault_id: int,
+        part: PodFault,
+        pods: Sequence[PodInfo],
+        seed: int = 0,
+        keeper: Keeper | None = None,
     ) -> None:
-        """Apply a fault to the volumes of pods whose containers have been killed."""
+        """Apply a fault to the volumes of pods whose containers have been killed.
+
+        Files that it erases go to the trash first, if there is a `keeper`.
+        """
         effect = part.effect
         assert isinstance(effect, Killed | DiskLoss | DiskPreparation), "only these stop pods"
         async with self._turn:
-            ordered = self._own(sorted(pods, key=lambda pod: pod.key))
-            for number, volume in enumerate(v for v in ordered if _is_hit(v, effect)):
-                disk = self._disk(volume)
+            for number, origin in enumerate(self._origins(pods, effect)):
+                if keeper and isinstance(effect, DiskLoss) and holds_files(origin.directory):
+                    await trio.to_thread.run_sync(keeper.empty_volume, origin)
+                disk = Disk(self._home, origin.directory)
                 counted = await trio.to_thread.run_sync(_strike, effect, disk, f"{seed}/{number}")
                 self._counters[fault_id].update(counted)
         for pod in pods if isinstance(effect, Killed) else ():
             for directory in self._volumes.get(pod.uid, NONE).in_memory:
                 if directory.is_dir() and set(mounts_below(directory)) <= {directory}:
+                    if keeper and holds_files(directory):
+                        origin = Origin(directory, pod.namespace, directory.name, pod.name)
+                        await trio.to_thread.run_sync(keeper.copy_volume, origin)
                     await trio.to_thread.run_sync(disks.clear, directory)
                     self._counters[fault_id]["volumes in memory emptied"] += 1
 

@@ -13,6 +13,7 @@ import attrs
 import trio
 
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.cluster.trash import Keeper
 from k8slite.lab.faults.effect_values import DiskLoss, DiskPreparation, DiskState, Killed
 from k8slite.lab.faults.file_changes import FileChange
 from k8slite.lab.faults.pod_faults import VolumeEffect
@@ -63,12 +64,23 @@ class VolumeFaults(PodMechanism[VolumeEffect]):
         return notes
 
     async def begin(self, part: Part[VolumeEffect], rng: random.Random) -> None:
-        if isinstance(part.effect, FileChange):
-            await self._stop_pods(part)
-            await self._change_files(part.id, part.effect, part.pods, rng)
-        elif part.fault.stops_pods:
-            await self._stop_pods(part)
-            await self.disks.strike(part.id, part.fault, part.pods, rng.getrandbits(64))
+        if not part.fault.stops_pods:
+            return
+        await self._stop_pods(part)
+        trash = self.disks.trash
+        cause = "corrupt" if isinstance(part.effect, FileChange) else part.fault.action
+        keeper = Keeper(trash, cause, part.id) if trash.is_on else None
+        try:
+            if isinstance(part.effect, FileChange):
+                await self._wait_until_down(part.pods)
+                if keeper:
+                    await self.disks.copy_to(keeper, part.pods)
+                await self._change_files(part.id, part.effect, part.pods, rng)
+            else:
+                await self.disks.strike(part.id, part.fault, part.pods, rng.getrandbits(64), keeper)
+        finally:
+            if keeper and keeper.exists:
+                self.ledger.observed[part.id].append(f"the data is in trash entry {keeper.id}")
 
     async def _stop_pods(self, part: Part[VolumeEffect]) -> None:
         is_preparation = isinstance(part.effect, DiskPreparation)
@@ -84,7 +96,9 @@ class VolumeFaults(PodMechanism[VolumeEffect]):
         send(signal.SIGKILL, [pid for pod in restarted for pid in table.sandboxes_of(pod)])
         # All die before any disk fails, so that no program sees an error or another's end.
         send(signal.SIGKILL, [pid for container in found for pid in container.pids])
-        if is_loss:
+        if isinstance(part.effect, DiskLoss) and self.disks.trash.is_on:
+            self.disks.heal(killed, part.effect)  # so that the trash gets unsynced writes too
+        elif is_loss:
             keeps = isinstance(part.effect, Killed) and part.effect.keep > 0
             self.disks.power_off(killed, keeps=keeps, effect=part.effect)
         await signal_containers(self.cluster, signal.SIGKILL, [attrs.evolve(part, pods=killed)])
@@ -116,7 +130,6 @@ class VolumeFaults(PodMechanism[VolumeEffect]):
     async def _change_files(
         self, fault_id: int, effect: FileChange, pods: Sequence[PodInfo], rng: random.Random
     ) -> None:
-        await self._wait_until_down(pods)
         changed = set[VolumeFile]()
         for pod in sorted(pods, key=lambda pod: pod.key):
             files = await self._files_of(pod, changed)

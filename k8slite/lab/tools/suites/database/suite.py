@@ -18,6 +18,7 @@ from k8slite.lab.tools.suites.database.scenarios import Options, plan_tests
 from k8slite.lab.tools.suites.database.survey import SUBJECT, Hints, Survey
 from k8slite.lab.tools.suites.shared.base import BaseSuite
 from k8slite.lab.tools.suites.shared.contract import Discovery
+from k8slite.lab.tools.suites.shared.plans import SuiteTest
 
 
 @attrs.frozen(kw_only=True)
@@ -28,7 +29,6 @@ class DatabaseSuite(BaseSuite):
 
     hints: Hints
     options: Options
-    allows_data_loss: bool = False
     _discovered: list[str] = attrs.field(factory=list, init=False)
 
     @property
@@ -38,6 +38,10 @@ class DatabaseSuite(BaseSuite):
     @property
     def sensitive(self) -> Sequence[Any]:
         return [{"password": self.hints.login.password}, dict(self.hints.env)]
+
+    def losses(self, layout: Layout, tests: Sequence[SuiteTest]) -> dict[str, list[str]]:
+        """Even a crash can wipe a database, so every test counts."""
+        return {test.name: [f"the database {self.title}"] for test in tests}
 
     def discover(self, layout: Layout) -> Discovery:
         spec = layout.read()[0]

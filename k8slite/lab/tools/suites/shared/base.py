@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import sys
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property, partial
 from typing import Any, ClassVar
 
@@ -19,6 +19,7 @@ from k8slite.lab.base.termination import terminating_like_ctrl_c
 from k8slite.lab.experiments.capacity import Admission, clusters_max
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import Result
+from k8slite.lab.objects.older_volumes import describe_loss, refuse_loss
 from k8slite.lab.tools.suites.shared.attempts import Attempts
 from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
 from k8slite.lab.tools.suites.shared.contract import Discovery, Needs
@@ -26,11 +27,12 @@ from k8slite.lab.tools.suites.shared.flags import SuiteFlags
 from k8slite.lab.tools.suites.shared.in_turn import InTurn
 from k8slite.lab.tools.suites.shared.output import prepare_report, show_check, show_results
 from k8slite.lab.tools.suites.shared.parallel import JOBS_PER_CPU, InParallel
-from k8slite.lab.tools.suites.shared.plans import SuiteTest
+from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
 from k8slite.lab.tools.suites.shared.progress import SuiteProgress
 from k8slite.lab.tools.suites.shared.results import Results, Row
 from k8slite.lab.tools.suites.shared.saving import save_tests
 from k8slite.lab.workloads import NotReady
+from k8slite.lab.worlds.processes.data_guard import endangered, read_volume_users
 
 RunTests = Callable[[Sequence[SuiteTest], dict[str, Row], SuiteProgress], None]
 """Runs tests, and stores each result under its name as soon as it has one."""
@@ -61,6 +63,12 @@ class BaseSuite(SuiteFlags, ABC):
     def discover(self, layout: Layout) -> Discovery:
         """Wait for the deployed software, and plan its tests. Raises NotReady and Invalid."""
 
+    def losses(self, layout: Layout, tests: Sequence[SuiteTest]) -> dict[str, list[str]]:
+        """Name the data in the user's cluster that each test can destroy. Raises Invalid."""
+        users = read_volume_users(layout)
+        scenarios = {test.name: scenario_of(test.name, test.spec) for test in tests}
+        return {name: endangered(users, s, s.steps)[1] for name, s in scenarios.items()}
+
     def run(self) -> int:
         """Run or save the tests, and return the exit code.
 
@@ -87,8 +95,11 @@ class BaseSuite(SuiteFlags, ABC):
                 tests = [SuiteTest(name, self.row.kind_of(name)) for name in self.kinds]
                 why = str(error)
                 return self._show([self.row.not_run(t, Result.INCONCLUSIVE, why) for t in tests])
+            losses = self.losses(layout, [t for t in tests if not t.skipped]) if self.name else {}
             if self.save:
-                return save_tests(clusters, tests, self.save)
+                return save_tests(clusters, tests, self.save, losses)
+            if not self.allows_data_loss:
+                _refuse(losses)
             attempts = Attempts(clusters, self.title, self.row, self.discover)
             if images is None or clusters.why_only_one:
                 return self._run_all(tests, InTurn(attempts, layout, subject).run)
@@ -139,3 +150,10 @@ class BaseSuite(SuiteFlags, ABC):
         facts = self.clusters.facts
         results = Results(self.title, command, rows, is_interrupted, self.row, setup, facts)
         return show_results(results, self.report, self.as_json)
+
+
+def _refuse(losses: Mapping[str, Sequence[str]]) -> None:
+    """Raise Invalid if any test can destroy data."""
+    tests = [name for name, volumes in losses.items() if volumes]
+    volumes = sorted({volume for name in tests for volume in losses[name]})
+    refuse_loss(describe_loss(tests, volumes))

@@ -33,6 +33,7 @@ from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import World, WorldError
 from k8slite.lab.worlds.processes import clusters
 from k8slite.lab.worlds.processes.tracking import cleaning_up
+from k8slite.lab.worlds.processes.trash_of_runs import reporting_trash
 from k8slite.lab.worlds.processes.world import open_process_world
 
 T = TypeVar("T")
@@ -139,7 +140,10 @@ class SuiteClusters:
         """Start a cluster, or find the user's. Afterwards, remove what the suite added."""
         if self.flags.name:
             layout = clusters.find_running(self.flags.name)
-            with cleaning_up(layout, say) if self.needs.command_flag else contextlib.nullcontext():
+            with (
+                reporting_trash(layout, self.flags.name, say),
+                cleaning_up(layout, say) if self.needs.command_flag else contextlib.nullcontext(),
+            ):
                 yield layout
             return
         kind = "an upstream" if spec.upstream else "a realistic"

@@ -36,6 +36,7 @@ class SuiteFlags:
     archives: Sequence[ImageArchive] = ()
     jobs: int | None = None
     is_verbose: bool = False
+    allows_data_loss: bool = False
 
     def command(self, kinds: Sequence[str], passwords: Passwords) -> str:
         """Return the command that repeats these kinds of test."""

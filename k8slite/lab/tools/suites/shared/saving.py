@@ -4,21 +4,31 @@ from __future__ import annotations
 
 import os
 import shlex
+import textwrap
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from k8slite.grammar.fields import Invalid
-from k8slite.lab.experiments.progress import say
+from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import Result
+from k8slite.lab.objects.older_volumes import describe_loss
 from k8slite.lab.scenario.passwords import saved_text
 from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
 from k8slite.lab.tools.suites.shared.plans import SuiteTest, document_of
 
 
-def save_tests(clusters: SuiteClusters, tests: Sequence[SuiteTest], directory: Path) -> int:
-    """Write the tests and print the commands that run them. Returns the exit code."""
+def save_tests(
+    clusters: SuiteClusters,
+    tests: Sequence[SuiteTest],
+    directory: Path,
+    losses: Mapping[str, Sequence[str]],
+) -> int:
+    """Write the tests and print the commands that run them. Returns the exit code.
+
+    `losses` names the data in the user's cluster that each test can destroy.
+    """
     flags = clusters.flags
     files = {directory / f"{test.name}.yaml": test for test in tests if not test.skipped}
     setup: dict[str, Any] = {}
@@ -37,14 +47,22 @@ def save_tests(clusters: SuiteClusters, tests: Sequence[SuiteTest], directory: P
         if test.skipped:
             say(f"{test.name} is skipped: {test.skipped}")
     for path, test in files.items():
-        _write(path, document_of(test.name, {**setup, **test.spec}), clusters.passwords)
+        warning = ""
+        if volumes := losses.get(test.name):
+            warning = f"with --name {flags.name}, {describe_loss([test.name], volumes)}"
+            warn(f"{path}: {warning}")
+        _write(path, document_of(test.name, {**setup, **test.spec}), clusters.passwords, warning)
         name = ["--name", flags.name] if flags.name else []
         print(shlex.join(["k8slite", "chaos", "run", str(path), *name]))
     return 0 if files else Result.INCONCLUSIVE.exit_code
 
 
-def _write(path: Path, document: Mapping[str, Any], passwords: Passwords) -> None:
-    text, messages = saved_text(document, passwords, str(path))
+def _write(
+    path: Path, document: Mapping[str, Any], passwords: Passwords, warning: str = ""
+) -> None:
+    lines = textwrap.wrap(warning and f"WARNING: {warning}.", 98, break_on_hyphens=False)
+    header = "".join(f"# {line}\n" for line in lines)
+    text, messages = saved_text(document, passwords, str(path), header)
     for message in messages:
         say(message)
     path.parent.mkdir(parents=True, exist_ok=True)

@@ -8,9 +8,7 @@ import pytest
 from k8slite.cluster.creation_log import RUNS_GROUP
 from k8slite.lab.objects.cleanup import Cleaner
 from k8slite.lab.worlds.processes import tracking
-from tests.k8slite.lab.objects.test_cleanup import CONTROLLER, Cluster
-
-LAYOUT = SimpleNamespace(kubeconfig="config")
+from tests.k8slite.lab.objects.test_cleanup import CONTROLLER, LAYOUT, Cluster
 
 
 def user_of(run):
@@ -21,9 +19,6 @@ def user_of(run):
 def start(monkeypatch):
     """Start a run on a fake cluster. Its cleanup records its plan instead of deleting."""
     cluster = Cluster()
-
-    async def no_faults(since):
-        return []
 
     async def inventory(cleaner):
         cleaner._kinds = cluster.kinds
@@ -36,7 +31,6 @@ def start(monkeypatch):
         spec=SimpleNamespace(controllers="", api_only=False, upstream=False),
         open_api=lambda connections: contextlib.nullcontext(),
         is_on_node=None,
-        faults=no_faults,
     )
     monkeypatch.setattr(tracking, "open_process_world", lambda _: contextlib.nullcontext(world))
     monkeypatch.setattr(Cleaner, "inventory", inventory)
