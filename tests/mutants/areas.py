@@ -162,6 +162,11 @@ AREAS = {
         within("tests/k8slite/lab/checkers", "test_*histor* transactions/test_*"),
         ignored="shown when *describe* call_text _remarks _violation _absence",
     ),
+    "databases": Area(
+        within("k8slite/lab/checkers/histories", "authors database_settings failovers losses"),
+        within("tests/k8slite/lab/checkers/histories", "test_losses"),
+        within("tests/k8slite/lab/workloads", "test_endpoints test_members"),
+    ),
     "leaders": Area(
         within("k8slite/lab/journal/leadership", "leases lease_updates elections work")
         + within("k8slite/lab/checkers", "excuses"),

@@ -90,7 +90,7 @@ class Story:
 
     def journal(self):
         kept = [call.value for stretch, call in self.writes if not stretch.is_lost]
-        line = 2 * len(self.calls) + 2
+        line = self.calls[-1].completed + 1
         records = [
             Run(always=False),
             LoadStarted(0.0, "data", "set", app="db", checker="setHistory", options=self.options),

@@ -216,6 +216,31 @@ def test_a_loss_without_a_fault_on_its_member_fails():
     assert_fails(story.tell(), "while no fault was hitting it", "")
 
 
+def test_a_fault_on_a_primary_that_took_no_writes_tests_nothing():
+    story = Story(stretches=[Stretch(OLD, 0, FAULT - 6), Stretch(NEW, PROMOTION, END)])
+    assert judged(story.tell()).result == "inconclusive"
+
+
+def test_a_primary_that_got_no_write_late_in_the_partition_may_not_have_stopped():
+    story = failover("partition", goes_on=5).tell()
+    story.calls = [c for c in story.calls if not (c.process == OLD and FAULT + 5 < c.t < HEALING)]
+    assert judged(story).result == "inconclusive"
+
+
+def test_the_time_between_two_losses_does_not_count_for_the_limit():
+    story = failover(tail=2, options={"maxLoss": "4s"})
+    story.stretches.append(Stretch(OLD, HEALING, HEALING + 2, True, has_application=False))
+    check = judged(story.tell())
+    assert (check.result, round(value(check, measures.LOST_TIME))) == ("pass", 3)
+
+
+def test_evicting_a_lone_primary_does_not_make_its_writes_count():
+    story = failover("evict", options={"maxLoss": 0})
+    restarts_as_primary(story, THIRD, PROMOTION + 1, 6)
+    story.records.append(PodTerminating(PROMOTION + 4, THIRD))
+    assert judged(story.tell()).result == "pass"
+
+
 def test_a_load_that_did_not_outlast_the_lag_is_inconclusive(rng):
     story = bounded(rng).tell()
     story.records += [ReplicationLag(FAULT, "data", NEW, 8.0)]
