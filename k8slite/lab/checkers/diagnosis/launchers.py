@@ -22,9 +22,9 @@ def blame_launcher(name: str, stopped: ServerStopped | None, *, is_early: bool) 
     first, *between = stopped.launchers.split(" > ")
     if not stopped.signalled:
         path = f"process 1 ({first})" + "".join(f" and {launcher}" for launcher in between)
-        text = f"{server} never got SIGTERM, because it runs below {path}"
         end = "when process 1 exited" if is_early else "at the end of its grace period"
-        return Diagnosis("missedSigterm", f"{text}, and it was killed {end}", _bypass(stopped))
+        text = f"{server} runs below {path}, never got SIGTERM, and was killed {end}"
+        return Diagnosis("missedSigterm", text, _bypass(stopped))
     if is_early:
         text = f"{server} was killed during its shutdown, because process 1 ({first}) exited first"
         fix = f"make {first} wait for the server, or {_bypass(stopped)}"

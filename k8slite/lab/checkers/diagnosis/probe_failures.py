@@ -33,7 +33,10 @@ class Symptom(enum.Enum):
     """How a probe failed. The value is the pattern of the kubelet's messages."""
 
     REFUSED = r'(Get "|dial tcp |timeout: failed to connect).*[Cc]onnection refused'
-    TIMEOUT = r'(Get "|dial tcp ).*(deadline exceeded|i/o timeout)|command timed out|timeout: '
+    TIMEOUT = (
+        r'(Get "|dial tcp ).*(deadline exceeded|i/o timeout)|command timed out'
+        "|timeout: (health rpc|failed to connect)"
+    )
     ERROR = r".*statuscode: \d+|service unhealthy"
 
 
@@ -86,9 +89,9 @@ def _decisive_messages(events: Sequence[PodEvent], t: float) -> list[str]:
 
 
 def _symptom_of(message: str, mechanism: str) -> Symptom | None:
-    if mechanism == "exec":  # any other text is the output of the command
-        return Symptom.TIMEOUT if message.startswith("command timed out") else Symptom.ERROR
-    return next((symptom for symptom in Symptom if re.match(symptom.value, message)), None)
+    known = (symptom for symptom in Symptom if re.match(symptom.value, message))
+    # Any other message of an exec probe is the output of its command.
+    return next(known, Symptom.ERROR if mechanism == "exec" else None)
 
 
 def _fix_timeout(probe: str, mechanism: str, dependency: str, *, is_blocked: bool) -> str:
@@ -135,7 +138,8 @@ def _troubled_dependency(journal: Journal, pods: Collection[str], t: float) -> s
     ]
     for service in journal.derived(services_of).values():
         if service.pods and service.pods.isdisjoint(pods):
-            has_left = service.states[0].t < t and not service.at(t).ready
+            was_ready = any(state.ready for state in service.states if state.t < t)
+            has_left = was_ready and not service.at(t).ready
             if has_left or any(_hits_all(journal, s, service.at(s.start).pods) for s in spans):
                 return service.name
     own = {name for state in siblings_at(journal, pods, t) for name in (state.name, state.place)}
