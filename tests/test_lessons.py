@@ -195,7 +195,10 @@ def test_first_quorum_benchmark(terminal):
     assert terminal.code == 0, printed
     # The estimate is left out on a machine with enough cores.
     label = re.compile(r"^  (?!on separate hosts)(\S.*?)  ", re.MULTILINE)
-    assert label.findall(printed) == label.findall(shown) != []
+    rows = iter(label.findall(printed))  # Newer releases may print rows that the recording lacks.
+    assert label.findall(shown)
+    assert all(row in rows for row in label.findall(shown))
+    assert "Recommended for raftkv" in printed
     assert printed.count("Going from") == 2
 
 

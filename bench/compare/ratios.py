@@ -7,14 +7,12 @@ from statistics import median
 from typing import Any, Final, NamedTuple
 
 from raftkv.bench.command import table
-from raftkv.bench.report.spread import NOISE, difference, with_spread
+from raftkv.bench.report.spread import NOISE, compare, with_spread
 
 __all__ = ["WORSE", "Figure", "compared", "report", "turns"]
 
 BETTER: Final = "better"
 WORSE: Final = "WORSE"
-TOLERANCE: Final = 0.03
-"""Smaller changes count as noise: memory is so steady that the test would find any at all."""
 COLUMNS: Final = {
     "MEASUREMENT": "what",
     "BEFORE": "before",
@@ -38,17 +36,12 @@ def turns(rounds: int) -> list[int]:
 
 
 def compared(figure: Figure, before: Sequence[float], now: Sequence[float]) -> dict[str, Any]:
-    """Build the result row that compares one metric before and after a change.
-
-    The ratio is the median of the per-round ratios, because the two runs of a round are consecutive
-    and so see the most similar machine load.
-    """
+    """Build the result row that compares one metric before and after a change."""
     ratios = [ours / theirs for theirs, ours in zip(before, now, strict=True) if theirs]
-    ratio = median(ratios) if ratios else None
-    verdict = difference(now, before)
-    if ratio is not None and verdict not in (NOISE, "unknown"):
+    ratio, interval, is_real = compare(now, before)
+    verdict = NOISE if interval else "unknown"
+    if ratio is not None and is_real:
         verdict = BETTER if (ratio > 1) == figure.is_rate else WORSE
-        verdict = NOISE if abs(ratio - 1) < TOLERANCE else verdict
     return {
         "what": figure.name,
         "before_by_round": list(before),

@@ -47,7 +47,7 @@ def _etcd_api(data: Json) -> Iterator[Comparison]:
     for row in data["results"]:
         if (what := row["what"]) != etcd_api.LATENCY:  # Leader and follower have their own rows.
             sides = row["raftkv_by_round"], row["etcd_by_round"]
-            is_throughput = what in (*etcd_api.LOADS, sustained.THROUGHPUT)
+            is_throughput = what in (*etcd_api.LOADS, etcd_api.WATCH_EVENTS, sustained.THROUGHPUT)
             yield Comparison(what, *sides, higher_is_better=is_throughput)
 
 
@@ -118,7 +118,7 @@ TABLES: Final = {
     "etcd-api": Table(
         command="raftkv bench etcd-api --seconds 3 --rounds 5",
         trial="--seconds 0.3 --rounds 1",
-        seconds=450,
+        seconds=650,
         subject="etcd's API",
         programs=("etcd",),
         compare=_etcd_api,

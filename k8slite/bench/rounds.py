@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from statistics import median
 from typing import Any
+
+from raftkv.bench.report.spread import ratio_of
 
 __all__ = ["K8SLITE", "KUBERNETES", "medians"]
 
@@ -27,9 +30,8 @@ def medians(
     found: list[Row] = []
     for cell in cells.values():
         middle = {server: _median(rounds) for server, rounds in cell.items()}
-        rate, other = (middle.get(each, {}).get("per_second") for each in (ours, theirs))
-        if rate and other:
-            middle[ours]["ratio"] = round(rate / other, 2)
+        if ratio := ratio_of(_rates(cell.get(ours, [])), _rates(cell.get(theirs, []))):
+            middle[ours]["ratio"] = round(ratio, 2)
         found += middle.values()
     return found
 
@@ -37,4 +39,11 @@ def medians(
 def _median(rounds: list[Row]) -> Row:
     ordered = sorted(rounds, key=lambda row: row.get("per_second", 0))
     rates = [row.get("per_second") for row in rounds]
-    return {**ordered[len(ordered) // 2], "rates": rates, "by_round": rounds}
+    middle = {**ordered[len(ordered) // 2], "rates": rates, "by_round": rounds}
+    if known := _rates(rounds):
+        middle["per_second"] = round(median(known), 2)
+    return middle
+
+
+def _rates(rounds: list[Row]) -> list[float]:
+    return [row["per_second"] for row in rounds if row.get("per_second") is not None]

@@ -4,15 +4,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Sequence
-from statistics import fmean, median
-from typing import Final
+from statistics import median
 
 import attrs
 
-from raftkv.bench.report.spread import NOISE, margin
-
-DIFFERENCE_MIN: Final = 0.03
-"""Memory use is so steady that a t-test would find differences that matter to nobody."""
+from raftkv.bench.report.spread import DIFFERENCE_MIN, NOISE, compare, ratio_of
 
 
 def _check_rounds(comparison: Comparison, _: object, values: Sequence[float]) -> None:
@@ -35,7 +31,9 @@ class Comparison:
 
     @property
     def ratio(self) -> float:
-        return median(self.ours) / median(self.theirs)
+        ratio = ratio_of(self.ours, self.theirs)
+        assert ratio is not None  # All rounds are positive.
+        return ratio
 
     @property
     def ratios(self) -> list[float]:
@@ -50,15 +48,11 @@ class Comparison:
 
     @property
     def verdict(self) -> str:
-        if abs(self.ratio - 1) < DIFFERENCE_MIN or min(self.ratios) <= 1 <= max(self.ratios):
-            return NOISE
         direction = "better" if self.advantage(self.ratio) > 1 else "worse"
-        if len(self.ours) == 1:
+        if len(self.ours) == 1 and abs(self.ratio - 1) >= DIFFERENCE_MIN:
             return f"{direction} in one run"
-        # Against a constant, Welch's test is the paired t-test.
-        sides = (self.ratios, [1.0, 1.0]) if self.is_paired else (self.ours, self.theirs)
-        ours, theirs = ([math.log(value) for value in side] for side in sides)
-        return direction if abs(fmean(ours) - fmean(theirs)) > margin(ours, theirs) else NOISE
+        is_real = compare(self.ours, self.theirs, is_paired=self.is_paired).is_real
+        return direction if is_real else NOISE
 
 
 def summary_table(rows: Iterable[tuple[str, str, Comparison]]) -> list[str]:

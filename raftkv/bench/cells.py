@@ -216,8 +216,9 @@ def circumstances(cells: Sequence[Cell]) -> dict[str, Any]:
 def figures(cells: Sequence[Cell]) -> dict[str, Any]:
     """Combine the rounds of one cell.
 
-    Requests and latencies are pooled. CPU time is the mean, memory the maximum, and the failover
-    gap the median. A percentile is None if there are too few samples for it.
+    The rate, the p50 latency and the failover gap are medians of the rounds, like the ratios that
+    are made from them. Higher percentiles are pooled, CPU time is the mean, and memory the maximum.
+    A percentile is None if there are too few samples for it.
     """
     first = cells[0]
     rounds = len(cells)
@@ -227,6 +228,11 @@ def figures(cells: Sequence[Cell]) -> dict[str, Any]:
     memory = [max(each) for each in zip(*(cell.memory_mb for cell in cells), strict=True)]
     pooled = merged(cell.histogram_us for cell in cells)
     gaps = sorted(round(1000 * cell.gap_seconds) for cell in cells if cell.gap_seconds is not None)
+    rates = [round(cell.requests / first.options.seconds, 1) for cell in cells]
+    by_round = _by_round(cells)
+    quantiles = supported_quantiles_ms(pooled)
+    if None not in by_round["p50_ms_by_round"]:
+        quantiles["p50_ms"] = round(median(by_round["p50_ms_by_round"]), 3)
     return {
         "store": first.store,
         **identity(first.store, first.version, first.options.everywhere),
@@ -238,15 +244,15 @@ def figures(cells: Sequence[Cell]) -> dict[str, Any]:
         "reads_percent": round(100 * first.options.reads),
         "seconds": seconds,
         "requests": requests,
-        "per_second": round(requests / seconds, 1),
+        "per_second": round(median(rates), 1),
         "samples": sample_count(pooled),
-        **supported_quantiles_ms(pooled),
+        **quantiles,
         "cpu_us": round(sum(by_member), 1),
         "cpu_us_by_member": [round(each, 1) for each in by_member],
         "memory_mb": max(memory, default=0.0),
         "memory_mb_by_member": memory,
-        "per_second_by_round": [round(cell.requests * rounds / seconds, 1) for cell in cells],
-        **_by_round(cells),
+        "per_second_by_round": rates,
+        **by_round,
         "run_queue": max(cell.run_queue for cell in cells),
         "waiting_share": round(fmean(cell.waiting_share for cell in cells), 3),
         **circumstances(cells),

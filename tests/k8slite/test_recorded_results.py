@@ -53,12 +53,12 @@ def test_an_unreadable_result_is_named(tmp_path, text):
         ([13, 26, 40], [10, 20, 30], False, "within noise"),
         ([10, 11, 12], [50, 60, 70], False, "worse"),
         ([11, 12, 30], [10, 10, 10], True, "within noise"),
-        ([20] * 9 + [9], [10] * 10, True, "within noise"),
+        ([20] * 9 + [9], [10] * 10, True, "better"),
         ([101, 101, 101], [100, 100, 100], True, "within noise"),
         ([5], [10], True, "worse in one run"),
     ],
 )
-def test_only_a_consistent_difference_counts(ours, theirs, is_paired, verdict):
+def test_only_a_significant_difference_counts(ours, theirs, is_paired, verdict):
     found = Comparison("puts/s", ours, theirs, higher_is_better=True, is_paired=is_paired)
     assert found.verdict == verdict
 

@@ -1,4 +1,4 @@
-"""Combines the rounds of `bench pods` into rows with paired ratios, and formats them. Pure."""
+"""Combines the rounds of `bench pods` into rows with ratios, and formats them. Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from k8slite.bench.rounds import K8SLITE, KUBERNETES
 from raftkv.base.cli.table import format_table
-from raftkv.bench.report.spread import with_spread
+from raftkv.bench.report.spread import ratio_of, with_spread
 
 
 class Figure(NamedTuple):
@@ -32,9 +32,10 @@ def combine(rounds: Sequence[Round]) -> list[dict[str, Any]]:
                 row = rows.setdefault(name, {"measurement": name, "unit": unit})
                 row.setdefault(side, []).append(round(value, 3))
     for row in rows.values():
-        if KUBERNETES in row and all(row[KUBERNETES]):
-            ratios = [round(a / b, 3) for a, b in zip(row[K8SLITE], row[KUBERNETES], strict=True)]
-            row |= {"ratio": round(median(ratios), 3), "ratio_range": [min(ratios), max(ratios)]}
+        theirs = row.get(KUBERNETES, [])
+        if all(theirs) and (ratio := ratio_of(row[K8SLITE], theirs)) is not None:
+            ratios = [round(a / b, 3) for a, b in zip(row[K8SLITE], theirs, strict=True)]
+            row |= {"ratio": round(ratio, 3), "ratio_range": [min(ratios), max(ratios)]}
     return list(rows.values())
 
 
@@ -47,7 +48,7 @@ def show(found: Mapping[str, Any]) -> str:
         notes[0] += f" Values are medians of {rounds} rounds, ± the largest deviation."
     if KUBERNETES in rows[0]:
         headings += ["KUBERNETES", "RATIO (RANGE)" if rounds > 1 else "RATIO"]
-        notes.append("A ratio is k8slite's value divided by Kubernetes' value in the same round.")
+        notes.append("A ratio is k8slite's median divided by Kubernetes'; its range is by round.")
     notes.append(", ".join(f"{name} {version}" for name, version in found["versions"].items()))
     return format_table(headings, map(_cells, rows)) + "\n" + "".join(f"{n}\n" for n in notes)
 

@@ -333,7 +333,7 @@ def main() -> int:
     )
     add = parser.add_argument
     add("--store", choices=sorted(DIALECTS), default="raftkv")
-    add("--op", choices=("put", "get", "kubernetes"), default="put")
+    add("--op", choices=("put", "get", "kubernetes", "txn", "range", "keep_alive"), default="put")
     add(
         "--endpoints", required=True, metavar="HOST:PORT,...", help="the leader, or several members"
     )

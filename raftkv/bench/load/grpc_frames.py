@@ -13,7 +13,7 @@ import functools
 import itertools
 import random
 from collections import deque
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from struct import Struct
 from urllib.parse import unquote
 
@@ -53,10 +53,17 @@ def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
 class Connection:
     """Encodes calls, which the caller numbers, and decodes responses as `(number, path, size)`.
 
-    Calls to the paths in `with_deadline` carry a `grpc-timeout` header.
+    Calls to the paths in `with_deadline` carry a `grpc-timeout` header. `on_data` gets the bytes of
+    all responses, so it suits only a connection with a single call.
     """
 
-    def __init__(self, token: str = "", with_deadline: Collection[bytes] = ()) -> None:
+    def __init__(
+        self,
+        token: str = "",
+        with_deadline: Collection[bytes] = (),
+        on_data: Callable[[bytes], None] | None = None,
+    ) -> None:
+        self._on_data = on_data
         self._decoder = Decoder()
         self._has_succeeded = False
         self._message = ""  # of the last error
@@ -83,6 +90,16 @@ class Connection:
         """Encode calls, given as `(number, path, message)`. Some may wait for the window."""
         self._waiting.extend(calls)
         return b"".join(self._sendable())
+
+    def open_stream(self, path: bytes, messages: Iterable[bytes]) -> bytes:
+        """Encode a call that stays open, with requests that fit into one frame."""
+        stream = self._next_stream
+        self._next_stream += 2
+        self._calls[stream], self._sizes[stream] = (0, path), 0
+        body = b"".join(PREFIX.pack(0, len(message)) + message for message in messages)
+        self._window -= len(body)
+        headers = frame(HEADERS, END_HEADERS, stream, self._headers.encode(path))
+        return headers + frame(DATA, 0, stream, body)
 
     def _sendable(self) -> list[bytes]:
         parts = []
@@ -118,6 +135,8 @@ class Connection:
             if kind == DATA:
                 self._sizes[stream] += after - start
                 self._received += after - start
+                if self._on_data is not None:
+                    self._on_data(buffer[start:after])
             elif kind != HEADERS:
                 self._control(kind, flags, stream, buffer[start:after], back)
             elif not self._has_succeeded or (flags & END_STREAM and not self._sizes[stream]):

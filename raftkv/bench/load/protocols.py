@@ -20,7 +20,12 @@ __all__ = ["DIALECTS", "Dialect", "Refused", "Request"]
 Request = tuple[str, bytes, bytes]
 """An operation, a key and a value: put; get, a linearizable read; update and remove, a put and a
 delete on a condition that holds; clear, which deletes all keys with that prefix.
+
+Only etcd's dialect has these: txn, which puts `TXN_PUTS` keys; range, which reads the first
+`RANGE_KEYS` keys of `sources.key_of`; grant and keep_alive, for the lease `LEASE`.
 """
+TXN_PUTS, RANGE_KEYS = 4, 1_000
+LEASE, LEASE_SECONDS = 1 << 61, 3_600
 FAR = 1 << 62
 """A revision that no key has. Comparing with it costs the store the same as with the real one."""
 
@@ -160,9 +165,22 @@ def _etcd_conditional(key: bytes, change: bytes) -> tuple[bytes, bytes]:
     return TXN_PATH, message
 
 
+def _etcd_txn(key: bytes, value: bytes) -> tuple[bytes, bytes]:
+    puts = (_etcd_put(b"%b/%d" % (key, number), value)[1] for number in range(TXN_PUTS))
+    return TXN_PATH, b"".join(protobuf.field(2, protobuf.field(2, put)) for put in puts)
+
+
+_RANGE = protobuf.field(1, b"bench/") + protobuf.field(2, b"bench/%08d" % RANGE_KEYS)
+_GRANT = b"\x08" + protobuf.varint(LEASE_SECONDS) + b"\x10" + protobuf.varint(LEASE)
+_RENEWAL = b"\x08" + protobuf.varint(LEASE)
 _ETCD: dict[str, Callable[[bytes, bytes], tuple[bytes, bytes]]] = {
     "put": _etcd_put,
     "get": _etcd_get,
+    "txn": _etcd_txn,
+    "range": lambda *_: (GET_PATH, _RANGE),
+    "grant": lambda *_: (b"/etcdserverpb.Lease/LeaseGrant", _GRANT),
+    # Each renewal has a stream of its own, as in etcd's benchmark.
+    "keep_alive": lambda *_: (b"/etcdserverpb.Lease/LeaseKeepAlive", _RENEWAL),
     "update": lambda key, value: _etcd_conditional(
         key, protobuf.field(2, _etcd_put(key, value)[1])
     ),

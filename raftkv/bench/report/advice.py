@@ -4,45 +4,58 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from raftkv.bench.report.labels import cluster_names
+from raftkv.bench.report.recommendation import choose, describe, fatal_sites
 from raftkv.bench.report.rounds import DEGRADED, ESTIMATE, site_state
 from raftkv.bench.report.sizes import Cost, count, describe_change, is_informative
 
 Row = dict[str, Any]
 
-TRIM: Final = 0.2
-"""From five rounds on, a comparison ignores the best and the worst, as the medians do."""
-
 
 class Question(NamedTuple):
-    """A load that needs more rounds with these sizes of raftkv."""
+    """A load that needs more rounds with these sizes of a store."""
 
     state: str
     is_latency: bool
     sizes: list[int]
+    store: str = "raftkv"
 
 
 def advice(rows: Sequence[Row]) -> list[str]:
-    """Report wrong writes, what a larger cluster buys, the loss of sites, and how etcd compares."""
+    """Report wrong writes, then each store's recommendation, sizes and sites, then the ratios."""
     losses = [
         f"{row['store']} with {row['members']} members {field.upper()} {count(row[field], noun)}."
         for row in rows
         for field, noun in (("lost", "acknowledged write"), ("duplicated", "write"))
         if row.get(field)
     ]
-    steps = [_step_up(*pair) for pair in _steps(rows)]
-    sites = [_about_sites(row) for row in rows if row["store"] == "raftkv" and "sites" in row]
-    return [*losses, *steps, *sites, *_comparisons(rows)]
+    stores = _by_store(rows).values()
+    recommendations = [describe(choice, own) for own in stores if (choice := choose(own))]
+    steps = [_step_up(*pair) for own in stores for pair in _steps(own)]
+    sites = [_about_sites(row) for own in stores for row in own if "sites" in row]
+    return [*losses, *recommendations, *steps, *sites, *_comparisons(rows)]
+
+
+def _by_store(rows: Sequence[Row]) -> dict[str, list[Row]]:
+    stores: dict[str, list[Row]] = {}
+    for row in rows:
+        stores.setdefault(row["store"], []).append(row)
+    return stores
 
 
 def _about_sites(row: Row) -> str:
-    if fatal := [site for site in row["sites"] if site_state(site) not in row]:
-        return f"The loss of {' or '.join(fatal)} stops {row['placement']}."
+    cluster = f"{row['store']} as {row['placement']}"
+    if fatal := fatal_sites(row):
+        return f"The loss of {' or '.join(fatal)} stops {cluster}."
     worst = max(row["sites"], key=lambda site: row[site_state(site)]["p50_ms"])
+    fragile = [site for site, voters in row["sites"].items() if voters >= row["tolerates"]]
+    further = "and of one more member"
+    if fragile:
+        further = f"but without {' or '.join(fragile)}, one more failure stops it"
     return (
-        f"{row['placement']} survives the loss of any site. Writes are slowest without {worst}, "
+        f"{cluster} survives the loss of any site, {further}. Writes are slowest without {worst}, "
         f"at a p50 of {row[site_state(worst)]['p50_ms']:.1f} ms."
     )
 
@@ -70,17 +83,18 @@ def _comparisons(rows: Sequence[Row]) -> Iterator[str]:
 
 
 def _steps(rows: Sequence[Row]) -> Iterator[tuple[Row, Row]]:
-    pairs = pairwise(row for row in rows if row["store"] == "raftkv")
-    return ((small, large) for small, large in pairs if small["members"] < large["members"])
+    """Pair the clusters of one store with the next larger ones."""
+    return (
+        (small, large) for small, large in pairwise(rows) if small["members"] < large["members"]
+    )
 
 
 def _change(small: Row, large: Row, state: str, field: str) -> Row:
-    return Cost(field, large[state], small[state], TRIM).estimate()
+    return Cost(field, large[state], small[state]).estimate()
 
 
 def _throughput_field(rows: Sequence[Row]) -> str:
-    ours = [row for row in rows if row["store"] == "raftkv"]
-    return ESTIMATE if all(ESTIMATE in row["healthy"] for row in ours) else "per_second"
+    return ESTIMATE if all(ESTIMATE in row["healthy"] for row in rows) else "per_second"
 
 
 def _gains_a_spare(small: Row, large: Row) -> bool:
@@ -90,14 +104,15 @@ def _gains_a_spare(small: Row, large: Row) -> bool:
 
 def next_question(rows: Sequence[Row]) -> Question | None:
     """Choose the load to repeat: first for what more members buy, then for what they cost."""
-    steps = list(_steps(rows))
-    for state, field, pairs in (
-        (DEGRADED, "p50_ms", [pair for pair in steps if _gains_a_spare(*pair)]),
-        ("healthy", _throughput_field(rows), steps),
-    ):
-        undecided = [pair for pair in pairs if not _is_settled(_change(*pair, state, field))]
-        if sizes := sorted({row["members"] for pair in undecided for row in pair}):
-            return Question(state, field == "p50_ms", sizes)
+    for is_latency in (True, False):
+        for store, own in _by_store(rows).items():
+            state, field = (
+                (DEGRADED, "p50_ms") if is_latency else ("healthy", _throughput_field(own))
+            )
+            pairs = [pair for pair in _steps(own) if not is_latency or _gains_a_spare(*pair)]
+            undecided = [pair for pair in pairs if not _is_settled(_change(*pair, state, field))]
+            if sizes := sorted({row["members"] for pair in undecided for row in pair}):
+                return Question(state, is_latency, sizes, store)
     return None
 
 
@@ -109,18 +124,22 @@ def _step_up(small: Row, large: Row) -> str:
     buys = f"tolerates {count(large['tolerates'], 'failure')} instead of {small['tolerates']}"
     if large["tolerates"] == small["tolerates"]:
         buys = "tolerates no additional failure"
-    unsure = ""
+    notes = ""
     if small["tolerates"]:
+        one_down = _change(small, large, "one_down", "p50_ms")
+        before, after = small["one_down"]["p50_ms"], large["one_down"]["p50_ms"]
+        if "sites" in large or one_down["real"]:
+            notes = f" With one follower down, the p50 goes from {before:.1f} to {after:.1f} ms."
         latency = _change(small, large, DEGRADED, "p50_ms")
         span = f"from {small[DEGRADED]['p50_ms']:.1f} to {large[DEGRADED]['p50_ms']:.1f} ms"
-        if latency["decided"] and latency["interval"][1] < 1:
+        if latency["real"] and latency["ratio"] < 1:
             buys += f", and cuts the p50 latency with one follower down and another slow {span}"
         elif _gains_a_spare(small, large):
             doubt = "" if latency["decided"] else ", but more rounds are needed to be sure"
-            unsure = f" With one follower down and another slow, the p50 goes {span}{doubt}."
+            notes += f" With one follower down and another slow, the p50 goes {span}{doubt}."
     return (
-        f"Going from {small['members']} to {large['members']} members {buys}; "
-        f"{', and '.join(_costs(small, large))}.{unsure}"
+        f"Going from {small['members']} to {large['members']} members of {small['store']} {buys}; "
+        f"{', and '.join(_costs(small, large))}.{notes}"
     )
 
 
@@ -130,7 +149,7 @@ def _costs(small: Row, large: Row) -> Iterator[str]:
         more = after["leader_bytes"] / before["leader_bytes"] - 1
         yield f"the leader writes {more:.0%} more bytes"
     latency = _change(small, large, "healthy", "p50_ms")
-    if latency["decided"] and latency["interval"][0] > 1:
+    if latency["real"] and latency["ratio"] > 1:
         yield f"the healthy p50 rises from {before['p50_ms']:.1f} to {after['p50_ms']:.1f} ms"
     field = _throughput_field([small, large])
     what = (

@@ -149,12 +149,18 @@ def _about_relays(loads: Loads) -> Iterator[str]:
         )
 
 
-def _about_generator(loads: Loads) -> Iterator[str]:
-    if busy := [n for n, each in loads.items() if each.get("load_busy_share", 0) > BUSY_SHARE_MAX]:
+def about_busy_generator(names: Sequence[str]) -> Iterator[str]:
+    if names:
         yield (
-            f"The load generator ran out of CPU time with {_listed(busy)}, so the store may be "
+            f"The load generator ran out of CPU time with {_listed(names)}, so the store may be "
             "faster than shown. Give the load a faster or idle CPU."
         )
+
+
+def _about_generator(loads: Loads) -> Iterator[str]:
+    yield from about_busy_generator(
+        [name for name, load in loads.items() if load.get("load_busy_share", 0) > BUSY_SHARE_MAX]
+    )
     most = max((each.get("clients", 0) for each in loads.values()), default=0)
     ceilings = {
         name: 1000 * most / each["unloaded_ms"]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from raftkv.bench.report.spread import difference
+from raftkv.bench.report.spread import difference, ratio_of
 
 __all__ = ["add_differences", "add_ratios", "load_of"]
 
@@ -15,8 +15,9 @@ Row = dict[str, Any]
 def add_ratios(results: Sequence[Row]) -> None:
     """Add `ratio` (of requests per second) to raftkv's results that have a counterpart."""
     for ours, theirs in _counterparts(results):
-        if theirs["per_second"]:
-            ours["ratio"] = round(ours["per_second"] / theirs["per_second"], 2)
+        rates = (row.get("per_second_by_round", [row["per_second"]]) for row in (ours, theirs))
+        if (ratio := ratio_of(*rates)) is not None:
+            ours["ratio"] = round(ratio, 2)
 
 
 def add_differences(results: Sequence[Row]) -> None:

@@ -9,7 +9,7 @@ from raftkv.base.cli.table import format_table
 from raftkv.bench.processes import SLOW_PAUSE_SECONDS, SLOW_RUN_SECONDS
 from raftkv.bench.report import caveats, labels
 from raftkv.bench.report.caveats import WIDTH, paragraph
-from raftkv.bench.report.rounds import ESTIMATE, STATES, site_state, states_of
+from raftkv.bench.report.rounds import ESTIMATE, STATES, TWO_DOWN, site_state, states_of
 from raftkv.bench.report.sizes import count
 from raftkv.bench.report.spread import with_spread
 
@@ -22,6 +22,7 @@ FIGURES: Final = {
     "per_second": "throughput, writes/s",
     ESTIMATE: "on separate hosts (estimate)",
     "outage_ms": "outage, ms",
+    "worst_outage_ms": "  worst",
     "predicted_outage_ms": "  predicted",
     "elections": "unplanned elections",
 }
@@ -59,7 +60,9 @@ def lines_of(rows: Sequence[Row]) -> list[Line]:
         *lines,
         Line("Leader failure", blank),
         figure("outage when killed, ms", "leader_killed", "outage_ms"),
+        *if_known("  worst", "leader_killed", "worst_outage_ms"),
         figure("outage when frozen, ms", "leader_frozen", "outage_ms"),
+        *if_known("  worst", "leader_frozen", "worst_outage_ms"),
         *if_known("  predicted", "leader_frozen", "predicted_outage_ms"),
         Line("  acknowledged writes lost", lost),
         Line("  writes applied twice", twice),
@@ -71,7 +74,7 @@ def lines_of(rows: Sequence[Row]) -> list[Line]:
 
 def _cell(row: Row, state: str, field: str) -> str:
     if state not in row:
-        applies = state in {*STATES, "leader_killed", "leader_frozen"}
+        applies = state in {*STATES, TWO_DOWN, "leader_killed", "leader_frozen"}
         applies = applies or state in map(site_state, row.get("sites", ()))
         return "no quorum" if applies and field != "elections" else "-"
     value = row[state].get(field)
@@ -79,7 +82,10 @@ def _cell(row: Row, state: str, field: str) -> str:
         return "-"
     if field == "elections":
         return str(value)
-    return with_spread(value, row[state].get(f"{field}_by_round", ()))
+    if field in ("outage_ms", "worst_outage_ms") and not row[state].get("failover", True):
+        return "no failover" if field == "outage_ms" else "-"
+    rounds = "gaps_ms" if field == "outage_ms" else f"{field}_by_round"
+    return with_spread(value, row[state].get(rounds, ()))
 
 
 def _loads(results: dict[str, Any]) -> dict[str, Row]:
@@ -107,7 +113,7 @@ def setup(results: dict[str, Any]) -> str:
     if latency := labels.latency(results):
         sentences.append(f"Relays added {latency}.")
     if placements := labels.placements(results["results"]):
-        sentences += placements
+        sentences += [*placements, *labels.site_inputs(results)]
         sentences.append(
             "Relays delay the links between sites. Predictions come from the formulas of `raftkv "
             "plan`, for a lone write to the leader. After the loss of the leader's site, latency "

@@ -117,8 +117,10 @@ def _chart(title: str, groups: Groups, rows: Sequence[Row]) -> page.Child:
 
 def _bars(rows: Sequence[Row], state: str, field: str) -> Iterator[_Bar]:
     for name, row in zip(_names(rows), rows, strict=True):
-        if (value := row.get(state, {}).get(field)) is not None:
-            rounds = row[state][f"{field}_by_round"]
+        value = row.get(state, {}).get(field)
+        is_outage = field == "outage_ms"
+        if value is not None and (not is_outage or row[state].get("failover", True)):
+            rounds = row[state]["gaps_ms" if is_outage else f"{field}_by_round"]
             yield _Bar(name, row["store"], value, [value] if None in rounds else rounds)
 
 

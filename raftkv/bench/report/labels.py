@@ -6,7 +6,7 @@ over its native protocol unless it is called raftkv-grpc.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from raftkv.bench.report.sizes import count
@@ -65,6 +65,18 @@ def placements(rows: Sequence[Row]) -> list[str]:
         if "leader_site" in row
     )
     return list(dict.fromkeys(sentences))
+
+
+def site_inputs(results: Row) -> Iterator[str]:
+    """State the round trips between sites, the slow disks and the learners that were asked for."""
+    if trips := results.get("site_round_trips"):
+        pairs = (f"{trip['ms']:g} ms {' to '.join(trip['sites'])}" for trip in trips)
+        yield f"Round trips between sites: {', '.join(pairs)}."
+    if disks := results.get("slow_disks_ms"):
+        members = (f"{added:g} ms on {member}" for member, added in disks.items())
+        yield f"--slow-disk added to each sync: {', '.join(members)}."
+    if learners := results.get("learners"):
+        yield f"Learners: {', '.join(f'{site}={number}' for site, number in learners.items())}."
 
 
 def latency(results: Row) -> str:

@@ -132,6 +132,11 @@ def notes(results: Row) -> list[str]:
             f"{model['hop_ms']:g} ms per message, and {model['exit_ms']:g} ms until a killed "
             "leader's sockets close."
         )
+        said.append(
+            "These outages do not apply to etcd. After a kill it is much slower, because its "
+            "followers ignore the closed sockets and wait for the election timeout. To measure "
+            "etcd, use --compare etcd without --simulate."
+        )
         if not results["checks"]:
             said.append("Add --check 10 to compare each median with real failovers.")
     if real := [row for row in rows if not row.get("simulated")]:

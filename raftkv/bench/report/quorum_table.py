@@ -93,7 +93,7 @@ def _notes(results: dict[str, Any]) -> list[str]:
         legend.append("PREDICTED is the latency in ms of a lone write, from `raftkv plan`")
     return [
         conditions(results),
-        " ".join([labels.stores(results), *labels.placements(rows)]),
+        " ".join([labels.stores(results), *labels.placements(rows), *labels.site_inputs(results)]),
         "; ".join(legend),
         " ".join(caveats.measured(results, _loads(results))),
     ]

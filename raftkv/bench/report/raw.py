@@ -60,6 +60,8 @@ def failures(results: Row) -> Iterator[Row]:
         for state in (*states_of([row]), "leader_killed", "leader_frozen"):
             figures = row.get(state, {})
             series = {field: figures.get(f"{field}_by_round", ()) for field in STATE_FIGURES}
+            if None in series["p99_ms"]:  # The rounds were too short, so the table pools them.
+                series |= {"p99_ms": (), "pooled_p99_ms": [figures["p99_ms"]]}
             series["outage_ms"] = figures.get("gaps_ms", ())
             for metric, values in series.items():
                 for number, value in enumerate(values, 1):

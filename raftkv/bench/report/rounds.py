@@ -17,6 +17,8 @@ STATES: Final = {
     "one_down_one_slow": "One down, another slow",
 }
 DEGRADED: Final = "one_down_one_slow"
+TWO_DOWN: Final = "two_down"
+"""A further state, after `STATES`, of the clusters that tolerate two failures."""
 ESTIMATE: Final = "estimated_per_second"
 
 
@@ -36,6 +38,8 @@ class Round:
     is_extra: bool = False
     sites: dict[str, int] = attrs.field(factory=dict)
     predicted: dict[str, dict[str, float]] = attrs.field(factory=dict)
+    leader_kept: set[str] = attrs.field(factory=set)
+    """The states whose fault caused no election. Their "outage" is only the time of one write."""
 
 
 def site_state(site: str) -> str:
@@ -46,7 +50,8 @@ def site_state(site: str) -> str:
 def states_of(rows: Sequence[dict[str, Any]]) -> dict[str, str]:
     """Return the heading of each state in which these rows had a load."""
     sites = (site for row in rows for site in row.get("sites", ()))
-    return STATES | {site_state(site): f"Site {site} lost" for site in sites}
+    two_down = {TWO_DOWN: "Two followers down"} if any(TWO_DOWN in row for row in rows) else {}
+    return STATES | two_down | {site_state(site): f"Site {site} lost" for site in sites}
 
 
 def tolerated(size: int) -> int:
@@ -93,7 +98,13 @@ def combine(rounds: Sequence[Round], *, with_estimate: bool) -> dict[str, Any]:
     for state in first.outages:
         means = [1000 * fmean(each.outages[state]) for each in full]
         gaps = [round(1000 * gap) for each in full for gap in each.outages[state]]
-        row[state] = row.get(state, {}) | _figure("outage_ms", means) | {"gaps_ms": gaps}
+        outages: dict[str, Any] = {
+            "outage_ms": median(gaps),
+            "worst_outage_ms": max(gaps),
+            "gaps_ms": gaps,
+        }
+        outages["failover"] = not all(state in each.leader_kept for each in full)
+        row[state] = row.get(state, {}) | _figure("outage_ms", means) | outages
     for state, predicted in first.predicted.items():
         row[state] |= predicted
     return row

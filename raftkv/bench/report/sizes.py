@@ -1,19 +1,17 @@
 """Compares each cluster size with the next smaller one. Pure.
 
 Latency is compared under the lightest load, where no request waits for another, and the rate under
-the heaviest. Intervals are taken on logarithms, since a disturbed round is slower by a factor.
+the heaviest.
 """
 
 from __future__ import annotations
 
-import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
-from statistics import fmean
 from typing import Any, Final, NamedTuple
 
-from raftkv.bench.report.spread import margin, trimmed
+from raftkv.bench.report.spread import Difference, compare
 
 __all__ = ["SATURATED", "conclusion", "summary", "undecided"]
 
@@ -21,9 +19,6 @@ Row = dict[str, Any]
 
 SATURATED: Final = 0.9
 """A store that answers less than this share of the offered rate is saturated."""
-NEGLIGIBLE: Final = math.log(1.1)
-CAUTION: Final = 1.3
-"""Looking after every round gives chance more tries, so a decision needs a wider interval."""
 WAITING_SHARE_MAX: Final = 0.1
 INTERVAL_FACTOR_MAX: Final = {False: 2, True: 10}
 """An interval whose ends are further apart says nothing. The key is whether it is decided."""
@@ -35,32 +30,16 @@ class Cost(NamedTuple):
     field: str
     row: Row
     before: Row
-    trim: float = 0.0
-    """The share of the best and of the worst rounds to ignore, for a figure that is a median."""
 
     def estimate(self) -> dict[str, Any]:
-        """The ratio of the two figures, with its 95% interval. What is unknown is None.
-
-        One disturbed round moves the mean of the logarithms further than it moves the figure. So
-        the interval is widened to contain the ratio, and nothing is decided while they disagree.
-        """
-        found = {"ratio": None, "interval": None, "decided": False}
-        rounds = [row[f"{self.field}_by_round"] for row in (self.row, self.before)]
-        if not all(value and value > 0 for values in rounds for value in values):
-            return found
-        ratio = self.row[self.field] / self.before[self.field]
-        ours, theirs = ([math.log(value) for value in values] for values in rounds)
-        if min(len(ours), len(theirs)) < 2:
-            return {**found, "ratio": round(ratio, 3)}
-        change = fmean(trimmed(ours, self.trim)) - fmean(trimmed(theirs, self.trim))
-        error = margin(ours, theirs, trim=self.trim)
-        shown = math.log(ratio)
-        low, high = min(change - error, shown), max(change + error, shown)
-        is_clear = abs(change) > CAUTION * error and change * shown > 0
+        """The result of `compare` for the two figures, as JSON. What is unknown is None."""
+        ours, theirs = (row[f"{self.field}_by_round"] for row in (self.row, self.before))
+        found = Difference() if None in (*ours, *theirs) else compare(ours, theirs)
         return {
-            "ratio": round(ratio, 3),
-            "interval": [round(math.exp(low), 3), round(math.exp(high), 3)],
-            "decided": is_clear or max(-low, high) < NEGLIGIBLE,
+            "ratio": found.ratio and round(found.ratio, 3),
+            "interval": found.interval and [round(end, 3) for end in found.interval],
+            "decided": found.is_decided,
+            "real": found.is_real,
         }
 
 

@@ -1,9 +1,12 @@
 """Compare raftkv's etcd API with etcd, under the same gRPC load spread over all members.
 
 Each round starts fresh members of both stores in turn, and measures their memory after 156,000 puts
-to 10,000 keys. It then measures puts with many clients, linearizable gets, and the puts of a single
-client at each member. Rows show the median of the rounds and their range.
-The exit code is 1 if a target is missed.
+to 10,000 keys. It then measures puts with many clients, linearizable gets, ranges, transactions,
+lease keep-alives, the puts of a single client at each member, and watches. Rows show the median of
+the rounds and their range.
+
+The exit code is 1 if a TARGET is missed. These are the developers' goals, which raftkv does not
+reach on every machine, so an exit code of 1 with a table does not mean that the run failed.
 
 With --sustained, a round is instead one minute of puts, during which both stores compact their
 history and take snapshots. It reports throughput, p99 and worst latency, and peak memory.
@@ -13,6 +16,7 @@ from __future__ import annotations
 
 import argparse
 import functools
+import math
 from collections import defaultdict
 from statistics import median
 from typing import Any, Final, NamedTuple
@@ -23,13 +27,17 @@ from raftkv.base.cli.parser import seconds as time_argument
 from raftkv.base.cli.progress import Progress, open_progress
 from raftkv.base.version import VERSION
 from raftkv.bench.cells import LoadOptions, figures, load
+from raftkv.bench.children import open_child
 from raftkv.bench.command import Outputs, add_output, conclude, table
+from raftkv.bench.latency import merged, quantiles_ms
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
+from raftkv.bench.load.protocols import RANGE_KEYS, TXN_PUTS
 from raftkv.bench.processes import Running
-from raftkv.bench.report import caveats
+from raftkv.bench.report import caveats, trust
+from raftkv.bench.report.spread import difference, ratio_of
 from raftkv.bench.scenarios import sustained
 from raftkv.bench.stores.etcd import find_etcd
-from raftkv.bench.stores.filling import fill
+from raftkv.bench.stores.filling import exchange, fill
 from raftkv.bench.stores.table import open_store
 from raftkv.bench.testbed import inspect_testbed
 
@@ -54,13 +62,22 @@ LOADS: Final = {
     "puts/s, 64 clients": ("put", 64),
     "puts/s, 256 clients": ("put", 256),
     "linearizable gets/s, 64 clients": ("get", 64),
+    f"ranges/s of {RANGE_KEYS:,} keys, 8 clients": ("range", 8),
+    f"transactions/s of {TXN_PUTS} puts, 64 clients": ("txn", 64),
+    "lease keep-alives/s, 64 clients": ("keep_alive", 64),
 }
+"""Ranges come before transactions, which add keys to the range."""
+WATCH_EVENTS: Final = "watch events/s, 1,000 watches"
+WATCH_DELAY: Final = "p99 watch delay in ms, 100 watches at 100 puts/s"
+WATCH_STREAMS, WATCH_PUTS_PER_SECOND = 10, 100
 LATENCY: Final = "median put of one client, ms"
 AT_LEADER: Final = "p50 put latency in ms, 1 client at the leader"
 AT_FOLLOWER: Final = "p50 put latency in ms, 1 client at a follower"
 MEMORY: Final = f"MB of a member after {MEMORY_PUTS:,} puts"
-TARGETS: Final = dict.fromkeys(LOADS, Target(least=1.5)) | {
+TARGETS: Final = dict.fromkeys((*LOADS, WATCH_EVENTS, WATCH_DELAY), Target()) | {
+    "puts/s, 64 clients": Target(least=1.5),
     "puts/s, 256 clients": Target(least=2.0),
+    "linearizable gets/s, 64 clients": Target(least=1.5),
     LATENCY: Target(most=1.0),
     MEMORY: Target(most=1.5),
     AT_LEADER: Target(),
@@ -71,6 +88,7 @@ COLUMNS: Final = {
     "ETCD": "etcd",
     "RAFTKV": "raftkv",
     "RATIO": "ratio",
+    "CHANGE": "change",
     "TARGET": "target",
     "MET": "met",
 }
@@ -117,16 +135,19 @@ async def measure(seconds: float, rounds: int, directory: str | None = None) -> 
     find_etcd()
     testbed = await inspect_testbed(directory, (), MEMBERS)
     values: dict[tuple[str, str], list[float]] = defaultdict(list)
-    each_round = (len(LOADS) + MEMBERS) * (seconds + WARM_UP_SECONDS)
+    busy: dict[str, None] = {}
+    each_round = (len(LOADS) + MEMBERS) * (seconds + WARM_UP_SECONDS) + 2 * seconds
     async with open_progress(2 * rounds * (FILL_SECONDS + each_round)) as progress:
         for _ in range(rounds):
             for store in (THEIRS, OURS):
                 async with open_store(store, MEMBERS, parent=directory) as running:
                     values[MEMORY, store].append(await _memory_mb(running, progress))
-                    for what, value in (await _one_round(running, seconds, progress)).items():
+                    found = await _one_round(running, seconds, progress)
+                    for what, value in found.values.items():
                         values[what, store].append(value)
+                    busy |= {f"{store} ({what})": None for what in found.generator_limited}
     rows = [_row(what, values[what, THEIRS], values[what, OURS]) for what in TARGETS]
-    return {"protocol": "etcd", "results": rows, **testbed.results()}
+    return {"protocol": "etcd", "results": rows, "generator_limited": [*busy], **testbed.results()}
 
 
 async def _measure_sustained(seconds: float, rounds: int, directory: str | None) -> dict[str, Any]:
@@ -163,21 +184,50 @@ async def _memory_mb(running: Running, progress: Progress) -> float:
     return max(running.memory_bytes()) / 1e6
 
 
-async def _one_round(running: Running, seconds: float, progress: Progress) -> dict[str, float]:
-    found: dict[str, float] = {}
+@attrs.define
+class _Round:
+    """One store's figures, and the names of those that the load generator may have limited."""
+
+    values: dict[str, float] = attrs.field(factory=dict)
+    generator_limited: list[str] = attrs.field(factory=list)
+
+    def add(self, what: str, value: float, busy_share: float = 0.0) -> None:
+        self.values[what] = value
+        if busy_share > caveats.BUSY_SHARE_MAX:
+            self.generator_limited.append(what)
+
+
+async def _one_round(running: Running, seconds: float, progress: Progress) -> _Round:
+    found = _Round()
     options = LoadOptions(seconds=seconds, keys=KEYS, everywhere=True)
+    await exchange(running, [("grant", b"", b"")])
     for what, (op, clients) in LOADS.items():
         with progress.step(f"{running.store}: {what}", seconds + WARM_UP_SECONDS):
             cell = await load(running, clients, attrs.evolve(options, op=op))
-        found[what] = figures([cell])["per_second"]
+        found.add(what, figures([cell])["per_second"], cell.load_busy_share)
     with progress.step(f"{running.store}: one client", MEMBERS * (seconds + WARM_UP_SECONDS)):
         cells = [await load(running, 1, attrs.evolve(options, skip=n)) for n in range(MEMBERS)]
-    groups = {LATENCY: cells, AT_LEADER: cells[:1], AT_FOLLOWER: cells[1:]}
-    return found | {what: figures(group)["p50_ms"] for what, group in groups.items()}
+    for what, group in {LATENCY: cells, AT_LEADER: cells[:1], AT_FOLLOWER: cells[1:]}.items():
+        found.add(what, quantiles_ms(merged(cell.histogram_us for cell in group))["p50_ms"])
+    with progress.step(f"{running.store}: watches", 2 * seconds):
+        flood = await _watch(running, 1_000, seconds, 0)
+        paced = await _watch(running, 100, seconds, WATCH_PUTS_PER_SECOND)
+    found.add(WATCH_EVENTS, round(flood["events_per_second"]), flood["busy_share"])
+    found.add(WATCH_DELAY, quantiles_ms(paced["histogram_us"])["p99_ms"], paced["busy_share"])
+    return found
+
+
+async def _watch(running: Running, watches: int, seconds: float, rate: int) -> dict[str, Any]:
+    """Run a watch load. Its number of puts is fixed, or a slow store's backlog would not end."""
+    arguments = [*running.endpoints, "--streams", str(WATCH_STREAMS), "--rate", str(rate)]
+    arguments += ["--per-stream", str(watches // WATCH_STREAMS)]
+    arguments += ["--puts", str(math.ceil(WATCH_PUTS_PER_SECOND * seconds))]
+    async with open_child("raftkv.bench.load.etcd_watches", arguments) as child:
+        return await child.said()
 
 
 def _row(what: str, theirs: list[float], ours: list[float]) -> dict[str, Any]:
-    ratio = median(ours) / median(theirs)
+    ratio = ratio_of(ours, theirs) or 0.0
     target = TARGETS.get(what, Target())
     bound = f">= {target.least}" if target.least else f"<= {target.most}"
     return {
@@ -185,13 +235,17 @@ def _row(what: str, theirs: list[float], ours: list[float]) -> dict[str, Any]:
         "etcd_by_round": theirs,
         "raftkv_by_round": ours,
         "ratio": round(ratio, 2),
+        "change": difference(ours, theirs),
         "target": "" if target == Target() else bound,
         "met": target.least <= ratio <= target.most,
     }
 
 
 def _warnings(results: dict[str, Any]) -> list[str]:
-    return caveats.warnings(results, results.get("loads", {}))
+    found = caveats.warnings(results, results.get("loads", {}))
+    if not trust.is_busy(results):
+        found += caveats.about_busy_generator(results.get("generator_limited", ()))
+    return found
 
 
 def show(results: dict[str, Any]) -> str:

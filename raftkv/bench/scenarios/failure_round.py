@@ -18,7 +18,7 @@ from raftkv.bench.cells import load
 from raftkv.bench.load.closed_loop import WARM_UP_SECONDS
 from raftkv.bench.processes import START_SECONDS, Running
 from raftkv.bench.report.advice import Question
-from raftkv.bench.report.rounds import DEGRADED, STATES, Round, site_state, tolerated
+from raftkv.bench.report.rounds import DEGRADED, STATES, TWO_DOWN, Round, site_state, tolerated
 from raftkv.bench.scenarios.launcher import spread_evenly
 from raftkv.bench.scenarios.setups import Grid
 from raftkv.bench.sites.formulas import survivors
@@ -59,7 +59,8 @@ def round_seconds(grid: Grid, cluster: int | Placement) -> float:
     if not tolerated(size_of(cluster)):
         return 2 * load_seconds(grid)
     sites = 0 if isinstance(cluster, int) else len(cluster.sites)
-    return (6 + sites) * load_seconds(grid) + (FREEZES + KILLS + sites) * _failover_seconds(grid)
+    loads = 2 * (len(STATES) + (tolerated(size_of(cluster)) > 1)) + sites
+    return loads * load_seconds(grid) + (FREEZES + KILLS + sites) * _failover_seconds(grid)
 
 
 @attrs.define
@@ -72,6 +73,7 @@ class FailureRound:
     _testbed: Testbed
     _step: Step
     _found: Round = attrs.field(factory=Round)
+    _slowed: int = 0
 
     async def measure(self) -> Round:
         if self._plan:
@@ -94,6 +96,9 @@ class FailureRound:
             for state in STATES:
                 await self._enter(state, nursery)
                 await self._load_twice(state)
+        if tolerated(len(self._running.endpoints)) > 1:
+            await self._running.act(self._slowed, "kill")
+            await self._load_twice(TWO_DOWN)
         return self._found
 
     async def repeat_load(self, question: Question) -> Round:
@@ -138,6 +143,8 @@ class FailureRound:
             self._found.outages[state] = [await self._outage(failovers, all_frozen(members))]
         if plan.leader in lost:
             self._predict_outage(state, plan.outage_ms(site))
+        elif self._found.outages[state][0] < self._grid.election_seconds:
+            self._found.leader_kept.add(state)
         await lead(self._running, voters.index(plan.leader_without(lost)))
         async with contextlib.AsyncExitStack() as restarts:
             for member in members:
@@ -155,7 +162,8 @@ class FailureRound:
         if state == "one_down":
             await self._running.act(await self._nearest_follower(), "kill")
         elif state == DEGRADED:
-            nursery.start_soon(self._running.slow_down, await self._nearest_follower())
+            self._slowed = await self._nearest_follower()
+            nursery.start_soon(self._running.slow_down, self._slowed)
 
     async def _nearest_follower(self) -> int:
         """Choose the live follower to disturb. A distant one would hardly be missed."""

@@ -73,13 +73,13 @@ class FailureMeasurement:
             wanted = [
                 (cluster, rounds)
                 for store, cluster, rounds in self._rounds
-                if store == "raftkv" and size_of(cluster) in question.sizes
+                if store == question.store and size_of(cluster) in question.sizes
             ]
             if trio.current_time() + len(wanted) * each_seconds > deadline:
                 return
             for cluster, rounds in wanted:
-                step = _announce(progress, "extra round", "raftkv", cluster)
-                rounds.append(await self._measure("raftkv", cluster, step, question))
+                step = _announce(progress, "extra round", question.store, cluster)
+                rounds.append(await self._measure(question.store, cluster, step, question))
 
     async def _measure(
         self, store: str, cluster: Cluster, step: Step, only: Question | None

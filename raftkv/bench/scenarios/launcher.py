@@ -7,8 +7,9 @@ without `--failures`.
 from __future__ import annotations
 
 import contextlib
+import itertools
 import math
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import AsyncIterator
 from typing import Any, Final
 
@@ -118,6 +119,7 @@ class Launcher:
             "latency_ms": grid.wires.latency_ms,
             "jitter_ms": grid.wires.jitter_ms,
             "emulated_round_trip_ms": round(longest, 1),
+            **_site_inputs(grid),
             **self.testbed.results(),
         }
         if grid.remote:
@@ -130,6 +132,26 @@ class Launcher:
                 for host, intervals in self._host_samples.items()
             }
         return found
+
+
+def _site_inputs(grid: Grid) -> dict[str, Any]:
+    """Return the round trips, slow disks and learners of all placements."""
+    trips: dict[tuple[str, str], float] = {}
+    slow_disks: dict[str, float] = {}
+    learners: dict[str, int] = {}
+    for placement in grid.placements:
+        sites = {member.site for member in placement.members}
+        sites.add(grid.prediction(placement).client_site)
+        for one, other in itertools.combinations(sorted(sites), 2):
+            trips[one, other] = round(1000 * placement.round_trips.between(one, other), 2)
+        slow = (member for member in placement.members if member.slow_seconds)
+        slow_disks |= {member.name: round(1000 * member.slow_seconds, 3) for member in slow}
+        learners |= Counter(member.site for member in placement.members if not member.voter)
+    return {
+        "site_round_trips": [{"sites": list(pair), "ms": ms} for pair, ms in trips.items()],
+        "slow_disks_ms": slow_disks,
+        "learners": learners,
+    }
 
 
 def spread_evenly(options: LoadOptions, running: Running) -> LoadOptions:

@@ -367,6 +367,13 @@ def _placements(given: argparse.Namespace) -> list[Placement]:
         if given.leader or given.learners or given.slow_disk or given.client_site:
             raise ValueError("--leader, --learners, --slow-disk and --client-site need --sites")
         return []
+    counted = [sum(n or 1 for n in sites.values()) for sites in given.sites if any(sites.values())]
+    ignores_sizes = given.has_fixed_sizes and len(counted) == len(given.sites)
+    if ignores_sizes and set(numbers(given.sizes)) != set(counted):
+        raise ValueError(
+            "--sizes differs from the numbers in --sites: leave out --sizes, or list the sites "
+            "without numbers"
+        )
     voters = []
     for sites in given.sites:
         if given.has_fixed_sizes and not any(sites.values()):

@@ -25,15 +25,15 @@ from tests.ordinary import as_user, make_home
 SMALL = ["--rounds=1", "--pods=2", "--repeats=1", "--megabytes=5", "--idle-seconds=1"]
 
 
-def test_ratios_pair_the_values_of_one_round():
+def test_the_ratio_divides_the_medians_and_its_range_pairs_the_rounds():
     rounds = [
         {"k8slite": [("start", "s", ours)], "kubernetes": [("start", "s", theirs)]}
         for ours, theirs in [(1, 4), (2, 1), (3, 5)]
     ]
     (row,) = report.combine(rounds)
-    assert (row["k8slite"], row["ratio"], row["ratio_range"]) == ([1, 2, 3], 0.6, [0.25, 2])
+    assert (row["k8slite"], row["ratio"], row["ratio_range"]) == ([1, 2, 3], 0.5, [0.25, 2])
     text = report.show({"results": [row], "versions": {"kubernetes": "1.34.3"}})
-    assert "0.60 (0.25 to 2.00)" in text
+    assert "0.50 (0.25 to 2.00)" in text
     assert "kubernetes 1.34.3" in text
 
 

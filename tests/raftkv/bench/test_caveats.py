@@ -87,14 +87,14 @@ async def test_extra_rounds_settle_what_five_members_buy(monkeypatch, autojump_c
         )
 
     hurried, extra = await run_failures(monkeypatch, make)
-    assert ("from 26.4 to 3.4 ms, but more rounds" in hurried["advice"][0], extra) == (True, [])
+    assert ("from 26.4 to 3.4 ms, but more rounds" in hurried["advice"][1], extra) == (True, [])
     five = itertools.cycle([3.4, 40, 3.0, 3.8, 3.2])
     results, extra = await run_failures(monkeypatch, make, extra_seconds=90)
-    assert "cuts the p50 latency with one follower down and another slow" in results["advice"][0]
-    assert Counter(extra) == {(3, DEGRADED): 2, (5, DEGRADED): 2}
+    assert "cuts the p50 latency with one follower down and another slow" in results["advice"][1]
+    assert Counter(extra) == {(3, DEGRADED): 3, (5, DEGRADED): 3}
     assert [(r["rounds"], r["extra_rounds"]) for r in results["results"]] == [
-        (3, 2),
-        (3, 2),
+        (3, 3),
+        (3, 3),
         (3, 0),
     ]
 
@@ -150,7 +150,7 @@ def test_results_of_release_1_3_still_render():
     results = json.loads((Path(__file__).parent / "failures-1.3.json").read_text())
     assert "Going from 3 to 5 members" in decision.show(results)
     assert "Warning" not in decision.show(results) + decision_page.render(results)
-    assert (exit_code(results), advice(results["results"])[0][:5]) == (0, "Going")
+    assert (exit_code(results), advice(results["results"])[1][:5]) == (0, "Going")
 
 
 def test_a_load_generator_that_limits_the_throughput_is_named():

@@ -50,20 +50,22 @@ def made_up(sizes, speeds=(0.99, 1, 1.01), lost=0):
 
 
 def test_the_advice_claims_only_what_the_rounds_show():
-    to_five, to_six = made_up([3, 5, 6])["advice"]
+    recommended, to_five, to_six = made_up([3, 5, 6])["advice"]
+    assert recommended.startswith("Recommended for raftkv: 5 members.")
+    assert "Its worst outage was 1,400 ms (leader frozen)." in recommended
     assert "2 failures instead of 1" in to_five
     assert "from 20.0 to 2.0 ms" in to_five
-    assert "estimated throughput on separate hosts changes by -20% (-22% to -18%)" in to_five
+    assert "estimated throughput on separate hosts changes by -20% (-20% to -20%)" in to_five
     assert ("no additional failure" in to_six, "latency" in to_six) == (True, False)
     for speeds in ([1], [0.3, 2]):
-        (unsure,) = made_up([3, 5], speeds)["advice"]
+        recommended, unsure = made_up([3, 5], speeds)["advice"]
         assert ("too few rounds" in unsure, "latency" in unsure) == (True, False)
 
 
 def test_any_number_of_sizes_fits_100_columns():
     text = decision.show(made_up(range(1, 16)))
     assert max(map(len, text.splitlines())) <= 100
-    assert text.count("1,200 ±0%") == 13
+    assert text.count("1,200 ±17%") == text.count("  1,400") == 13
     assert decision.show(made_up([3, 5, 7, 9])).count("Failures tolerated") == 1
 
 
@@ -71,6 +73,7 @@ def test_a_lost_write_fails_the_run_and_leads_the_report():
     results = made_up([1, 3], lost=1)
     assert (exit_code(results), exit_code(made_up([3]))) == (1, 0)
     assert "LOST 3 acknowledged writes" in results["advice"][0]
+    assert "Recommended" not in decision.show(results)
     assert "banner fail" in decision_page.render(results)
 
 
@@ -81,6 +84,7 @@ def test_a_lost_write_fails_the_run_and_leads_the_report():
         ("--target all --protocol raftkv", "needs --protocol etcd"),
         ("--sites london=3 --slow-disk london=5ms --compare etcd", "raftkv only"),
         ("--sites london,tokyo --sizes 99", "at most 15"),
+        ("--sites london=3,tokyo=2 --sizes 3", "--sizes differs"),
         ("--failures --rates 10,20", "several --rates"),
         ("--failures --sizes 99", "at most 15"),
         ("--remote-dir /data", "need --hosts"),

@@ -95,7 +95,8 @@ async def test_one_table_has_all_placements_and_stores(monkeypatch):
         "p50 latency, ms 15.0 18.0 15.0 18.0 predicted 14.7 14.7 14.7 14.7",
         "Site london lost p50 latency, ms 15.0 18.0 no quorum no quorum",
         "Site tokyo lost p50 latency, ms - - 15.0 18.0",
-        "The loss of london stops london=2,tokyo=1.",
+        "The loss of london stops etcd as london=2,tokyo=1.",
+        "Recommended for raftkv: 3 members as washington=1,london=1,frankfurt=1",
         "With 3 members #2, raftkv's healthy throughput is 1.00 times etcd's",
     ):
         assert expected in text

@@ -2,6 +2,7 @@
 
 import random
 from collections import Counter
+from statistics import median
 
 import pytest
 import trio
@@ -42,7 +43,7 @@ async def test_each_size_is_compared_with_the_next_smaller_one(autojump_clock):
 
 
 async def test_only_undecided_cells_get_further_rounds_until_the_time_is_up(autojump_clock):
-    results, counts = await measured({1: 0.01, 3: 1, 5: 1}, 0.3)
+    results, counts = await measured({1: 0.01, 3: 1, 5: 1}, 0.3, seed=1)
     assert {cell for cell, n in counts.items() if n > 3} == {(3, 1), (5, 1), (3, 64), (5, 64)}
     assert sum(counts.values()) <= 27 + 200 / 4
     assert "need more rounds" in show(results)
@@ -66,10 +67,10 @@ def test_a_disturbed_round_does_not_turn_a_lower_rate_into_a_gain():
     def row(members, rates):
         load = {"store": "raftkv", "clients": 16, "rate": 0, "reads_percent": 0, "value_bytes": 256}
         latency = {"p50_ms": 2.0, "p50_ms_by_round": [1.9, 2.0, 2.1]}
-        rate = {"per_second": sum(rates) / len(rates), "per_second_by_round": rates}
+        rate = {"per_second": median(rates), "per_second_by_round": rates}
         return {"members": members, **load, **latency, **rate}
 
     text = conclusion(summary([row(3, [1250, 1250, 200]), row(5, [800, 790, 810])]))
-    assert "900/s" in text
+    assert "1,250/s" in text
     assert "800/s" in text
-    assert "throughput -11% (" in text
+    assert "throughput -36% (too few rounds)" in text
