@@ -183,7 +183,7 @@ class FutureRevision(KvError):
 
 
 class NoSpace(KvError):
-    """The store exceeds its quota, and refuses writes that grow it. Delete keys, then compact."""
+    """The store has reached its quota, and refuses to grow. Delete keys, then compact."""
 
     code = "NoSpace"
     text = "etcdserver: mvcc: database space exceeded"

@@ -77,7 +77,7 @@ UNSUPPORTED: Final = dict.fromkeys(REASONS, "false") | {
 """Settings that decide on data, members, access or ports, with the value that raftkv behaves as."""
 
 _HARMLESS: Final = """
-backend- compact compaction- corrupt-check-time debug discovery-
+backend- bootstrap-defrag- compact compaction- corrupt-check-time debug discovery-
 distributed-tracing- downgrade-check-time enable- experimental- feature-gates grpc-keepalive-
 initial-election-tick-advance log max-concurrent-streams max-snapshots max-wals
 memory-mlock metrics pre-vote proxy- raft- self-signed-cert-validity snapshot-catchup-entries

@@ -80,9 +80,9 @@ class Survey:
             yield Problem("alarm", f"alarm CORRUPT: {who} has lost its data")
         elif self.has_quorum and not status["leader"]:
             yield Problem("member", f"{who} is running, but has no contact with a leader")
-        if status["db_size"] > status["quota"]:
+        if status.get("no_space") or status["db_size"] > status["quota"]:
             advice = "delete keys and compact"
-            yield Problem("alarm", f"alarm NOSPACE: {who} is above its quota; {advice}")
+            yield Problem("alarm", f"alarm NOSPACE: {who} has reached its quota; {advice}")
 
 
 def _are_strangers(one: Status, other: Status) -> bool:

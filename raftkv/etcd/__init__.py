@@ -6,6 +6,9 @@ translate.py    requests and results, in both directions
 ranges.py       filters and sort orders that the store does not have
 member.py       requests to this member and to the leader
 kv.py, watch.py, lease.py, cluster.py, maintenance.py, health.py    the services
+range_stream.py a range in several messages
+alarms.py       the NOSPACE alarm, which the leader keeps
+watchdogs.py    time limits of calls without a task, and streams that require a leader
 batches.py      plain gets and puts, which plain_requests.py recognizes, as one request per turn
 concurrency.py  the lock and election services
 users.py        the refusal of users and roles

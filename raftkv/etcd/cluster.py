@@ -10,6 +10,7 @@ joins (`raftkv.cli.joining`).
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -20,11 +21,12 @@ from raftkv.base.grpc.protocol import GrpcError, Status
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
 from raftkv.base.host import parse_address
+from raftkv.base.kv.commands import MemberChange
 from raftkv.client.forwarding import address_of_member
 from raftkv.client.router import UNREACHABLE
-from raftkv.errors import KvError, MemberExists, MemberNotFound
+from raftkv.errors import KvError, MemberExists, MemberNotFound, UnknownOutcome
 from raftkv.etcd.member import Member
-from raftkv.etcd.outcomes import bad_urls, not_learner, peer_url_exists
+from raftkv.etcd.outcomes import bad_urls, not_enough_started, not_learner, peer_url_exists
 from raftkv.wire.protocol import CLIENT_ADDRESS, LEARNS, MEMBER_ID, PEER_ADDRESS
 
 __all__ = ["cluster_methods"]
@@ -35,6 +37,8 @@ ASK_SECONDS: Final = 0.5
 """The limit for another member's status, or half an election timeout if that is longer."""
 IDS_TRIED: Final = 64
 SCHEMES: Final[dict[bool | None, str]] = {True: "https", False: "http"}
+IsDone = Callable[[list[Any] | None], bool]
+"""Tells from a member's row, or None if it has none, whether a change has been made."""
 MemberMessage: Final = MESSAGES["Member"]
 RESPONSES: Final = {
     name: MESSAGES[f"Member{name}Response"]
@@ -82,8 +86,9 @@ class Cluster:
             raise peer_url_exists()
         first = max(row[MEMBER_ID] for row in rows) + 1
         for id_ in range(first, first + IDS_TRIED):
+            command: MemberChange = ("member_add", id_, "", address, not request.isLearner)
             try:
-                await self._member.execute(("member_add", id_, "", address, not request.isLearner))
+                await self._change(command, _is_at(address))
             except MemberExists:
                 continue  # the id was used before
             rows = await self._rows()
@@ -94,14 +99,21 @@ class Cluster:
 
     async def remove(self, call: Call, request: Any) -> Any:
         await self._find(request.ID)
-        await self._member.execute(("member_remove", request.ID))
-        return await self._response("Remove", await self._rows())
+        rows = [row for row in await self._rows() if row[MEMBER_ID] != request.ID]
+        if all(row[LEARNS] for row in rows):
+            raise not_enough_started()
+        # A member that has removed itself can no longer ask the others for their addresses.
+        response = await self._response("Remove", rows)
+        await self._change(("member_remove", request.ID), lambda row: row is None)
+        return response
 
     async def promote(self, call: Call, request: Any) -> Any:
         row = await self._find(request.ID)
         if not row[LEARNS]:
             raise not_learner()
-        await self._member.execute(("member_promote", request.ID))
+        await self._change(
+            ("member_promote", request.ID), lambda row: row is not None and not row[LEARNS]
+        )
         return await self._response("Promote", await self._rows())
 
     async def update(self, call: Call, request: Any) -> Any:
@@ -109,10 +121,22 @@ class Cluster:
         address = _peer_address(list(request.peerURLs))
         await self._find(request.ID)
         try:
-            await self._member.execute(("member_update", request.ID, address))
+            await self._change(("member_update", request.ID, address), _is_at(address))
         except MemberExists:
             raise peer_url_exists() from None
         return await self._response("Update", await self._rows())
+
+    async def _change(self, command: MemberChange, is_done: IsDone) -> None:
+        """Change a member. If the leader's answer is lost, look whether the change was made.
+
+        Such a request cannot be repeated, as the second attempt would be refused.
+        """
+        try:
+            await self._member.execute(command)
+        except UnknownOutcome:
+            rows = {row[MEMBER_ID]: row for row in await self._rows()}
+            if not is_done(rows.get(command[1])):
+                raise
 
     # --- addresses of members -------------------------------------------------------------------
 
@@ -159,6 +183,10 @@ class Cluster:
                 self._statuses[id_] = await self._member.client.status(address_of_member(id_))
             except (*UNREACHABLE, KvError) as error:
                 log.debug("cannot get the addresses of member %d: %s", id_, error)
+
+
+def _is_at(address: str) -> IsDone:
+    return lambda row: row is not None and row[PEER_ADDRESS] == address
 
 
 def _peer_address(urls: list[str]) -> str:

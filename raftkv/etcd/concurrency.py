@@ -43,10 +43,12 @@ def concurrency_methods(member: Member) -> dict[str, Method]:
         "v3electionpb.Election/Observe": ("LeaderRequest", service.observe),
         "v3electionpb.Election/Resign": ("ResignRequest", service.resign),
     }
-    return {
-        f"/{path}": Method(MESSAGES[request], member.led(handler), path.endswith("Observe"))
-        for path, (request, handler) in handlers.items()
-    }
+    methods = {}
+    for path, (request, handler) in handlers.items():
+        streams = path.endswith("Observe")
+        led = member.led(handler, streams=streams)
+        methods[f"/{path}"] = Method(MESSAGES[request], led, streams)
+    return methods
 
 
 class Concurrency:

@@ -90,6 +90,8 @@ async def open_front(
         ):
             client.shared = shared
             member = Member(local, client, net, host.rng, cluster, election_seconds)
+            nursery.start_soon(member.submitted.run)
+            nursery.start_soon(member.leader_streams.run)
             methods = {
                 **kv_methods(member),
                 **watch_methods(member),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import deque
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Iterable, Mapping
 from math import inf
 from typing import Any, Final
 from urllib.parse import quote
@@ -71,6 +71,11 @@ class _Call:
     async def send(self, response: Any) -> None:
         body = await _response_json(response, "WatchResponse", "events")
         await self.output.send(b'{"result":%b}\n' % body)
+
+    async def send_encoded(self, responses: Iterable[bytes]) -> None:
+        """Send responses to watches, the only ones that handlers encode themselves."""
+        for response in responses:
+            await self.send(MESSAGES["WatchResponse"].FromString(response))
 
 
 class Gateway:

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import math
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
+
+import trio
 
 from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Handler, Method
 from raftkv.errors import LeaseNotFound
 from raftkv.etcd.member import Member
+from raftkv.etcd.outcomes import no_leader
+from raftkv.wire.protocol import LOCAL_READ
 
 __all__ = ["lease_methods"]
 
@@ -30,20 +34,32 @@ def lease_methods(member: Member) -> dict[str, Method]:
         "LeaseRevoke": service.revoke,
         "LeaseTimeToLive": service.time_to_live,
         "LeaseLeases": service.leases,
-        "LeaseKeepAlive": service.keep_alive,
     }
-    return {
-        f"/etcdserverpb.Lease/{name}": Method(
-            MESSAGES[f"{name}Request"], member.led(handler), streams=name == "LeaseKeepAlive"
-        )
+    methods = {
+        f"/etcdserverpb.Lease/{name}": Method(MESSAGES[f"{name}Request"], member.led(handler))
         for name, handler in handlers.items()
     }
+    methods["/etcdserverpb.Lease/LeaseKeepAlive"] = Method(
+        MESSAGES["LeaseKeepAliveRequest"],
+        member.led(service.keep_alive, streams=True),
+        streams=True,
+    )
+    return methods
+
+
+class _Change(NamedTuple):
+    """An acknowledged grant or revocation, which a list of leases must reflect `until` a time."""
+
+    lease: int
+    exists: bool
+    until: float
 
 
 class Leases:
     def __init__(self, member: Member) -> None:
         self._member = member
         self._ttl_min = math.ceil(MIN_TTL_ELECTIONS * member.election_seconds)
+        self._last_change = _Change(0, False, 0.0)
 
     async def grant(self, call: Call, request: Any) -> Any:
         """Create a lease. Too small a TTL is raised to the minimum, as the response shows."""
@@ -52,12 +68,14 @@ class Leases:
         # Chosen here, so that repeating the request cannot create a second lease.
         lease_id = request.ID or member.rng.getrandbits(62) | 1
         revision, granted, ttl = await member.execute(("lease_grant", lease_id, ttl))
+        self._last_change = _Change(granted, True, trio.current_time() + ttl)
         return LeaseGrantResponse(header=member.header(revision), ID=granted, TTL=ttl)
 
     async def revoke(self, call: Call, request: Any) -> Any:
         if request.ID <= 0:
             raise LeaseNotFound
         (revision,) = await self._member.execute(("lease_revoke", request.ID))
+        self._last_change = _Change(request.ID, False, math.inf)
         return LeaseRevokeResponse(header=self._member.header(revision))
 
     async def time_to_live(self, call: Call, request: Any) -> Any:
@@ -73,10 +91,21 @@ class Leases:
         )
 
     async def leases(self, call: Call, request: Any) -> Any:
-        revision, ids = await self._member.read("leases")
+        revision, ids = await self._member.read_while_led("leases") or await self._local_leases()
         return LeaseLeasesResponse(
             header=self._member.header(revision), leases=[LeaseStatus(ID=each) for each in ids]
         )
+
+    async def _local_leases(self) -> tuple[int, list[int]]:
+        """List the leases without a quorum, unless that would undo an acknowledged change.
+
+        Grants and revocations need not have a revision, so `Member.caught_up` does not cover them.
+        """
+        lease, exists, until = self._last_change
+        revision, ids = await self._member.read(LOCAL_READ, ["leases"], near=True)
+        if (lease in ids) != exists and trio.current_time() < until:
+            raise no_leader()
+        return revision, ids
 
     async def keep_alive(self, call: Call) -> None:
         """Handle renewals one by one. For a lease that does not exist, the response has TTL 0."""

@@ -1,7 +1,7 @@
 """The Maintenance service: status, checksums, backups, alarms, and the leader.
 
 `Defragment` does nothing, since memory freed by compaction is reused. The only alarm, NOSPACE, is
-active while the store exceeds its quota, and cannot be changed.
+raised by a write that does not fit into the quota. Clients can disarm it, but not activate it.
 
 A `Snapshot` has etcd's format (`raftkv.storage.etcd_backup`), so both etcd and `raftkv snapshot
 restore` accept it.
@@ -23,15 +23,17 @@ from raftkv.base.grpc.service import Handler, Method
 from raftkv.base.python import module_command
 from raftkv.client.connection import Connection
 from raftkv.errors import FutureRevision, InvalidRequest, NotLeader, Unavailable
+from raftkv.etcd.alarms import is_out_of_space
 from raftkv.etcd.member import Member
 from raftkv.etcd.outcomes import bad_leader_transferee
-from raftkv.wire.protocol import error_of, is_error
+from raftkv.wire.protocol import DISARM, error_of, is_error
 
 __all__ = ["maintenance_methods"]
 
 NOSPACE: Final = 1
 GET: Final = 0
 DEACTIVATE: Final = 2
+NEVER_COMPACTED: Final = -1
 RETRY_SECONDS: Final = 0.05
 """Pause between attempts to start a backup while a large command is half applied."""
 EXIT_SECONDS: Final = 5.0
@@ -80,7 +82,7 @@ class Maintenance:
         errors = []
         if not status["leader"]:
             errors.append("etcdserver: no leader")
-        if _is_full(status):
+        if await is_out_of_space(member, status):
             errors.append(f"memberID:{status['id']} alarm:NOSPACE ")
         return StatusResponse(
             header=member.header(status["revision"]),
@@ -95,6 +97,7 @@ class Maintenance:
             errors=errors,
             isLearner=status["id"] in status["learners"],
             storageVersion=status["version"],
+            downgradeInfo={},
         )
 
     async def hash(self, call: Call, request: Any) -> Any:
@@ -108,7 +111,7 @@ class Maintenance:
         return HashKVResponse(
             header=self._member.header(self._member.local.revision),
             hash=checksum,
-            compact_revision=compacted,
+            compact_revision=compacted or NEVER_COMPACTED,
             hash_revision=revision,
         )
 
@@ -121,18 +124,23 @@ class Maintenance:
 
         Another process converts it from a backup, which saves time and memory in the member.
         """
-        await self._member.require_root()
-        async with self._member.connection() as connection, _exporter() as exporter:
-            revision = await self._member.in_time(_open_snapshot(connection))
+        member = self._member
+        await member.require_root()
+        # Only the leader knows what this member acknowledged before it was restarted.
+        (committed,) = await member.read_while_led("revision") or (0,)
+        await member.caught_up(committed)
+        version = member.local.status()["version"]
+        async with member.connection() as connection, _exporter() as exporter:
+            revision = await member.in_time(_open_snapshot(connection))
             while True:
                 (piece,) = _result(await connection.call("snapshot_read"))
                 if not piece:
                     break
                 await exporter.send_all(piece)
             await exporter.send_stream.aclose()
-            header = self._member.header(revision)
+            header = member.header(revision)
             async for blob in exporter.receive_stream:
-                await call.send(SnapshotResponse(header=header, blob=blob))
+                await call.send(SnapshotResponse(header=header, blob=blob, version=version))
 
     async def alarm(self, call: Call, request: Any) -> Any:
         if request.action != GET:
@@ -140,19 +148,24 @@ class Maintenance:
         if request.action not in (GET, DEACTIVATE):
             raise GrpcError(
                 Status.UNIMPLEMENTED,
-                "etcdserver: alarms can't be set: NOSPACE is on while the store is above its quota",
+                "etcdserver: alarms can't be set: NOSPACE is raised when a write exceeds the quota",
             )
         member, alarms = self._member, []
         status = await member.status()
-        if request.alarm in (0, NOSPACE) and _is_full(status):
+        if request.alarm in (0, NOSPACE) and await is_out_of_space(member, status):
             if request.action == DEACTIVATE:
-                raise GrpcError(
-                    Status.FAILED_PRECONDITION,
-                    "etcdserver: NOSPACE stays on while the store is above its quota: delete keys "
-                    "and compact, and it ends by itself",
-                )
+                await self._disarm(status)
             alarms.append(AlarmMember(memberID=status["id"], alarm=NOSPACE))
         return AlarmResponse(header=member.header(), alarms=alarms)
+
+    async def _disarm(self, status: dict[str, Any]) -> None:
+        if status["db_size"] > status["quota"]:
+            raise GrpcError(
+                Status.FAILED_PRECONDITION,
+                "etcdserver: NOSPACE stays on while the store is above its quota: delete keys "
+                "and compact, and it ends by itself",
+            )
+        await self._member.read(DISARM)
 
     async def defragment(self, call: Call, request: Any) -> Any:
         await self._member.require_root()
@@ -208,11 +221,6 @@ async def _exporter() -> AsyncIterator[trio.StapledStream[Any, Any]]:
             process.kill()
             with trio.CancelScope(shield=True):
                 await process.wait()
-
-
-def _is_full(status: dict[str, Any]) -> bool:
-    full: bool = status["db_size"] > status["quota"]
-    return full
 
 
 async def _open_snapshot(connection: Connection) -> int:

@@ -11,6 +11,7 @@ from raftkv.base.grpc.protocol import GrpcError
 from raftkv.base.http.server import Answer, Request
 from raftkv.base.prometheus import TEXT_TYPE
 from raftkv.errors import KvError
+from raftkv.etcd.alarms import is_out_of_space
 from raftkv.etcd.member import Member
 
 __all__ = ["Monitoring"]
@@ -38,7 +39,8 @@ class Monitoring:
             return Answer(405, b"Method Not Allowed\n", headers=("Allow: GET",))
         status = self._member.local.status()
         if path == "/version":
-            return _json(200, {"etcdserver": status["version"], "etcdcluster": status["version"]})
+            parts = ("etcdserver", "etcdcluster", "storage")
+            return _json(200, dict.fromkeys(parts, status["version"]))
         if path == "/metrics":
             text = await self._member.local.metrics.scrape(self._member.failed_writes)
             return Answer(body=text.encode(), content_type=TEXT_TYPE)
@@ -54,7 +56,7 @@ class Monitoring:
     async def _health_problem(self, request: Request, status: dict[str, Any]) -> str:
         if status["data_lost"]:
             return "ALARM CORRUPT"
-        if status["db_size"] > status["quota"] and "NOSPACE" not in request.all("exclude"):
+        if "NOSPACE" not in request.all("exclude") and await is_out_of_space(self._member, status):
             return "ALARM NOSPACE"
         if request.query.get("serializable") == "true":
             return ""
@@ -87,10 +89,14 @@ class Monitoring:
         )
 
     async def _read_problem(self) -> str:
-        """Why a linearizable read fails; empty if it works."""
+        """Why a linearizable read of this member's own state fails; empty if it works.
+
+        The leader's answer alone would let a rolling restart go on while this member is far behind.
+        """
         with trio.move_on_after(max(READ_SECONDS, self._member.election_seconds)):
             try:
-                await self._member.read("revision")
+                (revision,) = await self._member.read("revision")
+                await self._member.caught_up(revision)
             except (KvError, GrpcError) as error:
                 return str(error)
             return ""

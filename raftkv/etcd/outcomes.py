@@ -47,5 +47,10 @@ def not_learner() -> GrpcError:
     return GrpcError(Status.FAILED_PRECONDITION, "etcdserver: can only promote a learner member")
 
 
+def not_enough_started() -> GrpcError:
+    text = "etcdserver: re-configuration failed due to not enough started members"
+    return GrpcError(Status.FAILED_PRECONDITION, text)
+
+
 def bad_leader_transferee() -> GrpcError:
     return GrpcError(Status.FAILED_PRECONDITION, "etcdserver: bad leader transferee")

@@ -101,7 +101,7 @@ def range_response(request: Any, result: Page, header: Any) -> Any:
     pairs, count, more, _ = result
     pairs, cut = arranged(request, pairs)
     response = RangeResponse(header=header, more=more or cut, count=count)
-    _add_pairs(response, pairs, request.keys_only)
+    add_pairs(response, pairs, request.keys_only)
     return response
 
 
@@ -118,11 +118,11 @@ def pair_parts(pairs: Iterable[Kv], keys_only: bool) -> Iterator[Any]:
     rest = iter(pairs)
     while some := list(islice(rest, thresholds.current.step_keys)):
         part = RangeResponse()
-        _add_pairs(part, some, keys_only)
+        add_pairs(part, some, keys_only)
         yield part
 
 
-def _add_pairs(response: Any, pairs: Iterable[Kv], keys_only: bool) -> None:
+def add_pairs(response: Any, pairs: Iterable[Kv], keys_only: bool) -> None:
     """Fill messages in place, which takes half the time of making and copying them."""
     for key, value, created, modified, version, lease in pairs:
         kv = response.kvs.add()

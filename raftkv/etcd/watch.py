@@ -23,7 +23,7 @@ from raftkv.base.grpc.protocol import Parts
 from raftkv.base.grpc.server import Call
 from raftkv.base.grpc.service import Method
 from raftkv.base.kv import thresholds
-from raftkv.base.kv.results import VALUE, Event, revision_of
+from raftkv.base.kv.results import KEY, MOD_REVISION, VALUE, Event, revision_of
 from raftkv.base.streams import only_error
 from raftkv.errors import AuthError, Compacted, KvError, NoLeader, Unavailable
 from raftkv.etcd.member import Member, Session
@@ -55,15 +55,17 @@ WatchResponse: Final = MESSAGES["WatchResponse"]
 
 
 def watch_methods(member: Member) -> dict[str, Method]:
+    encoder = EventEncoder()
+
     async def watch(call: Call) -> None:
         await member.in_time(member.wait_started())
         await member.caught_up()
         with member.local.sessions.direct() as session:
-            await WatchCall(call, member, session).run()
+            await WatchCall(call, member, session, encoder).run()
 
     return {
         "/etcdserverpb.Watch/Watch": Method(
-            MESSAGES["WatchRequest"], member.led(watch), streams=True
+            MESSAGES["WatchRequest"], member.led(watch, streams=True), streams=True
         )
     }
 
@@ -74,6 +76,34 @@ class Watching:
 
     id: int
     fragment: bool
+    id_field: bytes = attrs.field(init=False)
+    """The id, encoded as a field of a response."""
+
+    def __attrs_post_init__(self) -> None:
+        self.id_field = WatchResponse(watch_id=self.id).SerializeToString()
+
+
+class EventEncoder:
+    """Encodes events as fields of a response. It keeps the latest, since many streams need them."""
+
+    def __init__(self) -> None:
+        self._known: dict[tuple[str, bytes, int, bool], bytes] = {}
+        self._size = 0
+
+    def encode(self, rows: Sequence[Event]) -> bytes:
+        if self._size > thresholds.current.batch_bytes:
+            self._known.clear()
+            self._size = 0
+        return b"".join(map(self._field, rows))
+
+    def _field(self, row: Event) -> bytes:
+        kind, pair, previous = row
+        identity = kind, pair[KEY], pair[MOD_REVISION], previous is None
+        field = self._known.get(identity)
+        if field is None:
+            field = self._known[identity] = WatchResponse(events=[event(row)]).SerializeToString()
+            self._size += len(field) + EVENT_BYTES
+        return field
 
 
 class WatchCall:
@@ -83,7 +113,8 @@ class WatchCall:
     and may reuse ids.
     """
 
-    def __init__(self, call: Call, member: Member, session: Session) -> None:
+    def __init__(self, call: Call, member: Member, session: Session, encoder: EventEncoder) -> None:
+        self._encoder = encoder
         self._call = call
         self._session = session
         self._member = member
@@ -108,8 +139,9 @@ class WatchCall:
 
     async def _take_requests(self) -> None:
         while (request := await self._call.receive()) is not None:
-            await self._member.caught_up()
             kind = request.WhichOneof("request_union")
+            if kind != "cancel_request":
+                await self._member.caught_up()
             if kind == "create_request":
                 await self._create(request.create_request)
             elif kind == "cancel_request":
@@ -190,8 +222,12 @@ class WatchCall:
             await self._end(numbers, error_of(what))
             return
         if kind == EVENTS:
-            for number in numbers:
-                await self._send_events(self._watches[number], rest[0])
+            (rows,) = rest
+            if _fit_one_response(rows):
+                await self._send_to_all(numbers, rows)
+            else:
+                for number in numbers:
+                    await self._send_events(self._watches[number], rows)
             return
         self._seen(what)
         if numbers == ALL_WATCHES:
@@ -228,6 +264,18 @@ class WatchCall:
         header = self._member.header(self._revision)
         await self._call.send(WatchResponse(header=header, **fields))
 
+    async def _send_to_all(self, numbers: Sequence[int], rows: Sequence[Event]) -> None:
+        """Send each watch one response. They differ only in the id, and share their writes."""
+        await self._call.wait_room()
+        self._seen(revision_of(rows[-1]))
+        head = WatchResponse(header=self._member.header(self._revision)).SerializeToString()
+        events = self._encoder.encode(rows)
+        step = max(thresholds.current.batch_bytes // (len(head) + len(events)), 1)
+        step = min(step, thresholds.current.step_watches)
+        for start in range(0, len(numbers), step):
+            watches = [self._watches[number] for number in numbers[start : start + step]]
+            await self._call.send_encoded([head + watch.id_field + events for watch in watches])
+
     async def _send_events(self, watching: Watching, rows: Sequence[Event]) -> None:
         """Send whole revisions, in responses that gRPC clients accept by default.
 
@@ -245,6 +293,10 @@ class WatchCall:
             head = WatchResponse(header=header, watch_id=watching.id, fragment=is_fragment)
             await self._call.send(await _with_events(head, rows[start:stop]))
             start = stop
+
+
+def _fit_one_response(rows: Sequence[Event]) -> bool:
+    return len(rows) <= thresholds.current.step_keys and _response_end(rows, 0, True) == len(rows)
 
 
 def _response_end(rows: Sequence[Event], start: int, may_fragment: bool) -> int:

@@ -10,11 +10,12 @@ from __future__ import annotations
 from itertools import count
 from typing import Any
 
+from raftkv.base.kv import thresholds
 from raftkv.base.kv.results import VALUE
 from raftkv.errors import InvalidRequest, TooManyRequests
 from raftkv.mvcc.commands import INTEGER_MAX, check_once
 from raftkv.mvcc.store import Store
-from raftkv.server.access import UNSENT_BYTES_MAX, Caller
+from raftkv.server.access import Caller
 from raftkv.server.inbox import Proposal, Read
 from raftkv.wire.protocol import BATCH_ITEM_BYTES_MAX, BATCH_ITEMS_MAX, GETS, ONCE, error_result
 
@@ -87,18 +88,22 @@ def read_of(caller: Caller, message: list[Any]) -> Read:
 
 
 def gets_result(store: Store, keys: list[bytes], failures: Failures) -> list[Any]:
-    """Read the keys that have not failed, as far as a connection may hold their values."""
+    """Read the keys that have not failed, up to `batch_bytes` of values.
+
+    The sender repeats the further gets one by one, so that no member copies one huge message.
+    """
     at, revision = store.index.at, store.revision
     pairs = [at(key, revision) for key in keys]
     for place in failures:
         pairs[place] = None
-    size = 0
+    room = thresholds.current.batch_bytes
     for place, pair in enumerate(pairs):
         if pair is None:
             continue
-        if size > UNSENT_BYTES_MAX:
+        if len(pair[VALUE]) <= room:
+            room -= len(pair[VALUE])
+        else:
             pairs[place], failures[place] = None, error_result(TooManyRequests())
-        size += len(pair[VALUE])
     return [revision, pairs, failures]
 
 

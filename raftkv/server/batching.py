@@ -11,13 +11,17 @@ because the clients answered first also send their next requests first. Therefor
 A single client never waits, as only one request is expected. These times weigh CPU cost against
 latency. Nothing fails when they pass, so they need not grow with the round trip.
 
+Between sites an entry is nearly always in flight, so every request would pay that delay, even with
+no other to wait for. Therefore nothing gathers while commits are slow and the load is light.
+
 While the leader has to wait for a CPU, both limits are longer. The clients are then late as
 well, and the time in which it gathers is not lost: they get the CPU instead.
 """
 
 from __future__ import annotations
 
-from math import inf
+from collections import deque
+from math import exp, inf
 
 __all__ = ["Batching", "CommitNotifier"]
 
@@ -28,14 +32,55 @@ CONTENTION_WEIGHT = 6
 SHARE = 0.8
 """Share of the recently active clients to wait for."""
 ENOUGH = 1024
+LIGHT_PER_SECOND = 600.0
+"""Below this rate of requests, the members can afford an entry for each."""
+LIGHT_CONTENTION = 0.25
+RATE_SECONDS = 0.1
+"""The time over which the rate of requests is averaged."""
+SLOW_SECONDS = 0.002
+"""Commits count as slow if the fastest of the last `COMMIT_SAMPLES` has taken longer."""
+COMMIT_SAMPLES = 16
 NEWS_SECONDS = 0.001
 STEADY_SECONDS = 0.005
 
 
-class Batching:
-    __slots__ = ("_expected", "_since", "deadline")
+class Traffic:
+    """Measures the rate of a leader's requests, and how long their commits take."""
+
+    __slots__ = ("_commit_seconds", "_rate", "_rate_at", "_timed")
 
     def __init__(self) -> None:
+        self._rate = 0.0
+        self._rate_at = -inf
+        self._timed: tuple[int, float] | None = None  # an entry's index, and when it was proposed
+        self._commit_seconds: deque[float] = deque(maxlen=COMMIT_SAMPLES)
+
+    def proposed(self, count: int, index: int, now: float) -> None:
+        """Record `count` requests, which end at this index of the log."""
+        self._rate = self._rate_with(count, now)
+        self._rate_at = now
+        self._timed = self._timed or (index, now)
+
+    def committed(self, index: int, now: float) -> None:
+        if self._timed is not None and index >= self._timed[0]:
+            self._commit_seconds.append(now - self._timed[1])
+            self._timed = None
+
+    def is_light_and_slow(self, waiting: int, now: float, contention: float = 0.0) -> bool:
+        """Whether gathering would add latency, and save no CPU time that anybody needs."""
+        if contention >= LIGHT_CONTENTION or self._rate_with(waiting, now) >= LIGHT_PER_SECOND:
+            return False
+        return min(self._commit_seconds, default=0.0) > SLOW_SECONDS
+
+    def _rate_with(self, count: int, now: float) -> float:
+        return self._rate * exp((self._rate_at - now) / RATE_SECONDS) + count / RATE_SECONDS
+
+
+class Batching:
+    __slots__ = ("_expected", "_since", "deadline", "traffic")
+
+    def __init__(self) -> None:
+        self.traffic = Traffic()
         self._expected = 1.0
         self._since: float | None = None  # arrival of the oldest waiting request
         self.deadline = 0.0
@@ -44,6 +89,8 @@ class Batching:
     def enough(self, waiting: int, in_flight: bool, now: float, contention: float = 0.0) -> bool:
         """Whether to propose now. `contention` is the fraction of time spent waiting for a CPU."""
         if waiting >= ENOUGH or (not in_flight and waiting >= SHARE * self._expected):
+            return True
+        if self.traffic.is_light_and_slow(waiting, now, contention):
             return True
         if self._since is None:
             self._since = now

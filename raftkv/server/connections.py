@@ -51,6 +51,7 @@ from raftkv.wire.protocol import (
     CLIENT_ADDRESS,
     GETS,
     LEADS,
+    LOCAL_READ,
     MAX_FRAME_FROM_CLIENT,
     MAX_REQUEST_BYTES,
     MEMBER_ID,
@@ -76,8 +77,8 @@ FAREWELL_SECONDS = 1.0
 ACCOUNTS = ("authenticate", *CHANGES)
 MEMBER_CHANGES = ("member_add", "member_remove", "member_promote", "member_update")
 CHECKED_LATER = frozenset(
-    {"range", "watch", "members", "session_open", PUTS, GETS, *SHAPES, *ACCOUNTS, *MEMBER_CHANGES}
-)
+    {"range", "watch", "members", "session_open", PUTS, GETS, LOCAL_READ}
+).union(SHAPES, ACCOUNTS, MEMBER_CHANGES)
 """The operations whose permission is not checked on arrival; see `access`."""
 
 

@@ -39,6 +39,7 @@ from raftkv.server.identities import Identities
 from raftkv.server.inbox import Inbox
 from raftkv.server.incarnations import Incarnations
 from raftkv.server.integrity import Integrity
+from raftkv.server.local_requests import LocalRequests
 from raftkv.server.metrics import MemberMetrics
 from raftkv.server.peers import Peers, Self
 from raftkv.server.reading import range_result
@@ -51,7 +52,7 @@ from raftkv.server.versions import Versions
 from raftkv.storage.ancestors import read_ancestors
 from raftkv.storage.replay import Recovered
 from raftkv.storage.wal import Wal
-from raftkv.wire.protocol import FEATURES, OTHER_LOG, SESSIONS
+from raftkv.wire.protocol import DISARM, FEATURES, LOCAL_READ, OTHER_LOG, SESSIONS
 
 __all__ = ["Server"]
 
@@ -151,6 +152,9 @@ class Server:
         self.sessions: Sessions = Sessions(
             self, config.tls, flusher, self._poller, effort, self.replica.announcements
         )
+        local = LocalRequests(self.replica, self.access, self.integrity)
+        self.sessions.add_operation(LOCAL_READ, local.read)
+        self.sessions.add_operation(DISARM, local.disarm)
         self.identities: Identities = Identities(
             me, incarnations, self.replica, recovered.hard_state.commit, read_ancestors(disk)
         )

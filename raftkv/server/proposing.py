@@ -18,6 +18,7 @@ from raftkv.server.entries import entries_of
 from raftkv.server.inbox import Inbox, Proposal
 from raftkv.server.leases import IGNORED
 from raftkv.server.pending import Batch, Pending, fail, refuse_growth
+from raftkv.server.quota import SpaceAlarm
 
 __all__ = ["Proposer"]
 
@@ -30,6 +31,7 @@ class Proposer:
     access: Access
     quota_bytes: int
     unapplied: Callable[[], Iterable[Command]] = tuple
+    alarm: SpaceAlarm = attrs.field(factory=SpaceAlarm)
 
     def propose(self, proposals: list[Proposal], machine: Machine, applied_term: int) -> None:
         assert self.node.role is Role.LEADER  # Otherwise the replica has refused the proposals.
@@ -40,12 +42,24 @@ class Proposer:
                 return
             proposals = self.access.permitted_writes(proposals, self.inbox, self.unapplied())
             head = [Proposal(IGNORED, 0, (AUTHORIZED, machine.auth.revision))]
-        if machine.size > self.quota_bytes:
-            proposals = refuse_growth(proposals, machine.sessions, self.quota_bytes)
-        for data, part in entries_of(proposals, head):
+        for data, part in entries_of(self._within_quota(proposals, machine), head):
             try:
                 index, term = self.node.propose(data)
             except raft_errors.ProposalDropped:
                 fail(part, ProposalDropped())
             else:
                 self.pending.add(index, Batch(term, part))
+
+    def is_out_of_space(self, machine: Machine) -> bool:
+        """Whether this member would refuse every write that grows the store."""
+        is_raised = self.alarm.is_active(machine, self.node.term, self.unapplied())
+        return is_raised or machine.size > self.quota_bytes
+
+    def _within_quota(self, proposals: list[Proposal], machine: Machine) -> list[Proposal]:
+        """Refuse the proposals for which there is no room, and return the others."""
+        commands = (proposal.command for proposal in proposals)
+        quota = self.quota_bytes
+        full_at = self.alarm.admit(commands, machine, self.node.term, self.unapplied(), quota)
+        if full_at is None:
+            return proposals
+        return proposals[:full_at] + refuse_growth(proposals[full_at:], machine.sessions, quota)

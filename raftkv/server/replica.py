@@ -263,7 +263,7 @@ class Replica:
             wal.append(effects.hard_state, effects.entries)
             self._snapshots.grown(effects.entries)
         self._roster.appended(effects.entries)
-        self._roster.refresh(node.configuration, self.machine.members)
+        self._roster.refresh(node.configuration, self.machine.members, node.leader)
         self._send(effects.messages_before_sync)
         at_once = self.is_leader or not effects.must_sync
         if at_once:
@@ -290,6 +290,8 @@ class Replica:
     def _advance(self, committed: list[Entry]) -> None:
         """Apply entries, and answer the requests that waited for them."""
         applier = self.applier
+        if committed:
+            self._batching.traffic.committed(committed[-1].index, trio.current_time())
         self._flusher.hold()
         applier.advance(committed)
         if not self.leasing.lessor.is_leading and self._knows_all_leases():
@@ -337,6 +339,15 @@ class Replica:
             fail(proposals, refusal)
         else:
             self._proposer.propose(proposals, self.machine, self.applier.term)
+            now = trio.current_time()
+            self._batching.traffic.proposed(len(proposals), self.node.last_index, now)
+
+    @property
+    def is_out_of_space(self) -> bool:
+        return self._proposer.is_out_of_space(self.machine)
+
+    def disarm_alarm(self) -> None:
+        self._proposer.alarm.disarm()
 
     # --- membership -----------------------------------------------------------------------------
 

@@ -51,7 +51,7 @@ class Roster(ReplyTo):
         self._config = config
         self._peers = peers
         self._announced: dict[int, MemberInfo] = {}
-        self._seen: tuple[Configuration, MemberTable, int] | None = None
+        self._seen: tuple[Configuration, MemberTable, int, int] | None = None
         self._publishing: set[int] = set()
 
     # --- addresses ------------------------------------------------------------------------------
@@ -65,16 +65,23 @@ class Roster(ReplyTo):
                     _, member, name, address, promote = command
                     self._announced[member] = MemberInfo(member, name, address, promote=promote)
 
-    def refresh(self, configuration: Configuration, table: MemberTable) -> None:
-        """Connect to the current members, and to no others. Cheap if nothing has changed."""
+    def refresh(self, configuration: Configuration, table: MemberTable, leader: int = 0) -> None:
+        """Connect to the current members, and to no others. Cheap if nothing has changed.
+
+        A `leader` that removes itself stays connected for as long as it leads. It needs this
+        member's acknowledgement to commit its removal, and then hands over to a successor.
+        """
         if self._seen is not None:
-            seen_configuration, seen_table, changes = self._seen
+            seen_configuration, seen_table, changes, seen_leader = self._seen
             is_same = seen_configuration is configuration and seen_table is table
-            if is_same and changes == table.changes:
+            if is_same and changes == table.changes and leader == seen_leader:
                 return
-        self._seen = (configuration, table, table.changes)
+        self._seen = (configuration, table, table.changes, leader)
         members = configuration.members or tuple(sorted(self._config.peers))
         addresses = {id_: self.peer_address(id_, table) for id_ in members}
+        leading = self._peers.peers.get(leader)
+        if leading is not None and not leading.guest:
+            addresses.setdefault(leader, leading.address)
         self._peers.update({id_: found for id_, found in addresses.items() if found is not None})
         self._peers.require_version(table.version)
         for info in table:

@@ -71,6 +71,7 @@ def status(server: _Member) -> dict[str, Any]:
         "messages_dropped": sum(peer.dropped for peer in server.peers.peers.values()),
         "db_size": machine.size,
         "quota": config.quota_bytes,
+        "no_space": replica.is_out_of_space,
         "max_request": MAX_REQUEST_BYTES,
         "leases": len(machine.leases),
         "watches": len(replica.watches),

@@ -25,6 +25,7 @@ sort_order=5 int32, sort_target=6 int32, serializable=7 bool, keys_only=8 bool, 
 count_only=9 bool, min_mod_revision=10 int64, max_mod_revision=11 int64, \
 min_create_revision=12 int64, max_create_revision=13 int64
 RangeResponse: header=1 ResponseHeader, kvs=2 KeyValue*, more=3 bool, count=4 int64
+RangeStreamResponse: range_response=1 RangeResponse
 PutRequest: key=1 bytes, value=2 bytes, lease=3 int64, prev_kv=4 bool, ignore_value=5 bool, \
 ignore_lease=6 bool
 PutResponse: header=1 ResponseHeader, prev_kv=2 KeyValue

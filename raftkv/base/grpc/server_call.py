@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from math import inf
 from typing import Any, Protocol
 
@@ -98,7 +98,11 @@ class Call:
 
     async def send(self, response: Any) -> None:
         """Send a response of a streaming call. Waits while the client does not read."""
-        data = frame_bytes(response.SerializeToString())
+        await self.send_encoded([response.SerializeToString()])
+
+    async def send_encoded(self, responses: Iterable[bytes]) -> None:
+        """Send several encoded responses at once, which costs little more than sending one."""
+        data = b"".join(map(frame_bytes, responses))
         self.budget.add(len(data))
         try:
             async with self.lock:

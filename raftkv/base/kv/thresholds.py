@@ -72,6 +72,8 @@ class Thresholds:
     """A longer run of one session's plain puts in a log entry is applied as a whole."""
     few_lease_keys: int = 16
     """For a lease with more keys than this, the result of a permission check is kept."""
+    batch_bytes: int = MIB
+    """Size of the values that a batch of gets returns, and of watch responses sent together."""
 
 
 current = Thresholds()

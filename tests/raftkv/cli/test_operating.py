@@ -90,7 +90,7 @@ def test_status_names_an_alarm_and_different_stores(single, tmp_path):
         for command in ("status", "hash"):
             ran = raftkv(command, endpoints=f"{single.endpoints},{other.endpoints}")
             assert_fails(ran, 1, "belong to different stores")
-        other.must("put key more-than-the-quota")
+        assert_fails(other.run("put key more-than-the-quota"), 1, "space exceeded")
         assert_fails(other.run("status"), 1, "NOSPACE")
 
 

@@ -13,6 +13,7 @@ from google.protobuf.message import DecodeError
 
 import netsim
 from raftkv.base.host import Address
+from raftkv.base.kv import thresholds
 from raftkv.errors import InvalidRequest
 from raftkv.etcd import member as front
 from raftkv.etcd import plain_requests
@@ -308,7 +309,7 @@ async def test_a_full_store_refuses_each_put_of_a_batch(store):
 @simulated
 async def test_values_beyond_the_limit_of_one_reply_are_read_again(store):
     client = await store.connect()
-    store.patch.setattr(batch_requests, "UNSENT_BYTES_MAX", 50_000)
+    store.patch.setattr(thresholds, "current", thresholds.Thresholds(batch_bytes=60_000))
     for key in KEYS:
         await store.kv.put(key, key * 10_000)
     assert [call.value for call in await client.ask(*map(get, KEYS))] == [k * 10_000 for k in KEYS]

@@ -225,8 +225,9 @@ async def test_a_deadline_ends_a_call_and_a_stream_with_its_status(tmp_path):
 
 
 async def test_an_alarm_that_stays_is_not_reported_as_disarmed(tmp_path):
-    async with open_fronts(tmp_path, quota_bytes=1) as fronts:
+    async with open_fronts(tmp_path, quota_bytes=len(base64.b64decode(KEY))) as fronts:
         await ask(fronts, "/v3/kv/put", {"key": KEY})
+        await ask(fronts, "/v3/kv/deleterange", {"key": KEY})  # Its tombstone exceeds the quota.
         assert (await ask(fronts, "/v3/maintenance/alarm", {}))[1]["alarms"]
         disarm = {"action": "DEACTIVATE", "alarm": "NOSPACE"}
         assert (await ask(fronts, "/v3/maintenance/alarm", disarm))[0] == 400

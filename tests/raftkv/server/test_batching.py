@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from raftkv.server.batching import ENOUGH, FLIGHT_SECONDS, IDLE_SECONDS, Batching, CommitNotifier
+from raftkv.server.batching import (
+    COMMIT_SAMPLES,
+    ENOUGH,
+    FLIGHT_SECONDS,
+    IDLE_SECONDS,
+    Batching,
+    CommitNotifier,
+)
 
 
 def test_a_lone_client_never_waits() -> None:
@@ -62,3 +69,25 @@ def test_commit_news_waits_longer_only_while_writes_follow_each_other() -> None:
     assert [news.due(now) for now in (1.003, 1.007, 1.0081)] == [False, False, True]
     news.proposed(2.0)
     assert [news.due(now) for now in (2.001, 2.0021)] == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("commit_seconds", "waiting", "contention", "waits"),
+    [
+        ([0.014], 1, 0.0, False),
+        ([], 1, 0.0, True),
+        ([0.001, 0.014], 1, 0.0, True),
+        ([0.001] + [0.014] * COMMIT_SAMPLES, 1, 0.0, False),
+        ([0.014], 100, 0.0, True),
+        ([0.014], 1, 0.5, True),
+    ],
+)
+def test_only_light_load_with_slow_commits_skips_the_wait(
+    commit_seconds, waiting, contention, waits
+) -> None:
+    batching = Batching()
+    for index, seconds in enumerate(commit_seconds, 1):
+        batching.traffic.proposed(1, index, index)
+        batching.traffic.committed(index - 1, index)
+        batching.traffic.committed(index, index + seconds)
+    assert batching.enough(waiting, True, 100.0, contention) != waits
