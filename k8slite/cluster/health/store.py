@@ -60,8 +60,8 @@ def judge_store(cluster: str, members: Mapping[str, Row], faults: Faults) -> Sto
         )
     elif not leader:
         outage = "no quorum: the store's members have not elected a leader"
-    elif leader["db_size"] > leader["quota"]:
-        outage = f"the store refuses writes: it is larger than its quota of {leader['quota']} bytes"
+    elif leader.get("no_space") or leader["db_size"] > leader["quota"]:
+        outage = f"the store refuses writes: it has reached its quota of {leader['quota']} bytes"
 
     reasons = sentences(problems.items())
     flag = "" if cluster == "local" else f" --name {cluster}"

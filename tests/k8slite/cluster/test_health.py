@@ -132,6 +132,8 @@ def test_a_store_without_a_leader_or_above_its_quota_is_unavailable():
     status = observed()
     status["components"]["raftkv-1"]["status"]["db_size"] = 101
     assert judge(status).health == "unavailable"
+    status["components"]["raftkv-1"]["status"] |= {"db_size": 99, "no_space": True}
+    assert "has reached its quota" in judge(status).reasons[0]
 
 
 def test_members_without_their_data_are_named_with_the_command_that_helps():
