@@ -200,12 +200,12 @@ FOUND_BY: dict[str, tuple[int, str]] = {
     "an unknown outcome is called a refusal": (3851, "RevisionViolation"),
     "renewals of leases are forgotten": (3, "LeaseViolation"),
     "a snapshot comes without its leases": (14, "Disagreement"),
-    "the client repeats writes of unknown outcome": (29, "RevisionViolation"),
+    "the client repeats writes of unknown outcome": (36, "RevisionViolation"),
     "progress is told too early": (0, "WatchViolation"),
     "a wiped member is listened to": (8, "AssertionError"),
     "damage is cut off as a torn tail is": (50, "AssertionError"),
-    "a renewal ignores a proposed checkpoint": (3, "LeaseViolation"),
-    "a new leader uses an outdated checkpoint": (40, "LeaseViolation"),
+    "a renewal ignores a proposed checkpoint": (5, "LeaseViolation"),
+    "a new leader uses an outdated checkpoint": (23, "LeaseViolation"),
     "progress rewinds a watch": (0, "WatchViolation"),
 }
 """The seed to try first, and what notices; an AssertionError is the core's own: entries that were
