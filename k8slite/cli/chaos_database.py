@@ -11,7 +11,9 @@ from k8slite.cli.common import add_command
 from k8slite.cli.output import UsageError
 from raftkv.base.cli.parser import seconds
 
-TESTS: Final = ("crash", "replace", "node", "partition", "outage", "disk-loss")
+TESTS: Final = (
+    "crash", "replace", "node", "partition", "outage", "disk-loss", "freeze", "drain", "operator",
+)  # fmt: skip
 NODES: Final = 3
 ENGINES: Final = {
     "redis": "redis",
@@ -24,6 +26,7 @@ ENGINES: Final = {
 OWN_FLAGS: Final = (
     "engine", "pods", "port", "container", "primary", "service", "sentinel_group", "user",
     "password", "database", "client_env", "max_loss", "max_outage",
+    "operator", "failover", "failover_timeout",
 )  # fmt: skip
 DESCRIPTION: Final = """\
 Fail the primary of Redis, Valkey, PostgreSQL, MySQL, MariaDB or etcd under load, and report the
@@ -32,13 +35,17 @@ a temporary realistic cluster. The members, the primary, the Service and the log
 
   crash       Kill the primary's container, which restarts at once.
   replace     Evict each pod in turn, beginning with the primary.
-  node        Kill the primary's node until a replica has taken over.
-  partition   Cut off the primary, with one client beside it.
+  node        Cut the power of the primary's node until a replica has taken over.
+  partition   Cut off the primary's node, with one client beside the primary.
   outage      Delete all pods at once.
   disk-loss   Recreate the primary with an empty volume.
+  freeze      Pause the primary until a replica has taken over.
+  drain       Drain the primary's node.
+  operator    Kill the operator, or a Sentinel, together with the primary's node.
 
 A test fails if replicated data is lost, the settings promise no loss, the loss grows with a
-partition, or the database does not recover. A bounded loss of unreplicated writes passes.
+partition, a configured failover does not happen, or the database does not recover. A bounded loss
+of unreplicated writes passes.
 """
 EPILOG: Final = f"""\
 examples:
@@ -76,6 +83,8 @@ def add_commands(actions: Any) -> None:
     add("--max-loss", metavar="N|TIME", help=words)
     words = "the longest time without an acknowledged write (default: no limit)"
     add("--max-outage", metavar="TIME", type=seconds, help=words)
+    words = "how long to wait until a replica has taken over and gets the writes (default: 3m)"
+    add("--failover-timeout", metavar="TIME", type=seconds, help=words)
     add = parser.add_argument_group("overriding the discovery").add_argument
     add("--engine", choices=ENGINES, help="look only for this engine")
     add("--pods", metavar="SELECTOR", help="the labels of the members, such as app=db")
@@ -84,6 +93,10 @@ def add_commands(actions: Any) -> None:
     add("--primary", metavar="SELECTOR", help="the primary's label, instead of asking the servers")
     add("--service", metavar="NAME[:PORT]", help="the Service that the application writes to")
     add("--sentinel-group", metavar="NAME", help="the name under which Sentinel monitors it")
+    words = "the Deployment or other workload that manages the failover"
+    add("--operator", metavar="[NAMESPACE/]WORKLOAD", help=words)
+    words = "whether a replica must take over (default: required if a failover manager is found)"
+    add("--failover", choices=("required", "optional"), help=words)
     add("--user", help="the database user")
     add("--password", help="the user's password")
     add("--database", metavar="NAME", help="the database in which the tests create a table or key")
@@ -111,8 +124,9 @@ def _run(arguments: argparse.Namespace) -> int:
         max_loss = LOSS_LIMIT.read(BOUNDED if arguments.max_loss is None else arguments.max_loss)
     except Invalid as error:
         raise UsageError(f"--max-loss {error.message}") from None
-    if arguments.max_outage == 0:
-        raise UsageError("--max-outage must be longer than 0s")
+    for flag in ("max-outage", "failover-timeout"):
+        if getattr(arguments, flag.replace("-", "_")) == 0:
+            raise UsageError(f"--{flag} must be longer than 0s")
     env = dict(text.split("=", 1) for text in arguments.client_env or ())
     login = (arguments.user or "", arguments.password or "", arguments.database or "")
     hints = Hints(
@@ -123,11 +137,17 @@ def _run(arguments: argparse.Namespace) -> int:
         container=arguments.container or "",
         service=arguments.service or "",
         sentinel_group=arguments.sentinel_group or "",
+        operator=arguments.operator or "",
         login=Login(*login, source="--password"),
         env=env,
     )
     options = Options(
-        max_loss=max_loss, max_outage=arguments.max_outage, primary=arguments.primary or "", env=env
+        max_loss=max_loss,
+        max_outage=arguments.max_outage,
+        primary=arguments.primary or "",
+        env=env,
+        failover=arguments.failover or "auto",
+        failover_timeout=arguments.failover_timeout,
     )
     named = [arguments.workload] if arguments.workload else []
     flags = chaos_suites.repeated_flags(arguments, OWN_FLAGS)

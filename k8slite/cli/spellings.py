@@ -21,7 +21,13 @@ ALIASES: Final = {
 NEWER_FLAGS: Final = {
     "chaos service": ("--realistic", "--upstream-dir"),
     "chaos leader": ("--realistic", "--upstream-dir"),
-    "chaos database": ("--realistic", "--upstream-dir"),
+    "chaos database": (
+        "--realistic",
+        "--upstream-dir",
+        "--failover",
+        "--failover-timeout",
+        "--operator",
+    ),
     "chaos search": ("--nodes", "--zones", "--upstream", "--upstream-dir"),
     "chaos stall-leases": ("--no-allow-idle",),
     "up": ("--heartbeat-interval",),

@@ -75,6 +75,25 @@ class _Workload(NamedTuple):
         label = label_of(self.obj)
         return label if namespace == "default" else f"{label} in {namespace}"
 
+    @property
+    def has_own_ready_pods(self) -> bool:
+        """Whether it is a custom resource that owned pods, all ready, when it was listed."""
+        are_ready = all(meta.condition_is(pod, "Ready") for pod in self.pods)
+        return self.kind not in KINDS and bool(self.pods) and are_ready
+
+    def why_pods_not_ready(self, obj: Obj, pods: Sequence[Obj]) -> str:
+        """Judge a custom resource by its pods, because its status need not mention them."""
+        if not self.has_own_ready_pods:
+            return ""
+        for pod in pods:
+            if not meta.condition_is(pod, "Ready"):
+                return f"its pod {meta.name(pod)} is not ready"
+        # A step that has changed the resource may have scaled it down.
+        is_unchanged = obj.get("spec") == self.obj.get("spec")
+        if is_unchanged and len(pods) < len(self.pods):
+            return f"it has only {len(pods)} of its {len(self.pods)} pods"
+        return ""
+
 
 class ApplicationObserver:
     """Waits until the user's workloads and loads work again after healing.
@@ -134,7 +153,9 @@ class ApplicationObserver:
         wall-clock time `since`, for example by a command.
         """
         self._begun, self._workloads = self._journal.now(), []
-        custom = (each for each in manifests if not by_gvk(each["apiVersion"], each["kind"]))
+        pods = self._pods.pods.values()
+        owners = (owner for pod in pods for owner in pod["metadata"].get("ownerReferences") or ())
+        custom = (e for e in (*manifests, *owners) if not by_gvk(e["apiVersion"], e["kind"]))
         words = {f"{e['kind']}.{e['apiVersion'].partition('/')[0]}": None for e in custom}
         named = {_identity(each) for each in manifests}
         kinds = [await kind_named(self._client, word) for word in words]
@@ -159,8 +180,8 @@ class ApplicationObserver:
         if any(not each.load for each in self._outages):
             return []
         pages = [(kind, (await self._client.list(kind)).items) for kind in kinds]
-        found = ((kind, obj) for kind, items in pages for obj in items if _is_workload(obj))
-        return [_Workload(kind, obj, self._pods_of(obj)) for kind, obj in found]
+        found = (_Workload(kind, obj, self._pods_of(obj)) for kind, objs in pages for obj in objs)
+        return [w for w in found if _is_workload(w.obj) or w.has_own_ready_pods]
 
     def _entries_about(self, workload: _Workload) -> Iterator[tuple[ObjectState, list[Obj]]]:
         """Yield the `expect` entries on a workload's final readiness, with their selections."""
@@ -173,8 +194,14 @@ class ApplicationObserver:
     def _pods_of(self, obj: Obj) -> list[Obj]:
         if obj["kind"] == "Pod":
             return [pod for pod in [self._pods.pods.get(meta.key(obj))] if pod]
-        is_built_in = obj["apiVersion"] in ("apps/v1", "batch/v1")
-        selector = from_object(obj["spec"]["selector"] if is_built_in else None)
+        if obj["apiVersion"] not in ("apps/v1", "batch/v1"):
+            owned = (pod for pod in self._pods.pods.values() if meta.is_controlled_by(pod, obj))
+            # Pods that run to completion are tasks of the operator, and need not stay.
+            lasting = (
+                pod for pod in owned if pod["spec"].get("restartPolicy", "Always") == "Always"
+            )
+            return [pod for pod in lasting if not (meta.deleting(pod) or _has_failed(pod))]
+        selector = from_object(obj["spec"]["selector"])
         near = (p for p in self._pods.pods.values() if meta.namespace(p) == meta.namespace(obj))
         return [pod for pod in near if selector.matches(meta.labels(pod))]
 
@@ -272,8 +299,9 @@ class ApplicationObserver:
             is_lost = workload.kind is PODS and self._was_hit(workload)
             return ("unready", "it is gone", "") if is_lost else ("ready", "", None)
         pods = self._pods_of(obj)
-        lost_condition = workload.kind not in KINDS and not meta.condition_is(obj, "Ready")
-        problem = why_not_ready(obj)
+        had_condition = workload.kind not in KINDS and meta.condition_is(workload.obj, "Ready")
+        lost_condition = had_condition and not meta.condition_is(obj, "Ready")
+        problem = workload.why_pods_not_ready(obj, pods) or why_not_ready(obj)
         if not problem and lost_condition:
             problem = "it is not ready"
         if problem:

@@ -223,7 +223,9 @@ class Observers:
                     steps = [step for _, step in walk(scenario.steps) if isinstance(step, Inject)]
                     may_delete = any(isinstance(step.fault, ChaosMesh) for step in steps)
                     may_delete |= any(isinstance(e, Maintenance) for _, e in walk(scenario.steps))
-                    self._nursery.start_soon(partial(self._pods.run, in_advance=may_delete))
+                    # A failover manager may log much more than the tail that is read at the end.
+                    in_advance = may_delete or len(scenario.apps) > 1
+                    self._nursery.start_soon(partial(self._pods.run, in_advance=in_advance))
                     return
                 except REQUEST_ERRORS as error:
                     cause = str(error)

@@ -1,9 +1,9 @@
-"""Decides which servers form the database, and which Service takes its writes. Pure."""
+"""Decides which servers form the database, and describes it. Pure."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Final
 
@@ -12,16 +12,16 @@ import attrs
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import Invalid, unknown
-from k8slite.lab.checkers.histories.database_runs import is_galera, promise_of
+from k8slite.lab.checkers.histories.database_settings import durability_of, is_galera
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.database.logins import Login
+from k8slite.lab.tools.suites.database.managers import Operator, Owner, failover_agent
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.workloads.application.status import Status
 
 NAMES: Final = {"redis": "Redis", "postgresql": "PostgreSQL", "mysql": "MySQL", "etcd": "etcd"}
 PROGRAMS: Final = re.compile(r"redis|valkey|postgres|patroni|mysql|maria|etcd")
 SIDECARS: Final = re.compile(r"sentinel|exporter|metrics|backup|agent")
-POD_NAME: Final = "statefulset.kubernetes.io/pod-name"
 CHANGING_LABELS: Final = re.compile(
     r"(?i)hash$|(?<!pod)role$|pod-name$|pod-index$|instanceName$|^topology\."
 )
@@ -93,6 +93,10 @@ class Endpoint:
     group: Mapping[str, str] = attrs.Factory(dict)
     """With Sentinel, the monitored group as in `SENTINEL MASTERS`."""
     sentinels: Sequence[Server] = ()
+    replicas: Sequence[str] = ()
+    """The read-only members that its Service also leads to."""
+    is_moved: bool = False
+    """Whether some program points its Service at the current primary."""
 
     @property
     def text(self) -> str:
@@ -109,8 +113,14 @@ class Database:
     selector: str
     container: str
     """The database's container, or "" if that is unclear."""
-    endpoint: Endpoint
+    endpoints: Sequence[Endpoint]
     login: Login
+    sentinel: Endpoint | None = None
+    """The Sentinels that monitor it, even if the application does not ask them."""
+    sentinel_pods: str = ""
+    """NAMESPACE/SELECTOR of the Sentinels, if they have pods of their own."""
+    owner: Owner | None = None
+    operator: Operator | None = None
 
     @property
     def primary(self) -> Server:
@@ -128,25 +138,59 @@ class Database:
         """The names of the volumes that hold the members' data and log."""
         return sorted({name for m in self.members for name in m.data_volumes(self.container)})
 
-    def summary(self) -> Iterator[str]:
-        """Yield the lines that say what was found."""
+    @property
+    def failover_manager(self) -> str:
+        """Who is meant to replace a failed primary, or "" if nothing suggests a failover."""
         primary = self.primary
         settings = primary.status.settings
-        promise = promise_of(primary.engine, settings, len(self.members))
+        if len(self.members) < 2:
+            return ""
+        if self.sentinel:
+            return "Sentinel"
+        if primary.engine == "etcd":
+            return "etcd"
+        if is_galera(settings):
+            return "Galera"
+        if settings.get("group_replication_group_name"):
+            return "Group Replication"
+        if agent := failover_agent(primary.pod):
+            return agent
+        if self.operator:
+            return f"the operator {self.operator.workload}"
+        if self.owner:
+            return f"the operator of {self.owner.name}"
+        moved = (endpoint.host for endpoint in self.endpoints if endpoint.is_moved)
+        return next((f"the program that points {host} at the primary" for host in moved), "")
+
+    def facts(self) -> dict[str, str]:
+        """Say what was found, by heading."""
+        primary = self.primary
+        settings = primary.status.settings
         names = ", ".join(sorted(member.pod.name for member in self.members))
         container = self.container or "unknown"
-        yield f"engine:     {NAMES[primary.engine]}, port {primary.port}, container {container}"
-        yield f"members:    {names} ({self.selector})"
-        yield f"primary:    {primary.pod.name}"
-        yield f"writes to:  {self.endpoint.text}"
-        yield f"login:      {self.login.user or 'the default user'}, {self.login.source}"
-        if settings:
-            yield "settings:   " + ", ".join(f"{k}={v or '(empty)'}" for k, v in settings.items())
-        yield (
-            f"durability: {promise} promises no loss"
-            if promise
-            else ("durability: the last writes before a failure may be lost")
-        )
+        facts = {
+            "engine": f"{NAMES[primary.engine]}, port {primary.port}, container {container}",
+            "members": f"{names} ({self.selector})",
+            "primary": primary.pod.name,
+            "writes to": "; ".join(endpoint.text for endpoint in self.endpoints),
+            "login": f"{self.login.user or 'the default user'}, {self.login.source}",
+            "TLS": self.login.tls.source if self.login.tls else "",
+            "settings": ", ".join(f"{k}={v or '(empty)'}" for k, v in settings.items()),
+            "durability": durability_of(primary.engine, settings, len(self.members)),
+            "owner": self.owner.name if self.owner else "",
+            "operator": self.operator.text if self.operator else "",
+        }
+        return {heading: text for heading, text in facts.items() if text}
+
+    def warnings(self) -> Iterator[str]:
+        for endpoint in self.endpoints:
+            if endpoint.replicas:
+                yield (
+                    f"the Service {endpoint.host} also leads to read-only replicas "
+                    f"({', '.join(endpoint.replicas)}), which refuse the application's writes"
+                )
+        if self.owner and not self.operator:
+            yield f"no operator of {self.owner.name} was found: name it with --operator"
 
     @property
     def unsettled(self) -> str:
@@ -154,9 +198,13 @@ class Database:
         for member in self.members:
             if not member.status.replicates:
                 return f"{member.pod.name} does not replicate from {self.primary.pod.name}"
-        sentinels = self.endpoint.sentinels
+        sentinels = self.sentinel.sentinels if self.sentinel else ()
+        if self.owner and len(sentinels) < self.owner.sentinels:
+            wanted = f"{self.owner.name} asks for {self.owner.sentinels} Sentinels"
+            return f"{wanted}, but {len(sentinels)} monitor {self.primary.pod.name}"
+        name = self.sentinel.group["name"] if self.sentinel else ""
         for sentinel in sentinels:
-            groups = (g for g in sentinel.status.groups if g["name"] == self.endpoint.group["name"])
+            groups = (g for g in sentinel.status.groups if g["name"] == name)
             group = next(groups, {})
             if int(group.get("num-slaves", 0)) < len(self.members) - 1:
                 return f"the Sentinel in {sentinel.pod.name} does not know all replicas"
@@ -273,29 +321,21 @@ class LoginRefused(NotReady):
     """No login works. A server that has only just started may still be creating its users."""
 
 
-def selector_of(members: Sequence[Server], selectors: Sequence[Mapping[str, str]]) -> str:
-    """A label selector for the members and their replacements.
+def selector_of(pods: Sequence[PodInfo], selectors: Sequence[Mapping[str, str]]) -> str:
+    """A label selector for the pods and their replacements.
 
     `selectors` are the `matchLabels` of their workloads. Operators' own kinds have none.
     """
     if not all(selectors):
-        labels = [member.pod.labels for member in members]
-        shared = set.intersection(*(set(pod.items()) for pod in labels))
+        shared = set.intersection(*(set(pod.labels.items()) for pod in pods))
         selectors = [{key: value for key, value in shared if not CHANGING_LABELS.search(key)}]
     terms = []
     for key in sorted(set.intersection(*map(set, selectors))):
         values = sorted({selector[key] for selector in selectors})
         terms.append(f"{key}={values[0]}" if len(values) == 1 else f"{key} in ({','.join(values)})")
     if not terms:
-        raise Invalid(f"the pods of {members[0].workload} share no label: select them with --pods")
+        raise Invalid(f"{pods[0].name} shares no label with its peers: select them with --pods")
     return ",".join(terms)
-
-
-def instances_of(resource: Obj) -> int:
-    """How many members a custom resource asks for, or 0. Operators may add them one at a time."""
-    spec = resource.get("spec") or {}
-    counts = (spec.get(field) for field in ("instances", "replicas", "size"))
-    return next((count for count in counts if isinstance(count, int)), 0)
 
 
 def container_of(server: Server) -> str:
@@ -312,7 +352,10 @@ def container_of(server: Server) -> str:
     return next((str(some[0]["name"]) for some in unique), "")
 
 
-def routes_of(services: Sequence[Obj], slices: Sequence[Obj]) -> list[Route]:
+def routes_of(
+    services: Sequence[Obj], slices: Sequence[Obj], ports: Sequence[int] = ()
+) -> list[Route]:
+    """A headless Service that lists no port leads to each of these `ports`."""
     routes = []
     for service in services:
         name = meta.name(service)
@@ -324,105 +367,7 @@ def routes_of(services: Sequence[Obj], slices: Sequence[Obj]) -> list[Route]:
         for port in service["spec"].get("ports") or ():
             if target := targets.get(port.get("name") or ""):
                 routes.append(Route(service, port["port"], target, addresses))
+        if not service["spec"].get("ports") and addresses:
+            routes += (Route(service, port, port, addresses) for port in ports)
     # Of equal Services, applications usually get the one with an address and the plainest name.
     return sorted(routes, key=lambda route: (route.is_headless, len(meta.name(route.service))))
-
-
-def choose_endpoint(
-    members: Sequence[Server],
-    servers: Sequence[Server],
-    routes: Sequence[Route],
-    service: str = "",
-    group_name: str = "",
-) -> Endpoint:
-    """Find where writes go. `service` is NAME[:PORT] from a flag. Raises Invalid and NotReady."""
-    primary = members[0]
-    others = [s for s in servers if s.engine == primary.engine and s not in members]
-    group, sentinels = _sentinel_group(members, others, routes, group_name)
-    if service:
-        route = _named_route(service, routes, [*sentinels, *members, *others])
-    elif group:
-        fitting = (route for route in routes if route.reached(sentinels))
-        route = max(fitting, key=lambda route: len(route.reached(sentinels)), default=None)
-    else:
-        route = next(_write_routes(members, others, routes), None)
-    host = f"{meta.name(route.service)}.{primary.pod.namespace}" if route else ""
-    if group and (route is None or route.reached(sentinels)):
-        if route is None and not {s.pod for s in sentinels} <= {m.pod for m in members}:
-            host = ",".join(sentinel.pod.ip for sentinel in sentinels)
-        port = route.client_port if route else sentinels[0].port
-        return Endpoint(host=host, port=port, group=group, sentinels=sentinels)
-    return Endpoint(host=host, port=route.client_port if route else primary.port)
-
-
-def _named_route(service: str, routes: Sequence[Route], servers: Sequence[Server]) -> Route | None:
-    name, _, port = service.rpartition("/")[2].partition(":")
-    named = [route for route in routes if meta.name(route.service) == name]
-    if not named:
-        names = dict.fromkeys(meta.name(route.service) for route in routes)
-        raise Invalid(f"--service: {unknown('Service with endpoints', name, names)}")
-    if port and not (named := [route for route in named if str(route.port) == port]):
-        raise Invalid(f"--service: {name} has no port {port}")
-    return next((route for s in servers for route in named if route.reached([s])), named[0])
-
-
-def _write_routes(
-    members: Sequence[Server], others: Sequence[Server], routes: Sequence[Route]
-) -> Iterator[Route]:
-    primary = members[0]
-    if primary.engine == "etcd" or is_galera(primary.status.settings):
-        writable = members
-    else:
-        writable = [primary]
-    wanted = {member.pod.ip for member in writable}
-    pinned = [
-        route for route in routes if POD_NAME in (route.service["spec"].get("selector") or {})
-    ]
-    # If each pod has a Service of its own, that of the primary will not follow a failover.
-    per_pod = pinned if len({route.addresses for route in pinned}) > 1 else []
-    direct = [
-        r for r in routes if r.addresses == wanted and r.reached(writable) and r not in per_pod
-    ]
-    proxies = [
-        server
-        for server in others
-        if server.is_proxy and (server.status.role == "primary" or _answers_for(server, members))
-    ]
-    yield from (route for route in direct if not route.is_headless)
-    yield from (route for route in routes if route.reached(proxies))
-    yield from direct
-
-
-def _answers_for(proxy: Server, members: Collection[Server]) -> bool:
-    """Whether a proxy leads to a member. Pgpool answers a query from any of them."""
-    names = {name for member in members for name in (member.pod.ip, member.pod.name)}
-    is_spreading = proxy.engine == "postgresql" or is_galera(proxy.status.settings)
-    return is_spreading and bool(names & {proxy.status.address, proxy.status.hostname})
-
-
-def _sentinel_group(
-    members: Sequence[Server], others: Sequence[Server], routes: Sequence[Route], name: str
-) -> tuple[Mapping[str, str], list[Server]]:
-    """Find the group that monitors the primary, and its Sentinels. Raises Invalid and NotReady."""
-    primary = members[0].pod
-    addresses = {primary.ip}
-    addresses.update(
-        r.service["spec"].get("clusterIP") for r in routes if r.addresses == {primary.ip}
-    )
-    pods = {member.pod for member in members}
-
-    def fits(server: Server, group: Mapping[str, str]) -> bool:
-        if name:
-            return group["name"] == name
-        is_sidecar = server.pod in pods and len(server.status.groups) == 1
-        return is_sidecar or group["ip"] in addresses or group["ip"].split(".")[0] == primary.name
-
-    found = [(s, group) for s in others for group in s.status.groups if fits(s, group)]
-    if name and not found:
-        known = dict.fromkeys(group["name"] for s in others for group in s.status.groups)
-        raise Invalid(f"--sentinel-group: {unknown('group', name, known)}")
-    for server in others if not found else ():
-        if server.pod in pods and server.status.role == "denied":
-            hint = "pass its password with --client-env CLIENT_SENTINEL_PASSWORD=..."
-            raise LoginRefused(f"port {server.port} of {server.pod.name} refuses the login: {hint}")
-    return found[0][1] if found else {}, [server for server, _ in found]

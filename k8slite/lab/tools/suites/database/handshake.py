@@ -18,6 +18,16 @@ TIMEOUT = 2.0
 GREETING_SECONDS = 0.5
 PORTS = {6379: "redis", 26379: "redis", 5432: "postgresql", 3306: "mysql", 2379: "etcd"}
 TLS = "tls"
+PROTECTED = "protected"
+NO_GATEWAY = "no gateway"
+REFUSALS = {
+    PROTECTED: "is a Redis in protected mode, which refuses all clients from other pods: "
+    "set a password, or `protected-mode no`",
+    NO_GATEWAY: "is an etcd without the JSON gateway, which the built-in client needs: "
+    "set `enable-grpc-gateway: true`",
+}
+"""Why a port that speaks a known protocol cannot be tested."""
+PING = b"*1\r\n$4\r\nPING\r\n"
 SSL_REQUEST = struct.pack("!II", 8, 80877103)
 ETCD_STATUS = b"POST /v3/maintenance/status HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}"
 DATA_FILES = re.compile(r"(\.wal|/snap/db|/ibdata\d+|/ib_logfile\d+|/#ib_redo\d+|\.\d{6})$")
@@ -41,12 +51,22 @@ def speaks(address: tuple[str, int], engine: str) -> bool:
         seconds = TIMEOUT if PORTS.get(address[1]) == engine else GREETING_SECONDS
         return exchange(address, b"", seconds)[3:5] in (b"\0\x0a", b"\0\xff")
     if engine == "redis":
-        replies = (b"+PONG", b"-NOAUTH", b"-NOPERM", b"-LOADING", b"-MASTERDOWN", b"-DENIED")
-        return exchange(address, b"*1\r\n$4\r\nPING\r\n").startswith(replies)
+        replies = (b"+PONG", b"-NOAUTH", b"-NOPERM", b"-LOADING", b"-MASTERDOWN")
+        return exchange(address, PING).startswith(replies)
     if engine == "postgresql":
         return exchange(address, SSL_REQUEST) in (b"S", b"N")
     reply = exchange(address, ETCD_STATUS)
     return b"raftTerm" in reply or b"etcdserver:" in reply
+
+
+def is_protected(address: tuple[str, int]) -> bool:
+    """Redis says so unasked. After a request, the reset of the connection may come first."""
+    return exchange(address, b"", GREETING_SECONDS).startswith(b"-DENIED")
+
+
+def lacks_gateway(address: tuple[str, int]) -> bool:
+    is_etcd = b"etcdserver" in exchange(address, b"GET /version HTTP/1.0\r\n\r\n")
+    return is_etcd and b" 404 " in exchange(address, ETCD_STATUS)[:16]
 
 
 def speaks_tls(address: tuple[str, int]) -> bool:
@@ -54,11 +74,12 @@ def speaks_tls(address: tuple[str, int]) -> bool:
     with contextlib.suppress(ssl.SSLWantReadError):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="localhost").do_handshake()
-    return exchange(address, hello.read())[:2] in (b"\x15\x03", b"\x16\x03")
+    seconds = TIMEOUT if address[1] in PORTS else GREETING_SECONDS
+    return exchange(address, hello.read(), seconds)[:2] in (b"\x15\x03", b"\x16\x03")
 
 
 def protocol_of(host: str, port: int) -> str:
-    """Return an engine, `tls`, or "". The port's usual engine is first, to spare servers' logs."""
+    """Return an engine, TLS, a key of REFUSALS, or "". The usual engine is tried first."""
     address = (host, port)
     try:
         socket.create_connection(address, TIMEOUT).close()
@@ -69,7 +90,11 @@ def protocol_of(host: str, port: int) -> str:
     ):
         if speaks(address, engine):
             return engine
-    return TLS if port in PORTS and speaks_tls(address) else ""
+    if is_protected(address):
+        return PROTECTED
+    if PORTS.get(port) == "etcd" and lacks_gateway(address):
+        return NO_GATEWAY
+    return TLS if speaks_tls(address) else ""
 
 
 def open_files(process: Path) -> set[str]:

@@ -19,7 +19,17 @@ USER: Final = re.compile(r"(?i)user(name)?$")
 DATABASE: Final = re.compile(r"(?i)(^|[-_])(db|dbname|database)$|^PGDATABASE$")
 ADMINISTRATOR: Final = re.compile(r"(?i)root|super|admin|postgres[-_]password")
 AUXILIARY: Final = re.compile(r"(?i)repl|standby|monitor|metrics|exporter|backup|sentinel")
+ONE_WORD: Final = re.compile(r"\S{1,256}\n?")
 REQUIREPASS: Final = re.compile(r"""\brequirepass[ \t=]+["']?([^\s"'$]+)""")
+
+
+@attrs.frozen
+class Tls:
+    """TLS for Redis or etcd, with a client certificate in PEM format if the server wants one."""
+
+    certificate: str = attrs.field(default="", repr=False)
+    key: str = attrs.field(default="", repr=False)
+    source: str = "no client certificate"
 
 
 @attrs.frozen
@@ -31,10 +41,13 @@ class Login:
     database: str = ""
     source: str = attrs.field(default="no password", eq=False)
     """Where the password comes from."""
+    tls: Tls | None = None
 
     @property
     def env(self) -> dict[str, str]:
         fields = {"USER": self.user, "PASSWORD": self.password, "DATABASE": self.database}
+        if self.tls:
+            fields |= {"TLS": "1", "TLS_CERT": self.tls.certificate, "TLS_KEY": self.tls.key}
         return {f"CLIENT_{name}": value for name, value in fields.items() if value}
 
 
@@ -52,9 +65,33 @@ def logins_for(pod: Obj, engine: str, objects: Sequence[Obj], given: Login) -> l
     """
     entries = list(dict.fromkeys(_entries(pod, objects)))
     found = [given] if given.password else [Login(), *_logins(entries, engine)]
-    overrides = {"user": given.user, "database": given.database}
-    overrides = {field: value for field, value in overrides.items() if value}
-    return list(dict.fromkeys(attrs.evolve(login, **overrides) for login in found))[:LOGINS_MAX]
+    logins = (
+        attrs.evolve(
+            login, user=given.user or login.user, database=given.database or login.database
+        )
+        for login in found
+    )
+    return list(dict.fromkeys(logins))[:LOGINS_MAX]
+
+
+def certificates_for(pod: Obj, objects: Sequence[Obj]) -> list[Tls]:
+    """The client certificates to try: none, and then those in the pod's Secrets."""
+    entries = list(dict.fromkeys(_entries(pod, objects)))
+    found = [
+        Tls(certificate.value, key.value, f"{certificate.name} in {certificate.source}")
+        for key in entries
+        if "PRIVATE KEY-----" in key.value and not key.name.startswith("ca")
+        for certificate in entries
+        if certificate.source == key.source and "BEGIN CERTIFICATE" in certificate.value
+        if _stem_of(certificate.name) == _stem_of(key.name)
+    ]
+    found.sort(key=lambda tls: "client" not in tls.source)
+    return [Tls(), *found][:LOGINS_MAX]
+
+
+def _stem_of(file: str) -> str:
+    """Return what the names of a certificate and its key share, such as `tls` in `tls.crt`."""
+    return re.sub(r"(?i)[-_.]?(crt|cert|key|pem)", "", file)
 
 
 def _logins(entries: Sequence[_Entry], engine: str) -> Iterator[Login]:
@@ -62,6 +99,9 @@ def _logins(entries: Sequence[_Entry], engine: str) -> Iterator[Login]:
     for entry in entries if engine == "redis" else ():
         passwords += [entry._replace(value=word) for word in REQUIREPASS.findall(entry.value)]
     passwords.sort(key=lambda e: (bool(AUXILIARY.search(e.name)), not ADMINISTRATOR.search(e.name)))
+    # A mounted file may have any name. Such guesses come last, since each costs a failed login.
+    secrets = (e for e in entries if e.source.startswith("Secret") and e not in passwords)
+    guesses = [e for e in secrets if ONE_WORD.fullmatch(e.value) and not USER.search(e.name)]
     users = [entry for entry in entries if USER.search(entry.name)]
     databases = [entry.value for entry in entries if DATABASE.search(entry.name)]
     database = databases[0] if databases and engine == "postgresql" else ""
@@ -77,6 +117,8 @@ def _logins(entries: Sequence[_Entry], engine: str) -> Iterator[Login]:
         yield login(default, password)
     yield from (login(user.value, password) for password in passwords for user in users)
     yield from (Login(user.value, database=database) for user in users)
+    for guess in guesses:
+        yield from (login(user, guess) for user in [default, *(user.value for user in users)])
 
 
 def _entries(pod: Obj, objects: Sequence[Obj]) -> Iterator[_Entry]:

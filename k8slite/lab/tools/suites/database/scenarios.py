@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -9,9 +10,10 @@ import attrs
 
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import duration_text
-from k8slite.lab.checkers.histories.database_runs import fencing_lag
+from k8slite.lab.checkers.histories.database_settings import fencing_lag
 from k8slite.lab.checkers.histories.losses import LossLimit
 from k8slite.lab.tools.suites.database.discovery import Database
+from k8slite.lab.tools.suites.database.managers import eviction_seconds
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 
 QUESTIONS: Final = {
@@ -21,13 +23,22 @@ QUESTIONS: Final = {
     "partition": "Does a primary that is cut off stop acknowledging writes?",
     "outage": "What is lost when all pods are deleted at once?",
     "disk-loss": "What is lost when the primary comes back with an empty volume?",
+    "freeze": "Does a primary that hangs, and wakes up after the failover, step down?",
+    "drain": "What is lost when the primary's node is drained for maintenance?",
+    "operator": "Does a replica take over when the failover manager dies with the primary?",
 }
 APP: Final = "db"
 LOAD: Final = "data"
 PRIMARY: Final = f"leader:{APP}"
 BASELINE_SECONDS: Final = 3.0
-FAILOVER_SECONDS: Final = 75.0
+PRIMARY_NODE: Final = f"leader-node:{APP}"
+NODE_TESTS: Final = ("node", "partition", "drain", "operator")
+"""The tests that hit everything on the primary's node."""
+FAILOVER_TESTS: Final = ("node", "partition", "freeze", "operator")
+"""The tests that keep the primary away until it has a successor."""
+FAILOVER_SECONDS: Final = 180.0
 """How long to wait for a successor. An operator may first wait for the node to become unready."""
+FENCING_SECONDS_MAX: Final = 75.0
 SENTINEL_SECONDS: Final = 30.0
 """How long Sentinel gets for a failover, after its `down-after-milliseconds`."""
 FENCING_SECONDS: Final = 10.0
@@ -37,6 +48,7 @@ RECOVERY_SECONDS: Final = 120.0
 REPLACE_SECONDS: Final = 180.0
 
 Step = dict[str, Any]
+HEAL: Final[Step] = {"heal": "all"}
 
 
 @attrs.frozen(kw_only=True)
@@ -48,31 +60,30 @@ class Options:
     primary: str = ""
     """A label selector for the primary, instead of asking the servers."""
     env: Mapping[str, str] = attrs.Factory(dict)
+    failover: str = "auto"
+    """`required`, `optional`, or `auto` to require it if discovery finds a failover manager."""
+    failover_timeout: float | None = None
+    why_no_power_loss: str = "the volumes are not on virtual disks"
+    """Why a dead node keeps its unsynced data, or "" if it loses them."""
+    is_users_cluster: bool = False
+
+    def failover_manager(self, database: Database) -> str:
+        """Who must replace a failed primary, or "" if the database may pass without a failover."""
+        if self.failover == "optional" or len(database.members) < 2:
+            return ""
+        fallback = "its failover manager" if self.failover == "required" else ""
+        return database.failover_manager or fallback
+
+    def failover_seconds(self, database: Database) -> float:
+        group = database.sentinel.group if database.sentinel else {}
+        detection = int(group.get("down-after-milliseconds", 0)) / 1000
+        return self.failover_timeout or max(FAILOVER_SECONDS, detection + SENTINEL_SECONDS)
 
 
 def plan_tests(
     database: Database, options: Options, kinds: Sequence[str], *, nodes: int, runtime: str
 ) -> Iterator[SuiteTest]:
     """Yield the tests of these kinds."""
-    primary = database.primary
-    login = {**database.login.env, "CLIENT_TIMEOUT": "2"}
-    member = {**login, "CLIENT_PORT": str(primary.port), **options.env}
-    rule = (
-        {"label": options.primary}
-        if options.primary
-        else {"database": primary.engine, "env": member}
-    )
-    app = {"name": APP, "pods": f"{primary.pod.namespace}/{database.selector}", "leader": rule}
-    load = {
-        "name": LOAD,
-        "client": _client(database, {**login, **options.env}),
-        "concurrency": max(2, len(database.members)),
-        "direct": True,
-        "cleanUp": True,
-        "maxLoss": options.max_loss.written(),
-    }
-    if options.max_outage:
-        load["maxOutage"] = duration_text(options.max_outage)
     for kind in (kind for kind in QUESTIONS if kind in kinds):
         if reason := _why_not(kind, database, nodes, runtime):
             yield SuiteTest(kind, kind, skipped=reason)
@@ -80,13 +91,49 @@ def plan_tests(
         spec = {
             "description": QUESTIONS[kind],
             "backgroundLoad": False,
-            "apps": [app],
-            "load": [{"set": load}],
-            "steps": [_wait(BASELINE_SECONDS), *_steps(kind, database)],
+            "apps": list(_apps(database, options)),
+            "load": [{"set": _load(kind, database, options)}],
+            "steps": [_wait(BASELINE_SECONDS), *_steps(kind, database, options)],
             "recoveryTimeout": duration_text(RECOVERY_SECONDS + _probe_seconds(database)),
         }
-        caveats = list(_crash_caveats(database)) if kind == "crash" else []
-        yield SuiteTest(kind, kind, spec, caveats=caveats)
+        yield SuiteTest(kind, kind, spec, caveats=list(_caveats(kind, database, options)))
+
+
+def _login_env(database: Database, options: Options) -> dict[str, str]:
+    return {**database.login.env, "CLIENT_TIMEOUT": "2", **options.env}
+
+
+def _apps(database: Database, options: Options) -> Iterator[dict[str, Any]]:
+    """Yield the database, and its failover managers, whose logs the report thereby gets."""
+    primary = database.primary
+    env = {"CLIENT_PORT": str(primary.port), **_login_env(database, options)}
+    rule = (
+        {"label": options.primary} if options.primary else {"database": primary.engine, "env": env}
+    )
+    yield {"name": APP, "pods": f"{primary.pod.namespace}/{database.selector}", "leader": rule}
+    if database.operator:
+        yield {"name": "operator", "pods": database.operator.selection}
+    if database.sentinel_pods:
+        yield {"name": "sentinel", "pods": database.sentinel_pods}
+
+
+def _load(kind: str, database: Database, options: Options) -> dict[str, Any]:
+    load = {
+        "name": LOAD,
+        "app": APP,
+        "client": _client(database, _login_env(database, options)),
+        "concurrency": max(2, len(database.members)),
+        "direct": True,
+        "cleanUp": True,
+        "maxLoss": options.max_loss.written(),
+    }
+    optional = {
+        "maxOutage": options.max_outage and duration_text(options.max_outage),
+        "endpoints": [{"host": e.host, "port": e.port} for e in database.endpoints[1:]],
+        "failover": kind in FAILOVER_TESTS and options.failover_manager(database),
+        "operator": database.owner and database.owner.group,
+    }
+    return load | {key: value for key, value in optional.items() if value}
 
 
 def _probe_seconds(database: Database) -> float:
@@ -104,15 +151,21 @@ def _probe_seconds(database: Database) -> float:
     return sum(max(map(delay, spec["containers"])) for spec in specs)
 
 
-def _crash_caveats(database: Database) -> Iterator[str]:
-    if not database.container:
+def _caveats(kind: str, database: Database, options: Options) -> Iterator[str]:
+    if kind == "crash" and not database.container:
         yield "all containers were killed: name the database's with --container"
-    if database.primary.status.settings.get("appendonly") == "no":
+    if kind == "crash" and database.primary.status.settings.get("appendonly") == "no":
         yield "without `appendonly yes`, a restart that beats the failover can still wipe the data"
+    if kind in ("node", "operator") and options.why_no_power_loss:
+        yield f"the dead node kept its unsynced data, because {options.why_no_power_loss}"
+    if kind == "partition" and (reason := _why_node_stays_connected(database)):
+        yield f"only the primary's pod was cut off, and not its node, because {reason}"
+    if kind == "drain" and options.is_users_cluster:
+        yield "only the database's pods were evicted, because the cluster is yours"
 
 
 def _client(database: Database, login: Mapping[str, str]) -> dict[str, Any]:
-    endpoint = database.endpoint
+    endpoint = database.endpoints[0]
     env = {
         "CLIENT_HOST": endpoint.host,
         "CLIENT_PORT": str(endpoint.port),
@@ -122,6 +175,7 @@ def _client(database: Database, login: Mapping[str, str]) -> dict[str, Any]:
         env["CLIENT_SKIP_REPLICAS"] = "1"
     if endpoint.group:
         env["CLIENT_MASTER"] = endpoint.group["name"]
+        env["CLIENT_SENTINEL_USER"] = endpoint.sentinels[0].login.user
         env["CLIENT_SENTINEL_PASSWORD"] = endpoint.sentinels[0].login.password
     use = "redis-sentinel" if endpoint.group else database.primary.engine
     return {
@@ -133,11 +187,14 @@ def _client(database: Database, login: Mapping[str, str]) -> dict[str, Any]:
 def _why_not(kind: str, database: Database, nodes: int, runtime: str) -> str:
     pods = [member.pod for member in database.members]
     is_owned = all(pod.obj["metadata"].get("ownerReferences") for pod in pods)
-    if kind in ("replace", "outage", "disk-loss") and not is_owned:
+    if kind in ("replace", "outage", "disk-loss", "drain") and not is_owned:
         return "no controller would recreate the pods: run them in a StatefulSet"
-    if kind in ("partition", "disk-loss") and len(pods) < 2:
+    if kind in ("partition", "disk-loss", "freeze", "operator") and len(pods) < 2:
         return "a single member has no replica that could take over"
-    if kind == "node" and nodes < 2:
+    if kind == "operator" and not (database.operator or database.sentinel_pods):
+        return "no operator or Sentinel was found in pods of its own: name one with --operator"
+    is_on_host = kind == "partition" and pods[0].obj["spec"].get("hostNetwork")
+    if (is_on_host or kind in ("node", "drain", "operator")) and nodes < 2:
         return "the cluster has only one node: create it with --nodes 3"
     if kind == "partition" and runtime == "process":
         return "pods are plain processes, without their own network: see `k8slite doctor`"
@@ -148,47 +205,85 @@ def _why_not(kind: str, database: Database, nodes: int, runtime: str) -> str:
     return ""
 
 
-def _steps(kind: str, database: Database) -> list[Step]:
-    heal = {"heal": "all"}
+def _steps(kind: str, database: Database, options: Options) -> list[Step]:
     if kind == "crash":
         container = {"container": database.container} if database.container else {}
         return [{"kill": {"target": PRIMARY, **container}}]
-    if kind == "replace":
-        timeout = duration_text(REPLACE_SECONDS * len(database.members) + _probe_seconds(database))
-        return [{"maintenance": {"task": "evict", "allPods": True, "timeout": timeout}}]
-    if kind == "node":
-        kill = {"kill": {"target": f"leader-node:{APP}", "for": "inf"}}
-        return [kill, *_until_failover(database), _wait(BASELINE_SECONDS), heal]
-    if kind == "partition":
-        is_on_host = database.primary.pod.obj["spec"].get("hostNetwork")
-        target = f"leader-node:{APP}" if is_on_host else PRIMARY
-        cut = {"partition": {"target": target, "for": "inf"}}
-        return [cut, *_until_failover(database), _wait(_fencing_seconds(database)), heal]
+    if kind in ("replace", "drain"):
+        return [_maintenance(kind, database, options)]
     if kind == "outage":
         return [_delete(f"app:{APP}")]
-    # A pod whose volume is replaced is recreated too, so that its init containers run again.
-    volumes = database.data_volumes
-    return [
-        {"lose-disk": {"target": PRIMARY, "volumes": volumes, "for": "inf", "name": "disk"}},
-        _delete("hit:disk"),
-        heal,
-    ]
-
-
-def _until_failover(database: Database) -> list[Step]:
+    if kind == "disk-loss":
+        loss = {"target": PRIMARY, "volumes": database.data_volumes, "for": "inf", "name": "disk"}
+        # A pod whose volume is replaced is recreated too, so that its init containers run again.
+        return [{"lose-disk": loss}, _delete("hit:disk"), HEAL]
+    death = "kill" if options.why_no_power_loss else "power-loss"
+    dead_node = {death: {"target": PRIMARY_NODE, "for": "inf"}}
     if len(database.members) == 1:
-        return []
-    seconds = FAILOVER_SECONDS
-    if group := database.endpoint.group:
-        seconds = int(group["down-after-milliseconds"]) / 1000 + SENTINEL_SECONDS
-    wait = {"until": {"failover": APP}, "timeout": duration_text(seconds), "required": False}
-    return [{"wait": wait}]
+        return [dead_node, _wait(BASELINE_SECONDS), HEAL]
+    failover = _until("followed", options.failover_seconds(database))
+    if kind == "partition":
+        return [_partition(database), failover, _until("fenced", _fencing_seconds(database)), HEAL]
+    faults = [{"pause": {"target": PRIMARY, "for": "inf"}} if kind == "freeze" else dead_node]
+    if kind == "operator":
+        faults.insert(0, _kill_manager(database))
+    return [*faults, failover, _wait(BASELINE_SECONDS), HEAL]
+
+
+def _maintenance(kind: str, database: Database, options: Options) -> Step:
+    timeout = duration_text(REPLACE_SECONDS * len(database.members) + _probe_seconds(database))
+    if kind == "replace":
+        return {"maintenance": {"task": "evict", "app": APP, "allPods": True, "timeout": timeout}}
+    drain = {"task": "drain", "app": APP, "target": PRIMARY, "timeout": timeout}
+    return {"maintenance": {**drain, "appOnly": options.is_users_cluster}}
+
+
+def _partition(database: Database) -> Step:
+    """Cut off the primary. Its kubelet still reaches it, or a liveness probe would fence it."""
+    if _why_node_stays_connected(database):
+        return {"partition": {"target": PRIMARY, "peers": "pods:*/+apiserver-all", "for": "inf"}}
+    return {"partition": {"target": PRIMARY_NODE, "for": "inf"}}
+
+
+def _why_node_stays_connected(database: Database) -> str:
+    """Why cutting off a member's whole node could prevent a failover, or ""."""
+    if database.primary.pod.obj["spec"].get("hostNetwork"):
+        return ""
+    nodes = [member.pod.node for member in database.members]
+    if len(set(nodes)) < len(nodes):
+        return "several members share a node"
+    sentinels = database.sentinel.sentinels if database.sentinel else ()
+    beside = sum(sentinel.pod.node == nodes[0] for sentinel in sentinels)
+    if beside and 2 * beside >= len(sentinels):
+        return "the other nodes have no majority of the Sentinels"
+    return ""
+
+
+def _kill_manager(database: Database) -> Step:
+    """Keep the operator, or a Sentinel, down for as long as the death of its node would."""
+    if database.operator:
+        pod = database.operator.pods[0]
+        target = database.operator.target
+    else:
+        assert database.sentinel is not None
+        pods = (sentinel.pod for sentinel in database.sentinel.sentinels)
+        # One that dies with the node anyway is enough.
+        pod = min(pods, key=lambda pod: pod.node != database.primary.pod.node)
+        target = f"pod:{pod.key}"
+    seconds = eviction_seconds(pod)
+    duration = duration_text(seconds) if math.isfinite(seconds) else "inf"
+    return {"kill": {"target": target, "for": duration, "name": "operator"}}
+
+
+def _until(state: str, seconds: float) -> Step:
+    """Wait for a state. If it never comes, the checks say so, with a cause."""
+    return {"wait": {"until": {state: APP}, "timeout": duration_text(seconds), "required": False}}
 
 
 def _fencing_seconds(database: Database) -> float:
-    """How long to stay cut off after the failover, so that a primary with a limit has stopped."""
+    """How long a primary that is cut off may take to stop, after the failover."""
     lag = fencing_lag(database.primary.status.settings) or FENCING_SECONDS
-    return min(lag, FAILOVER_SECONDS) + MARGIN_SECONDS
+    return min(lag, FENCING_SECONDS_MAX) + MARGIN_SECONDS
 
 
 def _delete(target: str) -> Step:

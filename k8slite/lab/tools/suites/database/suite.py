@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 import attrs
 
-from k8slite.api.kinds import by_gvk
 from k8slite.cluster.layout import Layout
-from k8slite.grammar.fields import Invalid
-from k8slite.lab.experiments.progress import say
+from k8slite.grammar.fields import Invalid, duration_text
+from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.objects.older_volumes import FLAG
+from k8slite.lab.tools.suites.database import power
 from k8slite.lab.tools.suites.database.discovery import Database
 from k8slite.lab.tools.suites.database.results import DatabaseRow
-from k8slite.lab.tools.suites.database.scenarios import Options, plan_tests
-from k8slite.lab.tools.suites.database.survey import SUBJECT, Hints, Survey
+from k8slite.lab.tools.suites.database.scenarios import NODE_TESTS, Options, plan_tests
+from k8slite.lab.tools.suites.database.survey import MEMBER_SECONDS, SUBJECT, Hints, Survey
 from k8slite.lab.tools.suites.shared.base import BaseSuite
-from k8slite.lab.tools.suites.shared.contract import Discovery
+from k8slite.lab.tools.suites.shared.contract import Discovery, Needs
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 
 
@@ -39,6 +40,11 @@ class DatabaseSuite(BaseSuite):
     def sensitive(self) -> Sequence[Any]:
         return [{"password": self.hints.login.password}, dict(self.hints.env)]
 
+    @property
+    def needs(self) -> Needs:
+        has_dead_node = not {"node", "operator"}.isdisjoint(self.kinds)
+        return Needs(operator_seconds=3 * MEMBER_SECONDS, disks=has_dead_node)
+
     def losses(self, layout: Layout, tests: Sequence[SuiteTest]) -> dict[str, list[str]]:
         """Even a crash can wipe a database, so every test counts."""
         return {test.name: [f"the database {self.title}"] for test in tests}
@@ -48,22 +54,51 @@ class DatabaseSuite(BaseSuite):
         if spec.runtime == "fake":
             raise Invalid("this cluster's pods are fake, so no database can run in them")
         deployment = self.clusters.deployment
-        objects = deployment.manifests.objects if deployment else ()
-        has_operator = any(not by_gvk(obj["apiVersion"], obj["kind"]) for obj in objects)
+        has_operator = bool(deployment and deployment.custom_resources)
         namespace = self.hints.workload.rpartition("/")[0] or self.namespace
-        survey = Survey(self.hints, namespace, self.clusters.waiter(), has_operator)
+        survey = Survey(
+            self.hints,
+            namespace,
+            self.clusters.waiter(),
+            has_operator,
+            moves_operator=spec.nodes > 1 and not set(NODE_TESTS).isdisjoint(self.kinds),
+            before_test=(lambda: None) if self.name else partial(power.sync_volumes, layout),
+        )
         say("asking the pods for their database")
         database = self.clusters.in_world(layout, survey.find)
         if not self._discovered:
             self._discovered.append(database.primary.workload)
-            for line in database.summary():
-                say(self.passwords.hide(line))
+            self._announce(database)
         if self.name and not (self.allows_data_loss or self.save):
             raise Invalid(_refusal(database))
-        tests = plan_tests(
-            database, self.options, self.kinds, nodes=spec.nodes, runtime=spec.runtime
-        )
+        options = self._options_for(layout)
+        tests = plan_tests(database, options, self.kinds, nodes=spec.nodes, runtime=spec.runtime)
         return Discovery(survey, list(tests))
+
+    def _options_for(self, layout: Layout) -> Options:
+        if self.name:
+            reason = "a power loss could damage the other volumes of your cluster"
+        else:
+            reason = self.clusters.in_world(layout, partial(power.why_no_power_loss, layout))
+        return attrs.evolve(
+            self.options, why_no_power_loss=reason, is_users_cluster=bool(self.name)
+        )
+
+    def _announce(self, database: Database) -> None:
+        """Print what was found, and keep it for the reports."""
+        facts = database.facts()
+        if len(database.members) > 1:
+            manager = self.options.failover_manager(database)
+            within = f"within {duration_text(self.options.failover_seconds(database))}"
+            facts["failover"] = f"required of {manager}, {within}" if manager else "not required"
+        for heading, text in facts.items():
+            shown = self.clusters.facts[heading[0].upper() + heading[1:]] = self.passwords.hide(
+                text
+            )
+            say(f"{heading + ':':<12}{shown}")
+        for warning in database.warnings():
+            warn(warning)
+            self.clusters.warnings.append(warning)
 
 
 def _refusal(database: Database) -> str:

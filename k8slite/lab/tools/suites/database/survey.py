@@ -4,29 +4,30 @@ from __future__ import annotations
 
 import contextlib
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 import attrs
 import trio
 
 from k8slite.api import meta
-from k8slite.api.kinds import KIND, PODS, by_gvk
+from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.apps import are_all_made, pods_of
-from k8slite.lab.objects.client import kind_named
 from k8slite.lab.objects.servers import job_of
 from k8slite.lab.objects.startup import list_all
 from k8slite.lab.objects.states import why_not_started
 from k8slite.lab.targets.apps import App
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.system_pods import why_no_target
-from k8slite.lab.tools.suites.database import discovery, handshake
-from k8slite.lab.tools.suites.database.discovery import Database, LoginRefused, Server
-from k8slite.lab.tools.suites.database.logins import Login, logins_for
+from k8slite.lab.tools.suites.database import discovery, endpoints, handshake, operators
+from k8slite.lab.tools.suites.database.discovery import Database, LoginRefused, Route, Server
+from k8slite.lab.tools.suites.database.logins import Login, Tls, certificates_for, logins_for
+from k8slite.lab.tools.suites.database.managers import Owner
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.rollback import Rollback
 from k8slite.lab.tools.suites.shared.waiting import Waiter
@@ -44,11 +45,18 @@ ATTEMPT_SECONDS: Final = 120.0
 ABSENT_SECONDS: Final = 15.0
 """How long ready pods get to answer any handshake, unless an operator may still create others."""
 LOGIN_SECONDS: Final = 5.0
-SETTLE_SECONDS: Final = 30.0
-"""How long replicas get to connect before the first test. One that never does then fails it."""
+MEMBER_SECONDS: Final = 60.0
+"""The extra time for each member that an operator creates. They often start one after another."""
+SENTINEL_PORT: Final = 26379
+REDIS_TLS_PORT: Final = 6380
 PEER_PORTS: Final = (2380, 4444, 4567, 4568)
 """Ports for replication, on which etcd and Galera would take a handshake for a broken peer."""
 HANDSHAKE: Final = (sys.executable, "-I", handshake.__file__)
+STARTING: Final = "no database server answers yet"
+TLS_HINT: Final = (
+    "if it needs a client certificate, pass its files with "
+    "--client-env CLIENT_TLS_CERT=PATH --client-env CLIENT_TLS_KEY=PATH"
+)
 OWN_CLIENT: Final = "for another database, write a scenario with a client (docs/applications.md)"
 
 
@@ -63,6 +71,7 @@ class Hints:
     container: str = ""
     service: str = ""
     sentinel_group: str = ""
+    operator: str = ""
     login: Login = attrs.Factory(Login)
     env: Mapping[str, str] = attrs.Factory(dict)
 
@@ -77,17 +86,22 @@ class Survey:
     _waiter: Waiter
     _may_grow: bool = False
     """Whether an operator may still create the database's pods."""
+    _moves_operator: bool = False
+    _before_test: Callable[[], None] = lambda: None
     rollback: Rollback = attrs.Factory(Rollback)
     _protocols: dict[str, dict[int, str]] = attrs.Factory(dict)
     """The engine on each port, by the UID of the pod."""
     _logins: dict[tuple[str, int], Login] = attrs.Factory(dict)
     _since: dict[str, float] = attrs.Factory(dict)
-    _tests: int = 0
-    """How many tests have been about to begin on this cluster."""
+    _errors: dict[str, str] = attrs.Factory(dict)
+    """Why a server that answers handshakes gave no status, by the name of its pod."""
+    _found: Database | None = None
+    """What `find` has returned, unless a test has begun since."""
 
     async def find(self, world: World) -> Database:
         """Wait until a database has all its members and one primary. Raises NotReady, Invalid."""
         self._since.clear()
+        self._waiter.startup = max(self._waiter.startup, MEMBER_SECONDS * self._may_grow)
 
         async def attempt() -> Database:
             try:
@@ -98,14 +112,24 @@ class Survey:
                 raise
 
         async with world.open_api(2) as client:
-            return await self._waiter.until(
+            self._found = await self._waiter.until(
                 attempt, client, lambda _: True, subject=SUBJECT, request_seconds=ATTEMPT_SECONDS
             )
+        return self._found
 
     async def wait_until_serving(self, world: World) -> None:
-        self._tests += 1
-        if self._tests > 1:  # `find` has just done so for the first
-            await self.find(world)
+        """Also move the operator off the primary's node, so that chance decides no result."""
+        database = self._found or await self.find(world)
+        self._found = None
+        operator = database.operator if self._moves_operator else None
+        node = database.primary.pod.node
+        if operator and (pods := operators.movable_pods(operator, node)):
+            say(f"moving the operator {operator.workload} off {node}, where the primary runs")
+            async with world.open_api(2) as client:
+                await operators.move_away(operator, pods, client)
+            database = await self.find(world)
+            self._found = None
+        await trio.to_thread.run_sync(self._before_test)
 
     async def reset(self, failed: SuiteTest, world: World) -> None:
         """Leave the pods alone. Each test has its own key or table, and restarts risk data."""
@@ -132,25 +156,50 @@ class Survey:
             (await client.list(KIND[name], self._namespace or None)).items
             for name in ("services", "endpointslices.discovery.k8s.io")
         ]
-        routes = discovery.routes_of(services, slices)
+        routes = discovery.routes_of(services, slices, sorted({s.port for s in servers}))
         members = discovery.choose_members(chosen, hints.workload, routes, is_one=bool(hints.pods))
-        selector = await self._selector(members, client)
         namespace = members[0].pod.namespace
         near = [server for server in servers if server.pod.namespace == namespace]
         routes = [route for route in routes if meta.namespace(route.service) == namespace]
-        database = Database(
-            members=members,
-            selector=selector,
-            container=self._container(members[0]),
-            endpoint=discovery.choose_endpoint(
-                members, near, routes, hints.service, hints.sentinel_group
-            ),
-            login=_login_of(members[0]),
-        )
-        problem = database.unsettled
-        if problem and (self._tests or not self._has_lasted("settle", SETTLE_SECONDS)):
+        database = await self._describe(members, near, routes, client)
+        if problem := database.unsettled or _silent_sentinel(database, pods, near):
             raise NotReady(problem)
         return attrs.evolve(database, members=[await _locate(world, m) for m in members])
+
+    async def _describe(
+        self,
+        members: Sequence[Server],
+        servers: Sequence[Server],
+        routes: Sequence[Route],
+        client: Client,
+    ) -> Database:
+        hints = self._hints
+        primary = members[0]
+        owners = await operators.custom_owners_of(primary.pod, client)
+        selector = await self._selector(members, owners, client)
+        sentinel = endpoints.find_sentinels(members, servers, routes, hints.sentinel_group)
+        own = [member.pod for member in members]
+        apart = [s.pod for s in (sentinel.sentinels if sentinel else ()) if s.pod not in own]
+        if apart and not await are_all_made(apart, client):
+            raise NotReady("not all Sentinels have started")
+        labels = (
+            await operators.labels_selecting(apart, client) if apart and apart[0].labels else ""
+        )
+        owner = next(iter(owners), None)
+        operator = await operators.find_operator(owner, hints.operator, [*own, *apart], client)
+        if operator and not any(meta.condition_is(pod.obj, "Ready") for pod in operator.pods):
+            raise NotReady(f"the operator {operator.workload} is not ready")
+        return Database(
+            members=members,
+            selector=selector,
+            container=self._container(primary),
+            endpoints=endpoints.choose_endpoints(members, servers, routes, sentinel, hints.service),
+            login=_login_of(primary),
+            sentinel=sentinel,
+            sentinel_pods=labels and f"{primary.pod.namespace}/{labels}",
+            owner=owner,
+            operator=operator,
+        )
 
     def _container(self, primary: Server) -> str:
         names = [container["name"] for container in primary.pod.obj["spec"]["containers"]]
@@ -158,32 +207,40 @@ class Survey:
             raise Invalid(f"--container: {primary.pod.name} has only {', '.join(names)}")
         return name or discovery.container_of(primary)
 
-    async def _selector(self, members: Sequence[Server], client: Client) -> str:
-        """Select the members, and check that all selected pods are. Raises NotReady."""
-        owners = [await _workload_of(member.pod, client) for member in members]
-        labels = [owner.get("spec", {}).get("selector", {}).get("matchLabels") for owner in owners]
-        selector = self._hints.pods or discovery.selector_of(members, [m or {} for m in labels])
-        pods = await pods_of(App(name="db", pods=f"{members[0].pod.namespace}/{selector}"), client)
-        answering = {member.pod.uid for member in members}
+    async def _selector(
+        self, members: Sequence[Server], owners: Sequence[Owner], client: Client
+    ) -> str:
+        """Select the members, and check that all of them exist and are ready. Raises NotReady."""
+        primary = members[0]
+        asking = next((owner for owner in owners if owner.members), None)
+        if asking:
+            self._waiter.startup = MEMBER_SECONDS * asking.members
+        own = [member.pod for member in members]
+        selector = self._hints.pods or await operators.labels_selecting(own, client)
+        pods = await pods_of(App(name="db", pods=f"{primary.pod.namespace}/{selector}"), client)
+        pods = [pod for pod in pods if not job_of(pod.obj)]
+        if asking and len(pods) < asking.members:
+            wanted = f"{asking.name} asks for {asking.members} members"
+            raise NotReady(f"{wanted}, but has not created all of them: it has {len(pods)}")
         for pod in pods:
-            if pod.uid not in answering:
-                hint = "if it is no member, select the members with --pods"
-                raise NotReady(f"{pod.name} does not answer on port {members[0].port}; {hint}")
             if not (pod.is_active and meta.condition_is(pod.obj, "Ready")):
                 raise NotReady(f"{pod.name} is not ready")
-        wanted = discovery.instances_of(await _custom_owner_of(members[0].pod, client))
-        if len(pods) < wanted or not await are_all_made(pods, client):
-            raise NotReady(f"{members[0].workload} has not created all its pods")
+            if pod.uid not in {member.uid for member in own}:
+                if error := self._errors.get(pod.name):
+                    raise NotReady(f"{pod.name} fails on {error}")
+                hint = "if it is no member, select the members with --pods"
+                raise NotReady(f"{pod.name} does not answer on port {primary.port}; {hint}")
+        if not await are_all_made(pods, client):
+            raise NotReady(f"{primary.workload} has not created all its pods")
         return selector
 
     def _why_no_server(self, pods: Sequence[PodInfo]) -> str:
         for pod in pods:
             for port, protocol in self._protocols.get(pod.uid, {}).items():
-                if protocol == handshake.TLS:
-                    return (
-                        f"port {port} of {pod.name} needs TLS, which the Redis and etcd clients "
-                        "lack: turn it off for the test"
-                    )
+                if refusal := handshake.REFUSALS.get(protocol):
+                    return f"port {port} of {pod.name} {refusal}"
+            if error := self._errors.get(pod.name):
+                return f"{pod.name} fails on {error}"
         engine = discovery.NAMES.get(self._hints.engine, "Redis, PostgreSQL, MySQL or etcd")
         return f"no pod answers as {engine}: give its port with --port; {OWN_CLIENT}"
 
@@ -195,16 +252,18 @@ class Survey:
         )
         if any(why_not_started(pod.obj) for pod in pods):
             self._since.pop("absent", None)
-        elif handshake.TLS in protocols or (
-            not is_expected and self._has_lasted("absent", ABSENT_SECONDS)
-        ):
-            return Invalid(problem)
-        return NotReady(problem)
+            return NotReady(problem if self._errors else STARTING)
+        if handshake.REFUSALS.keys() & set(protocols):  # an operator may still configure it
+            return NotReady(problem) if self._may_grow else Invalid(problem)
+        if self._has_lasted("absent", MEMBER_SECONDS if self._may_grow else ABSENT_SECONDS):
+            return NotReady(problem) if is_expected else Invalid(problem)
+        return NotReady(STARTING if self._may_grow and not self._errors else problem)
 
     async def _servers(self, world: World, client: Client, pods: Sequence[PodInfo]) -> list[Server]:
         """Ask every running pod. Raises Invalid if a client's library is missing."""
         if not isinstance(world, RunsClients):
             raise NotReady("this cluster's pods run no programs", cause=Cause.BROKEN)
+        self._errors.clear()
         running = [pod for pod in pods if pod.running]
         found: dict[PodInfo, list[Server]] = {}
         limiter = trio.CapacityLimiter(PROBES_MAX)
@@ -212,13 +271,18 @@ class Survey:
 
         async def ask(pod: PodInfo) -> None:
             async with limiter:
-                workload = meta.key(await _workload_of(pod, client))
+                workload = meta.key(await operators.workload_of(pod, client))
                 near = [obj for obj in objects if meta.namespace(obj) == pod.namespace]
                 found[pod] = []
-                for port, engine in (await self._handshake(world, pod)).items():
-                    if engine != handshake.TLS and self._hints.engine in ("", engine):
+                for port, protocol in (await self._handshake(world, pod)).items():
+                    is_tls = protocol == handshake.TLS
+                    engine = _engine_behind_tls(pod, port, self._hints) if is_tls else protocol
+                    if engine in discovery.NAMES and self._hints.engine in ("", engine):
                         server = Server(pod, workload, engine, port, Login(), Status("denied"))
-                        found[pod] += await self._log_in(world, server, near)
+                        for tls in certificates_for(pod.obj, near) if is_tls else [None]:
+                            if answered := await self._log_in(world, server, near, tls):
+                                found[pod] += answered
+                                break
 
         try:
             async with trio.open_nursery() as nursery:
@@ -237,14 +301,14 @@ class Survey:
         is_isolated = network and network.holder and not pod.obj["spec"].get("hostNetwork")
         usual = [port for port in handshake.PORTS if is_isolated or port in declared]
         ports = list(dict.fromkeys(filter(None, [self._hints.port, *usual, *declared])))
-        if unknown := [port for port in ports if port not in known]:
+        if unknown := [port for port in ports if known.get(port) in (None, *handshake.REFUSALS)]:
             operation = Operation("handshake", unknown, returns=list)
             answer = await _ask_once(launcher, {}, pod, operation)
             known.update((p, e) for p, e in zip(unknown, answer.value or (), strict=False) if e)
         return {port: known[port] for port in ports if port in known}
 
     async def _log_in(
-        self, world: RunsClients, server: Server, objects: Sequence[Obj]
+        self, world: RunsClients, server: Server, objects: Sequence[Obj], tls: Tls | None
     ) -> list[Server]:
         """Return the server with its status, or nothing if it does not answer."""
         hints = self._hints
@@ -254,6 +318,7 @@ class Survey:
             password = hints.env.get("CLIENT_SENTINEL_PASSWORD", "")
             given = Login(password=password, source="--client-env") if password else Login()
             logins = list(dict.fromkeys([*logins, given]))
+        logins = [attrs.evolve(login, tls=tls) for login in logins]
         place = server.workload, server.port
         logins.sort(key=lambda login: login != self._logins.get(place))
         denials = []
@@ -261,15 +326,42 @@ class Survey:
             env = {**login.env, "CLIENT_MEMBER_PORT": str(server.port), "CLIENT_TIMEOUT": "5"}
             answer = await _ask_once(launcher, {**env, **hints.env}, server.pod, STATUS)
             if answer.outcome != "ok":
+                hint = f"; {TLS_HINT}" if tls else ""
+                self._errors[server.pod.name] = f"port {server.port}: {answer.reason}{hint}"
                 return []
             server = attrs.evolve(server, login=login, status=answer.value)
             if server.status.role != "denied":
                 # A wrong guess may be a plain word, such as the `yes` of ALLOW_EMPTY_PASSWORD.
                 self._waiter.passwords.learn({"password": login.password})
+                self._waiter.passwords.learn({"password": tls.key if tls else ""})
                 self._logins[place] = login
                 return [server]
             denials.append(server)
         return sorted(denials, key=lambda denied: not denied.login.password)[:1]
+
+
+def _engine_behind_tls(pod: PodInfo, port: int, hints: Hints) -> str:
+    """Guess the engine on a TLS port, since it may answer only clients with a certificate."""
+    if engine := handshake.PORTS.get(port) or (hints.engine if port == hints.port else ""):
+        return engine
+    ports = (p for container in pod.obj["spec"]["containers"] for p in container.get("ports") or ())
+    name = next((p.get("name", "") for p in ports if p["containerPort"] == port), "")
+    return "redis" if port == REDIS_TLS_PORT or name.startswith(("redis", "valkey")) else ""
+
+
+def _silent_sentinel(database: Database, pods: Sequence[PodInfo], servers: Sequence[Server]) -> str:
+    """Name a pod beside a Redis whose Sentinel has yet to start, or return ""."""
+    primary = database.primary
+    answering = {server.pod for server in servers if server.port == SENTINEL_PORT}
+    known = database.sentinel.sentinels if database.sentinel else ()
+    if primary.engine != "redis" or len(database.members) < 2:
+        return ""
+    own = {member.pod for member in database.members}
+    for pod in pods:
+        is_near = pod in own or (not known and pod.namespace == primary.pod.namespace)
+        if is_near and SENTINEL_PORT in _declared_ports(pod) and pod not in answering:
+            return f"the Sentinel in {pod.name} does not answer on port {SENTINEL_PORT}"
+    return ""
 
 
 async def _locate(world: World, server: Server) -> Server:
@@ -301,29 +393,3 @@ async def _ask_once(
         contextlib.aclosing(Probe(launcher, env, nursery)) as probe,
     ):
         return await probe.ask(pod, operation)
-
-
-async def _custom_owner_of(pod: PodInfo, client: Client) -> Obj:
-    """Return the custom resource that owns a pod, or an empty object."""
-    for owner in pod.obj["metadata"].get("ownerReferences") or ():
-        if by_gvk(owner["apiVersion"], owner["kind"]):
-            continue
-        group = owner["apiVersion"].partition("/")[0]
-        if kind := await kind_named(client, f"{owner['kind']}.{group}"):
-            return await client.get(kind, owner["name"], pod.namespace if kind.namespaced else None)
-    return {}
-
-
-async def _workload_of(pod: PodInfo, client: Client) -> Obj:
-    """Return the topmost built-in workload above a pod, or the metadata of a custom owner."""
-    workload = pod.obj
-    while owners := [
-        o for o in workload["metadata"].get("ownerReferences") or () if o.get("controller")
-    ]:
-        owner = owners[0]
-        kind = by_gvk(owner["apiVersion"], owner["kind"])
-        if kind is None or owner["apiVersion"] != "apps/v1":
-            custom = {"metadata": {"namespace": pod.namespace, "name": owner["name"]}}
-            return custom if workload is pod.obj else workload
-        workload = await client.get(kind, owner["name"], pod.namespace)
-    return workload

@@ -75,7 +75,7 @@ class Attempts:
         """Start a cluster, deploy the software, run one test, and delete the cluster."""
         row = None
         try:
-            with self.clusters.open(self.clusters.spec_for(test), images) as layout:
+            with self.clusters.open(self.clusters.spec_for(test), images, test) as layout:
                 emit(ClusterUp())
                 self.clusters.deploy(layout, self.title)
                 # The plan depends on where the pods run, so each cluster makes its own.

@@ -64,7 +64,13 @@ class SuiteClusters:
         hardware = this_machine(*size, may_grow=flags.may_add_nodes)
         needs = self.needs
         return Deployment(
-            sources, flags.commands, needs.services, hardware, flags.setup_timeout, needs.proxy
+            sources,
+            flags.commands,
+            needs.services,
+            hardware,
+            flags.setup_timeout,
+            needs.proxy,
+            needs.operator_seconds,
         )
 
     @property
@@ -136,8 +142,13 @@ class SuiteClusters:
             yield images
 
     @contextlib.contextmanager
-    def open(self, spec: ClusterSpec, images: SharedImages | None) -> Iterator[Layout]:
-        """Start a cluster, or find the user's. Afterwards, remove what the suite added."""
+    def open(
+        self, spec: ClusterSpec, images: SharedImages | None, test: SuiteTest | None = None
+    ) -> Iterator[Layout]:
+        """Start a cluster, or find the user's. Afterwards, remove what the suite added.
+
+        `test` is the only test that will run on it, if that is known.
+        """
         if self.flags.name:
             layout = clusters.find_running(self.flags.name)
             with (
@@ -152,6 +163,13 @@ class SuiteClusters:
         with clusters.open_new_cluster(spec, False, say, audits_pods=audits_pods) as layout:
             if images:
                 images.copy_to(layout)
+            if (
+                clusters.wants_disks(scenario_of(test.name, test.spec))
+                if test
+                else self.needs.disks
+            ):
+                with contextlib.suppress(clusters.NoDisks):  # the suite then plans other faults
+                    clusters.switch_disks_on(layout)
             yield layout
 
     def deploy(self, layout: Layout, title: str) -> None:

@@ -28,6 +28,10 @@ class Needs:
     """Whether the checks need to know which pod made each API request."""
     awaits_pods: bool = True
     """Whether the deployment ends only when all pods are ready."""
+    operator_seconds: float = 0.0
+    """The extra time for the setup if the manifests have custom resources."""
+    disks: bool = False
+    """Whether some tests want the volumes on virtual disks, if the machine allows that."""
 
 
 class Subject(Protocol):

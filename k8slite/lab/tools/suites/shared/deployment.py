@@ -13,6 +13,7 @@ import attrs
 import trio
 
 from k8slite.api import meta
+from k8slite.api.kinds import by_gvk
 from k8slite.api.meta import Obj
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
@@ -39,6 +40,7 @@ from k8slite.lab.tools.suites.preflight.references import RESOURCES
 from k8slite.lab.tools.suites.preflight.releases import in_stages
 from k8slite.lab.tools.suites.preflight.sources import Source
 from k8slite.lab.tools.suites.preflight.supplies import namespaces_for
+from k8slite.lab.tools.suites.shared.images import image_names_in
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.world import World, WorldError
 
@@ -87,6 +89,7 @@ class Deployment:
         hardware: Hardware,
         timeout: float | None,
         proxy: str = "",
+        operator_seconds: float = 0.0,
     ) -> None:
         self._sources = sources
         self._services = services
@@ -100,7 +103,8 @@ class Deployment:
         self._early = [attrs.evolve(supply, obj=None) for some in before for supply in some]
         """The namespaces that exist before the manifests are applied."""
         pods = templates_in([manifest.obj for manifest in self._applied])
-        self._seconds = timeout or SETUP_SECONDS + startup_seconds(pods)
+        extra = operator_seconds if self.custom_resources else 0.0
+        self._seconds = timeout or SETUP_SECONDS + startup_seconds(pods) + extra
 
     @property
     def _applied(self) -> list[Manifest]:
@@ -112,10 +116,18 @@ class Deployment:
         return Manifests(tuple(obj for stage in self.stages for obj in stage.objects))
 
     @property
+    def custom_resources(self) -> list[Obj]:
+        objects = (manifest.obj for manifest in self._applied)
+        return [obj for obj in objects if not by_gvk(obj["apiVersion"], obj["kind"])]
+
+    @property
     def images(self) -> set[str]:
-        """The images that the pods in the manifests name."""
-        pods = templates_in([manifest.obj for manifest in self._applied])
-        return {container.get("image", "") for pod in pods for container in pod.containers}
+        """The images that pods in the manifests name, or that an operator may be told to run."""
+        objects = [manifest.obj for manifest in self._applied]
+        containers = [container for pod in templates_in(objects) for container in pod.containers]
+        custom = [obj.get("spec") for obj in self.custom_resources]
+        settings = [[c.get("env"), c.get("args")] for c in containers] if custom else []
+        return {*(c.get("image", "") for c in containers), *image_names_in([custom, settings])}
 
     @property
     def stages(self) -> list[Manifests]:

@@ -8,7 +8,7 @@ import secrets
 import shlex
 import sys
 from collections.abc import Callable, Collection, Iterator
-from typing import Final
+from typing import Any, Final
 
 import attrs
 
@@ -21,6 +21,20 @@ from k8slite.kubelet.images.reference import InvalidReference, parse_reference
 from k8slite.kubelet.images.store import ImageStore
 
 STDIN: Final = ("-", "/dev/stdin")
+
+
+def image_names_in(value: Any) -> Iterator[str]:
+    """Yield each text in a document that may name an image, also with a tag from beside it."""
+    if isinstance(value, str):
+        yield value.rpartition("=")[2]
+    elif isinstance(value, list):
+        for item in value:
+            yield from image_names_in(item)
+    elif isinstance(value, dict):
+        yield from image_names_in(list(value.values()))
+        tags = [tag for key, tag in value.items() if str(key).lower().endswith(("tag", "version"))]
+        names = [name for name in value.values() if isinstance(name, str)]
+        yield from (f"{name}:{tag}" for name in names for tag in tags)
 
 
 @attrs.frozen

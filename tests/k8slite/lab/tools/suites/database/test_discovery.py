@@ -8,14 +8,15 @@ import pytest
 from k8slite.cli.command import main
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.targets.pods import PodInfo
-from k8slite.lab.tools.suites.database import discovery
-from k8slite.lab.tools.suites.database.logins import Login, logins_for
-from k8slite.lab.tools.suites.database.scenarios import QUESTIONS, Options, plan_tests
+from k8slite.lab.tools.suites.database import discovery, endpoints
+from k8slite.lab.tools.suites.database.logins import Login, certificates_for, logins_for
+from k8slite.lab.tools.suites.database.scenarios import Options, plan_tests
 from k8slite.lab.tools.suites.shared.plans import scenario_of
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.workloads.application.status import Status
 
 CLAIM = {"name": "data", "persistentVolumeClaim": {"claimName": "data"}}
+POD_NAME = "statefulset.kubernetes.io/pod-name"
 GROUP = {"name": "shop", "ip": "ip-db-1", "down-after-milliseconds": "5000"}
 
 
@@ -29,6 +30,7 @@ def server(name, role="replica", engine="redis", port=6379, labels=None, volumes
         "spec": {
             "containers": [{"name": "main", "volumeMounts": mounts}],
             "volumes": list(volumes),
+            "nodeName": f"node-{name.rpartition('-')[2]}",
         },
         "status": {"podIP": f"ip-{name}"},
     }
@@ -44,7 +46,7 @@ def route(name, *pods, port=6379, **spec):
 
 
 def database_of(members, **fields):
-    fields.setdefault("endpoint", discovery.Endpoint(port=6379))
+    fields.setdefault("endpoints", [discovery.Endpoint(port=6379)])
     return discovery.Database(
         members=members, selector="app=db", container="main", login=Login(), **fields
     )
@@ -58,7 +60,7 @@ MEMBERS = [server("db-1", "primary"), server("db-0"), server("db-2")]
 PROXY = server("haproxy-0", "primary", address="ip-db-1")
 SENTINELS = [server(f"sentinel-{n}", "sentinel", port=26379, groups=[GROUP]) for n in range(2)]
 EVERY_MEMBER = route("db", "db-0", "db-1", "db-2")
-PER_POD = [route(f"db-{n}", f"db-{n}", selector={discovery.POD_NAME: n}) for n in range(3)]
+PER_POD = [route(f"db-{n}", f"db-{n}", selector={POD_NAME: n}) for n in range(3)]
 
 
 def test_proxies_and_sentinels_are_no_members():
@@ -140,27 +142,74 @@ def test_an_untestable_database_is_refused_with_advice(other, error, message):
 
 def test_the_selector_survives_a_failover_and_an_update():
     labels = {"cluster": "shop", "cnpg.io/instanceRole": "primary", "pod-template-hash": "1"}
-    assert discovery.selector_of([server("db-0", labels=labels)], [{}]) == "cluster=shop"
+    assert discovery.selector_of([server("db-0", labels=labels).pod], [{}]) == "cluster=shop"
     selectors = [{"app": "db", "part": "master"}, {"app": "db", "part": "replica"}]
-    assert discovery.selector_of(MEMBERS, selectors) == "app=db,part in (master,replica)"
+    assert (
+        discovery.selector_of([m.pod for m in MEMBERS], selectors)
+        == "app=db,part in (master,replica)"
+    )
+
+
+RW = route("db-rw", "db-1", selector={"role": "primary"})
+TO_SENTINELS = route("all", "sentinel-0", "sentinel-1", port=26379)
+READ_PROXY = server("reader-0", address="ip-db-0")
+
+
+def endpoints_of(others, routes, service="", members=MEMBERS):
+    servers = [*members, *others]
+    sentinel = endpoints.find_sentinels(members, servers, routes)
+    return endpoints.choose_endpoints(members, servers, routes, sentinel, service)
 
 
 @pytest.mark.parametrize(
-    ("others", "routes", "host"),
+    ("others", "routes", "hosts"),
     [
-        ([], [EVERY_MEMBER, *PER_POD, route("db-rw", "db-1")], "db-rw.default"),
-        ([], [EVERY_MEMBER, *PER_POD], ""),
-        ([PROXY], [EVERY_MEMBER, route("proxy", "haproxy-0")], "proxy.default"),
+        ([], [EVERY_MEMBER, *PER_POD, RW], ["db-rw"]),
+        ([], [RW, route("twin", "db-1", selector={"role": "primary"})], ["db-rw"]),
+        ([], [EVERY_MEMBER, *PER_POD], [""]),
+        ([PROXY], [EVERY_MEMBER, route("proxy", "haproxy-0")], ["proxy"]),
         (
-            SENTINELS,
-            [route("db-rw", "db-1"), route("all", "sentinel-0", "sentinel-1", port=26379)],
-            "all.default",
+            [PROXY, READ_PROXY],
+            [route("proxy", "haproxy-0"), route("reads", "reader-0"), RW],
+            ["db-rw", "proxy"],
         ),
+        (SENTINELS, [RW, TO_SENTINELS], ["all", "db-rw"]),
+        (SENTINELS, [PER_POD[1], TO_SENTINELS], ["all", "db-1"]),
+        (SENTINELS, [*PER_POD, TO_SENTINELS], ["all"]),
     ],
 )
-def test_writes_go_to_a_service_that_follows_the_primary(others, routes, host):
-    endpoint = discovery.choose_endpoint(MEMBERS, [*MEMBERS, *others], routes)
-    assert (endpoint.host, bool(endpoint.group)) == (host, others is SENTINELS)
+def test_every_write_endpoint_is_found_once(others, routes, hosts):
+    found = endpoints_of(others, routes)
+    assert [endpoint.host.removesuffix(".default") for endpoint in found] == hosts
+    assert [bool(endpoint.group) for endpoint in found] == [host == "all" for host in hosts]
+
+
+def test_a_write_service_that_leads_to_replicas_gets_a_warning():
+    database = database_of(MEMBERS, endpoints=endpoints_of([], [EVERY_MEMBER], "db"))
+    (warning,) = database.warnings()
+    assert "db.default also leads to read-only replicas (db-0, db-2)" in warning
+
+
+def test_a_headless_service_without_ports_leads_to_the_servers_port():
+    service = {"metadata": {"name": "peers"}, "spec": {"clusterIP": "None"}}
+    labels = {"kubernetes.io/service-name": "peers"}
+    slices = [{"metadata": {"labels": labels}, "endpoints": [{"addresses": ["ip-db-1"]}]}]
+    routes = discovery.routes_of([service], slices, [6379, 26379])
+    assert [endpoint.text for endpoint in endpoints_of([], routes)] == ["peers.default:6379"]
+
+
+@pytest.mark.parametrize("groups", [[], [{"name": "x", "ip": "0.0.0.0", "flags": "disconnected"}]])
+def test_sentinels_that_monitor_nothing_yet_are_awaited(groups):
+    idle = server("sentinel-2", "sentinel", port=26379, groups=groups)
+    for others in [idle], [*SENTINELS, idle]:
+        with pytest.raises(NotReady, match="sentinel-2 does not monitor db-1"):
+            endpoints_of(others, [RW])
+
+
+def test_the_sentinels_of_another_database_are_not_awaited():
+    group = {"name": "other", "ip": "ip-other-0", "flags": "master"}
+    other = server("watcher-0", "sentinel", port=26379, groups=[group])
+    assert [endpoint.host for endpoint in endpoints_of([other], [RW])] == ["db-rw.default"]
 
 
 def secret(name, owner="", **data):
@@ -188,6 +237,12 @@ def from_secret(variable, key):
             [secret("x", password="no"), secret("y", "db", username="u", password="p", dbname="d")],
             Login("u", "p", "d"),
         ),
+        (
+            "redis",
+            {"envFrom": [{"secretRef": {"name": "db"}}]},
+            [secret("db", **{"tls.crt": "two\nlines", "default": "right\n"})],
+            Login(password="right"),
+        ),
         ("redis", {"args": ["--requirepass", "right"]}, [], Login(password="right")),
     ],
 )
@@ -196,29 +251,18 @@ def test_the_likeliest_login_follows_the_one_without_a_password(engine, containe
     assert logins_for(pod, engine, objects, Login())[:2] == [Login(), login]
 
 
-@pytest.mark.parametrize(
-    ("members", "skipped"),
-    [
-        ([server(f"db-{n}", volumes=[CLAIM]) for n in range(3)], []),
-        (MEMBERS, ["outage", "disk-loss"]),
-        ([server("db-0", volumes=[CLAIM])], ["partition", "disk-loss"]),
-    ],
-)
-def test_each_test_is_a_valid_scenario_or_is_skipped(members, skipped):
-    endpoint = discovery.Endpoint(host="all", port=26379, group=GROUP, sentinels=SENTINELS)
-    database = discovery.Database(
-        members=members, selector="app=db", container="main", endpoint=endpoint, login=Login()
-    )
-    tests = list(plan_tests(database, Options(), list(QUESTIONS), nodes=3, runtime="oci"))
-    assert [test.name for test in tests if test.skipped] == skipped
-    assert all(scenario_of(test.name, test.spec).steps for test in tests if not test.skipped)
-
-
-@pytest.mark.parametrize(
-    ("spec", "count"), [({"instances": 3}, 3), ({"size": "1Gi"}, 0), ({"instances": [{}]}, 0)]
-)
-def test_a_custom_resource_may_say_how_many_members_to_wait_for(spec, count):
-    assert discovery.instances_of({"spec": spec}) == count
+def test_a_client_certificate_is_paired_with_its_own_key():
+    files = {
+        f"{name}.crt": f"-----BEGIN CERTIFICATE-----{name}" for name in ("ca", "tls", "client")
+    }
+    files |= {f"{name}.key": f"PRIVATE KEY-----{name}" for name in ("ca", "tls", "client")}
+    volumes = [{"secret": {"secretName": "db"}}]
+    pod = {"metadata": {}, "spec": {"containers": [], "volumes": volumes}}
+    envs = [Login(tls=tls).env for tls in certificates_for(pod, [secret("db", **files)])]
+    assert envs[0] == {"CLIENT_TLS": "1"}
+    assert [(env["CLIENT_TLS_CERT"], env["CLIENT_TLS_KEY"]) for env in envs[1:]] == [
+        (files[f"{name}.crt"], files[f"{name}.key"]) for name in ("client", "tls")
+    ]
 
 
 def test_the_delays_of_the_members_probes_extend_the_time_to_recover():
@@ -226,11 +270,7 @@ def test_the_delays_of_the_members_probes_extend_the_time_to_recover():
     probe = {"initialDelaySeconds": 30, "periodSeconds": 15, "successThreshold": 3}
     for member in members:
         member.pod.obj["spec"]["containers"].append({"name": "sentinel", "readinessProbe": probe})
-    endpoint = discovery.Endpoint(port=6379)
-    database = discovery.Database(
-        members=members, selector="app=db", container="main", endpoint=endpoint, login=Login()
-    )
-    (test,) = plan_tests(database, Options(), ["outage"], nodes=3, runtime="oci")
+    (test,) = plan_tests(database_of(members), Options(), ["outage"], nodes=3, runtime="oci")
     assert scenario_of(test.name, test.spec).recovery_timeout == 120 + 3 * 75
 
 
@@ -239,6 +279,7 @@ def test_the_delays_of_the_members_probes_extend_the_time_to_recover():
     [
         ([], "give the database's manifests with -f"),
         (["--name", "x", "--max-loss", "few"], "--max-loss must be a number of writes"),
+        (["--name", "x", "--failover-timeout", "0"], "--failover-timeout must be longer"),
         (["--name", "x", "--pods", "a b"], "--pods must be a label selector"),
     ],
 )

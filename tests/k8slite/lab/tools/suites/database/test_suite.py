@@ -29,3 +29,12 @@ def test_a_database_needs_allow_data_loss_with_or_without_claims(monkeypatch, vo
         discover(monkeypatch, database)
     _, tests = discover(monkeypatch, database, "--allow-data-loss")
     assert [test.name for test in tests] == ["crash"]
+
+
+def test_the_reports_say_what_was_tested(monkeypatch):
+    database = database_of([server("db-0", "primary"), server("db-1")])
+    suite, _ = discover(monkeypatch, database, "--allow-data-loss", "--failover", "required")
+    facts = suite.clusters.facts
+    assert facts["Engine"].startswith("Redis")
+    assert facts["Members"] == "db-0, db-1 (app=db)"
+    assert facts["Failover"] == "required of its failover manager, within 3m"

@@ -4,13 +4,17 @@ import pytest
 import trio
 
 from k8slite.api.custom_kinds import custom_kinds
-from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, PODS
+from k8slite.api.kinds import CUSTOM_RESOURCE_DEFINITIONS, KIND, PODS
 from k8slite.api.meta import owner_reference
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.journal import JournalWriter, WorkloadState
+from k8slite.lab.runner.observers.application import ApplicationObserver
+from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.tools.suites.database.discovery import Server
 from k8slite.lab.tools.suites.database.logins import Login
 from k8slite.lab.tools.suites.database.survey import ABSENT_SECONDS, Hints, Survey
 from k8slite.lab.tools.suites.shared.waiting import Waiter
+from k8slite.lab.workloads import NotReady
 from k8slite.lab.workloads.application.status import Status
 from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
 
@@ -36,7 +40,7 @@ class SimulatedSurvey(Survey):
         return [
             Server(pod, "default/db", "redis", 6379, Login(), Status(ROLES[pod.name]))
             for pod in pods
-            if pod.running
+            if pod.running and pod.name in ROLES
         ]
 
 
@@ -76,3 +80,116 @@ def test_all_members_that_a_custom_resource_asks_for_are_awaited():
 
 def test_without_an_operator_a_missing_database_is_reported_early():
     assert "no pod answers as Redis" in survey_result(has_operator=False)
+
+
+async def create_store(client):
+    """Create the custom resource, and return a reference to it as an owner."""
+    (custom,) = custom_kinds(await client.create(CUSTOM_RESOURCE_DEFINITIONS, DEFINITION))
+    await trio.sleep(5)
+    metadata = {"namespace": "default", "name": "db"}
+    store = await client.create(custom.kind, STORE | {"metadata": metadata})
+    return owner_reference(custom.kind, store)
+
+
+async def create_member(client, name, owner, **spec):
+    metadata = {"namespace": "default", "name": name, "labels": {"store": "db"}}
+    spec["containers"] = [{"name": "main", "image": "redis"}]
+    await client.create(PODS, {"metadata": metadata | {"ownerReferences": [owner]}, "spec": spec})
+
+
+def workload(name, replicas, **spec):
+    labels = {"app": name}
+    spec["containers"] = [{"name": "main", "image": name}]
+    template = {"metadata": {"labels": labels}, "spec": spec}
+    return {
+        "metadata": {"namespace": "default", "name": name},
+        "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template},
+    }
+
+
+def in_simulation(work, nodes=1):
+    async def main(cluster):
+        world = SimWorld(cluster)
+        async with world.open_api() as client:
+            return await work(world, client, await create_store(client))
+
+    return run_cluster(0, main, ClusterConfig.like_up(control_planes=1, nodes=nodes)).result
+
+
+def test_the_count_of_members_comes_from_the_owner_above_a_statefulset():
+    async def work(world, client, owner):
+        stateful_set = workload("db", 1)
+        stateful_set["metadata"]["ownerReferences"] = [owner]
+        await client.create(KIND["statefulsets.apps"], stateful_set)
+        with pytest.raises(NotReady) as refusal:
+            await SimulatedSurvey(Hints(), "", Waiter(20), True).find(world)
+        return str(refusal.value)
+
+    assert "Store db asks for 3 members" in in_simulation(work)
+
+
+def test_the_operator_is_found_by_its_permissions_and_leaves_the_primarys_node():
+    async def work(world, client, owner):
+        metadata = {"namespace": "default", "name": "op"}
+        role = {"rules": [{"apiGroups": ["example.com"], "resources": ["*"], "verbs": ["patch"]}]}
+        binding = {
+            "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "op"},
+            "subjects": [{"kind": "ServiceAccount", **metadata}],
+        }
+        await client.create(KIND["serviceaccounts"], {"metadata": metadata})
+        for plural, obj in ("roles", role), ("rolebindings", binding):
+            kind = KIND[f"{plural}.rbac.authorization.k8s.io"]
+            await client.create(kind, obj | {"metadata": metadata})
+        await client.create(KIND["deployments.apps"], workload("a", 1))
+        await client.create(KIND["deployments.apps"], workload("op", 1, serviceAccountName="op"))
+        await trio.sleep(10)
+        (before,) = (await client.list(PODS, "default", labels="app=op")).items
+        for name in ROLES:
+            await create_member(client, name, owner, nodeName=before["spec"]["nodeName"])
+        survey = SimulatedSurvey(Hints(), "", Waiter(), True, moves_operator=True)
+        await survey.wait_until_serving(world)
+        return await survey.find(world)
+
+    database = in_simulation(work, nodes=2)
+    assert database.operator.selection == "default/app=op"
+    (pod,) = database.operator.pods
+    assert pod.node != database.primary.pod.node
+
+
+@pytest.mark.parametrize(
+    ("replacement", "problem"),
+    [
+        ({}, ""),
+        ({"readinessGates": [{"conditionType": "example.com/never"}]}, "its pod db-3 is not ready"),
+        (None, "it has only 2 of its 3 pods"),
+    ],
+)
+def test_the_pods_of_a_custom_resource_must_be_ready_after_healing(replacement, problem):
+    async def work(world, client, owner):
+        journal = JournalWriter(None, trio.current_time)
+        records = []
+        journal.listeners.append(records.append)
+        pods = PodObserver(world, client, journal)
+
+        async def look():
+            await trio.sleep(10)
+            pods.pods.clear()
+            for pod in (await client.list(PODS, "default")).items:
+                pods.saw_pod(pod, pod, False)
+
+        for name in ROLES:
+            await create_member(client, name, owner)
+        await look()
+        observer = ApplicationObserver(client, journal, pods, [])
+        await observer.begin([], world.host.now() + 60)
+        pods.hit["default/db-0"] = None
+        await client.delete(PODS, "db-0", "default", grace_period_seconds=0)
+        if replacement is not None:
+            await create_member(client, "db-3", owner, **replacement)
+        await look()
+        observer.healed()
+        await observer.wait_for_workloads(5)
+        return [record for record in records if isinstance(record, WorkloadState)][-1]
+
+    state = in_simulation(work)
+    assert (state.state, state.problem) == ("unready" if problem else "ready", problem)

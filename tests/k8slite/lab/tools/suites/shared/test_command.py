@@ -15,7 +15,7 @@ from k8slite.cluster.host import user_namespace
 from k8slite.cluster.layout import find
 from k8slite.kubelet.images.export import write_archive
 from k8slite.kubelet.images.store import ImageStore
-from k8slite.lab.tools.suites.shared.images import ImageArchive, open_shared_images
+from k8slite.lab.tools.suites.shared.images import ImageArchive, image_names_in, open_shared_images
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.saving import save_tests
 from raftkv.base.python import module_command
@@ -80,6 +80,20 @@ def test_clusters_get_an_image_without_reading_its_archive_again():
         assert "no pod in the manifests uses" in next(images.warnings(["app:2"]))
     store = ImageStore(find("a").images)
     assert store.is_whole(store.resolve("app:1"))
+
+
+@pytest.mark.parametrize(
+    ("spec", "is_used"),
+    [
+        ({"server": [{"imageName": "app:1"}]}, True),
+        ({"image": {"repository": "app", "tag": 1}}, True),
+        ({"image": "app:2", "size": 3}, False),
+    ],
+)
+def test_an_image_that_a_custom_resource_names_is_not_called_unused(spec, is_used):
+    with open_shared_images(uses_user_namespace=False) as images:
+        images.load(ImageArchive.parse("my app.tar"))
+        assert bool(list(images.warnings(set(image_names_in(spec))))) != is_used
 
 
 def test_the_files_are_unpacked_for_a_rootless_cluster_too(home):

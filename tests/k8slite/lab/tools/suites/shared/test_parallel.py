@@ -58,7 +58,7 @@ def test_a_fresh_cluster_runs_the_requested_one_of_several_tests_of_a_kind(monke
     tests = [SuiteTest(name, "dependency") for name in ("dependency-db", "dependency-cache")]
     clusters = SimpleNamespace(
         spec_for=lambda test: None,
-        open=lambda spec, images: contextlib.nullcontext(),
+        open=lambda spec, images, test: contextlib.nullcontext(),
         deploy=lambda layout, title: None,
     )
     monkeypatch.setattr(Attempts, "run", lambda self, test, layout, subject: row_of(test))
