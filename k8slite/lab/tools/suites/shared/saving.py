@@ -7,6 +7,7 @@ import shlex
 import textwrap
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any
 
 from k8slite.grammar.fields import Invalid
@@ -23,7 +24,7 @@ def save_tests(
     clusters: SuiteClusters,
     tests: Sequence[SuiteTest],
     directory: Path,
-    losses: Mapping[str, Sequence[str]],
+    losses: Mapping[str, Sequence[str]] = MappingProxyType({}),
 ) -> int:
     """Write the tests and print the commands that run them. Returns the exit code.
 
