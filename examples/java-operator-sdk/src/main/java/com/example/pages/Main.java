@@ -1,5 +1,7 @@
 package com.example.pages;
 
+import io.fabric8.kubernetes.client.KubernetesClient;
+import io.fabric8.kubernetes.client.KubernetesClientBuilder;
 import io.javaoperatorsdk.operator.Operator;
 import io.javaoperatorsdk.operator.api.config.LeaderElectionConfiguration;
 import io.javaoperatorsdk.operator.api.config.LeaderElectionConfigurationBuilder;
@@ -15,12 +17,21 @@ public final class Main {
         new Operator(
             settings -> {
               if (List.of(arguments).contains("--leader-elect")) {
-                settings.withLeaderElectionConfiguration(election());
+                var election = election();
+                settings.withLeaderElectionConfiguration(election);
+                settings.withKubernetesClient(clientWithWatchdog(election));
               }
             });
     operator.register(new PageReconciler());
     operator.start();
     Thread.currentThread().join();
+  }
+
+  private static KubernetesClient clientWithWatchdog(LeaderElectionConfiguration election) {
+    var watchdog = new LeaseWatchdog(election.getRenewDeadline());
+    return new KubernetesClientBuilder()
+        .withHttpClientBuilderConsumer(http -> http.addOrReplaceInterceptor("watchdog", watchdog))
+        .build();
   }
 
   private static LeaderElectionConfiguration election() {
