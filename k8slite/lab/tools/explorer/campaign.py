@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from math import inf
@@ -140,10 +141,17 @@ class Campaign:
 
     async def _learn(self, quiet: float) -> Reference:
         traces: dict[int, Trace] = {}
+        began = trio.current_time()
+        counter = itertools.count(1)
+
+        def tell(number: int, step: str) -> None:
+            count = f"[{next(counter)}/{LEARNING_RUNS * len(self.spec.steps)}]"
+            seconds = trio.current_time() - began
+            self.say(f"{count:>9} learned {seconds:5.1f}s  run {number + 1}: {step}")
 
         async def run(number: int) -> None:
             async with open_trial(self.spec, self.files, self.isolated, self.passwords) as trial:
-                traces[number] = await learn(trial, number, quiet)
+                traces[number] = await learn(trial, number, quiet, partial(tell, number))
 
         await _for_each(LEARNING_RUNS, 1 if self.exclusive else self.jobs, run)
         return Reference(self.spec, [traces[n] for n in range(LEARNING_RUNS)], quiet)

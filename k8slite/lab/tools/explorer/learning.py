@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import Final
 
@@ -41,8 +42,10 @@ class FailsWithoutFault(Exception):
         self.bug = bug
 
 
-async def learn(trial: Trial, number: int, quiet: float) -> Trace:
-    """Make the undisturbed run with this number.
+async def learn(
+    trial: Trial, number: int, quiet: float, on_step: Callable[[str], None] = lambda _: None
+) -> Trace:
+    """Make the undisturbed run with this number. `on_step` is told each step that has settled.
 
     Raises NoBaseline, FailsWithoutFault, and ValueError if a manifest is refused.
     """
@@ -60,6 +63,7 @@ async def learn(trial: Trial, number: int, quiet: float) -> Trace:
         activity, snapshot = trial.activity, history.checkpoints[-1][1]
         requests = history.work(activity.begun)
         traces.append(StepTrace(snapshot, requests, activity.ticking(), activity.longest_pause()))
+        on_step(spec.steps[step].text)
 
     # Runs must not share resource versions, or a copy of one would look like a fixed value.
     for each in range(number * REVISIONS_APART):

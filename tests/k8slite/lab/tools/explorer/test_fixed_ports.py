@@ -52,6 +52,7 @@ def test_the_example_passes_with_its_own_rights():
     found, said = example("crash-after-write", "absence", service_account=account)
     found.check()
     assert "its own namespaces" in said
+    assert "run 3: " in said.partition("\nrunning ")[0], "learning shows its progress"
     assert {(each.plan.perturbation, each.result, each.reason) for each in found.outcomes} == {
         ("crash-after-write", "pass", ""),
         ("absence", "pass", ""),
