@@ -14,6 +14,7 @@ from k8slite.lab.objects.hooks import events_of, is_installed
 from k8slite.lab.objects.routes import bypass_warning, routes_to
 from k8slite.lab.objects.templates import REPLICATED, Template, creators_of, of_kind, templates_in
 from k8slite.lab.tools.suites.preflight import custom_kinds as custom
+from k8slite.lab.tools.suites.preflight.certificates import Certificates, remedy_for
 from k8slite.lab.tools.suites.preflight.findings import Findings, Manifest, Obstacle, title_of
 from k8slite.lab.tools.suites.preflight.jobs import selected_jobs
 from k8slite.lab.tools.suites.preflight.nodes import Hardware, Nodes, plan_nodes
@@ -75,6 +76,8 @@ class Check:
         claims = of_kind((manifest.obj for manifest in remote), "PersistentVolumeClaim")
         self._stand_ins = list(dict.fromkeys(map(local_claim, claims)))
         self._stand_ins += stand_in_drivers(everything)
+        self._certificates = Certificates(self._unknown, everything)
+        self._stand_ins += self._certificates.secrets
         self._skipped = [*self._unknown, *clouds, *remote]
         left_out = {_identity(manifest.obj) for manifest in self._skipped}
         self._applied = [m.obj for key, m in self._last.items() if key not in left_out]
@@ -93,13 +96,13 @@ class Check:
 
     def findings(self, nodes: Nodes) -> Findings:
         obstacles = [obstacle for source in self._sources for obstacle in source.obstacles]
-        obstacles += self._mistakes(nodes)
+        obstacles += [*self._mistakes(nodes), *self._certificates.obstacles]
         expected: list[Obstacle] = []
         missing = (*self._missing_pods(), *self._missing_objects(), *self._missing_volumes(nodes))
         for obstacle, may_come in missing:
             (expected if may_come or self._is_early else obstacles).append(obstacle)
         supplied = [*supplies_for(self._applied, self._existing), *nodes.supplied]
-        supplied += self._stand_ins
+        supplied += [*self._stand_ins, *self._certificates.injections(self._manifests)]
         doubt = ""
         if entry := self._known.get(self._proxy) if self._proxy else self._loaded:
             supplied += passes_for(entry, self._objects)
@@ -224,13 +227,15 @@ class Check:
             if self._is_rejected(need.kind, need.key):
                 continue
             problem = need.problem
+            remedy = need.remedy
             for obj in (manifest.obj for manifest in self._unknown if need.kind == "Secret"):
                 if custom.produces_secret(obj, need.key):
                     problem += f". Its {obj['kind']} needs {custom.controller_of(obj)}"
+                    remedy = remedy_for(obj, need.key) if obj["kind"] == "Certificate" else remedy
             may_come = need.may_be_created(self._objects) or any(
                 custom.produces_secret(obj, need.key) for obj in served
             )
-            yield Obstacle(self._place(need.users[0].owner), problem, need.remedy), may_come
+            yield Obstacle(self._place(need.users[0].owner), problem, remedy), may_come
 
     def _is_rejected(self, kind: str, key: str) -> bool:
         """Whether the object may be in a document whose mistake is reported already."""
@@ -245,6 +250,7 @@ class Check:
 
     def _warnings(self) -> Iterator[str]:
         yield bypass_warning(self._bypassed)
+        yield from self._certificates.warnings
         told = [route.owner for route in self._bypassed]
         yield from (custom.warning_about(m.obj) for m in self._unknown if m.obj not in told)
         for port in self._loaded["spec"].get("ports", ()) if self._loaded else ():

@@ -45,6 +45,8 @@ class Supply:
     name: str
     detail: str = ""
     obj: Obj | None = attrs.field(default=None, eq=False)
+    replaces: Manifest | None = attrs.field(default=None, eq=False)
+    """The user's object in whose place `obj` is applied."""
 
     @classmethod
     def of(cls, obj: Obj, detail: str = "") -> Supply:

@@ -52,6 +52,7 @@ INVENTORY: Final = (
     "customresourcedefinitions.apiextensions.k8s.io", "cronjobs.batch",
     "poddisruptionbudgets.policy",
 )  # fmt: skip
+CERTIFICATES: Final = "manifests/certificates.yaml"
 HELM_HINT: Final = (
     "To have k8slite supply or skip what a chart assumes, pipe `helm template` to -f -"
 )
@@ -133,19 +134,37 @@ class Deployment:
     def stages(self) -> list[Manifests]:
         """The setup entries that apply the supplied objects and the files."""
         stages = [self._objects_of(sources) for sources in in_stages(self._sources)]
-        stages[0][:0] = self._prerequisites
+        stages[0][:0] = [*self._prerequisites, *self._certificates]
         return [Manifests(tuple(objects)) for objects in stages if objects]
 
     def _objects_of(self, sources: Sequence[Source]) -> list[Obj]:
+        return [*self._unchanged(sources), *self._replacements(sources)]
+
+    def _unchanged(self, sources: Sequence[Source]) -> list[Obj]:
         manifests = (manifest for source in sources for manifest in source.manifests)
-        return [manifest.written for manifest in manifests if manifest not in self.findings.skipped]
+        left_out = self._left_out
+        return [manifest.written for manifest in manifests if manifest not in left_out]
+
+    def _replacements(self, sources: Sequence[Source]) -> list[Obj]:
+        manifests = [manifest for source in sources for manifest in source.manifests]
+        return [s.obj for s in self.findings.supplied if s.obj and s.replaces in manifests]
+
+    @property
+    def _left_out(self) -> list[Manifest]:
+        replaced = (supply.replaces for supply in self.findings.supplied if supply.replaces)
+        return [*self.findings.skipped, *replaced]
 
     @property
     def _prerequisites(self) -> list[Obj]:
         """What the first stage needs: the supplied objects, and the namespaces of later stages."""
         later = [source for stage in in_stages(self._sources)[1:] for source in stage]
-        supplied = (supply.obj for supply in self.findings.supplied if supply.obj)
+        added = (s for s in self.findings.supplied if s.kind != "Secret" and not s.replaces)
+        supplied = (supply.obj for supply in added if supply.obj)
         return [*supplied, *of_kind(self._objects_of(later), "Namespace")]
+
+    @property
+    def _certificates(self) -> list[Obj]:
+        return [s.obj for s in self.findings.supplied if s.obj and s.kind == "Secret"]
 
     async def deploy(self, passwords: Passwords, awaits_pods: bool, world: World) -> None:
         """Run the commands, and apply the manifests. Raises NotReady, Obstructed and Invalid."""
@@ -196,6 +215,17 @@ class Deployment:
             if source.needs_copy
         }
 
+    def certificate_files(self) -> dict[str, Mapping[str, Any]]:
+        """Return the files with our own certificates, which must be saved without redaction."""
+        files = {CERTIFICATES: self._certificates}
+        for number, sources in enumerate(in_stages(self._sources)):
+            files[_bundles_name(number)] = self._replacements(sources)
+        return {
+            name: {"apiVersion": "v1", "kind": "List", "items": objects}
+            for name, objects in files.items()
+            if objects
+        }
+
     def as_fields(self, directory: Path, image_commands: Sequence[str] = ()) -> dict[str, Any]:
         """Return the fields with which a scenario in this directory deploys the same."""
         seconds = duration_text(self._seconds)
@@ -212,6 +242,10 @@ class Deployment:
             [self._reference(directory, source) for source in sources if source.manifests]
             for sources in in_stages(self._sources)
         ]
+        issued = self.certificate_files()
+        for number, entries in enumerate(stages):
+            entries += filter(issued.__contains__, [_bundles_name(number)])
+        stages[0][:0] = filter(issued.__contains__, [CERTIFICATES])
         stages[0][:0] = self._prerequisites
         setup += [entries if entries[1:] else entries[0] for entries in stages if entries]
         total = self._seconds * (len(image_commands) + len(self._commands) + 1)
@@ -222,8 +256,8 @@ class Deployment:
         copy = _copy_name(self._sources.index(source) + 1)
         path = copy if source.needs_copy else _path_from(directory, source)
         # The setup itself skips a hook that has the same name as an installed object.
-        kept = set(map(skip_name, self._objects_of([source])))
-        skipped = (m.written for m in source.manifests if m in self.findings.skipped)
+        kept = set(map(skip_name, self._unchanged([source])))
+        skipped = (m.written for m in source.manifests if m in self._left_out)
         names = {skip_name(o) for o in skipped if is_installed(o) or skip_name(o) not in kept}
         options = {"namespace": source.namespace, "skip": sorted(names)}
         given = {key: value for key, value in options.items() if value}
@@ -243,6 +277,10 @@ def _say_note(record: Record) -> None:
 
 def _copy_name(number: int) -> str:
     return f"manifests/input-{number}.yaml"
+
+
+def _bundles_name(stage: int) -> str:
+    return f"manifests/ca-bundles-{stage + 1}.yaml"
 
 
 def _path_from(directory: Path, source: Source) -> str:

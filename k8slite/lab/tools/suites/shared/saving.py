@@ -15,6 +15,7 @@ from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.objects.older_volumes import describe_loss
+from k8slite.lab.scenario.format import dump
 from k8slite.lab.scenario.passwords import saved_text
 from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
 from k8slite.lab.tools.suites.shared.plans import SuiteTest, document_of
@@ -34,16 +35,21 @@ def save_tests(
     files = {directory / f"{test.name}.yaml": test for test in tests if not test.skipped}
     setup: dict[str, Any] = {}
     copies = {}
+    issued = {}
     if deployment := clusters.deployment:
         loads = [archive.command for archive in flags.archives]
         setup = {"cluster": clusters.fields, **deployment.as_fields(directory, loads)}
         copies = {directory / name: copy for name, copy in deployment.copies().items()}
-    for path in filter(os.path.lexists, [*files, *copies]):
+        issued = {directory / name: file for name, file in deployment.certificate_files().items()}
+    for path in filter(os.path.lexists, [*files, *copies, *issued]):
         raise Invalid(f"--save would overwrite {path}: delete it, or choose another directory")
     for line in clusters.findings.lines():
         say(line)
     for path, copy in copies.items():
         _write(path, copy, clusters.passwords)
+    for path, content in issued.items():
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(dump(content), encoding="utf-8")
     for test in tests:
         if test.skipped:
             say(f"{test.name} is skipped: {test.skipped}")
