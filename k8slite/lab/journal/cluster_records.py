@@ -137,6 +137,16 @@ class LogLine(NamedTuple):
     level: str = "info"
 
 
+class LogGap(NamedTuple):
+    """The journal lacks the lines that a container logged from `t` to `end`."""
+
+    t: float
+    end: float
+    source: str
+    lines: int = 0
+    """How many were left out, or 0 if they could not be read."""
+
+
 class QuorumForced(NamedTuple):
     """The store had no majority, and was made to continue from the log of one survivor.
 
@@ -154,4 +164,4 @@ class QuorumForced(NamedTuple):
         return self.last_revision < revision <= self.new_revision
 
 
-ClusterRecord = ApiOutage | EventCount | JobRunning | QuorumForced
+ClusterRecord = ApiOutage | EventCount | JobRunning | LogGap | QuorumForced

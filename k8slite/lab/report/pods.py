@@ -4,14 +4,28 @@ from __future__ import annotations
 
 from typing import Final
 
+from k8slite.lab.checkers.log_abridging import Moments, abridged, gap_line
 from k8slite.lab.journal import Journal, LogLine, PodEvent
+from k8slite.lab.journal.cluster_records import LogGap
 from raftkv.base.page import Child, code, section, tag
 
 __all__ = ["pods_section"]
 
 PODS_MAX: Final = 30
 LINES_MAX: Final = 400
-"""The most lines that are shown for one pod, which are its latest."""
+"""How many of a container's latest lines are shown, beside those that explain the run."""
+
+
+def container_lines(journal: Journal) -> list[LogLine]:
+    """Return the containers' log lines that a page shows, with a line for each gap."""
+    logs: dict[str, list[LogLine]] = {}
+    for line in journal.of(LogLine):
+        if "/" in line.source:
+            logs.setdefault(line.source, []).append(line)
+    moments = Moments.of(journal).times
+    shown = [found for lines in logs.values() for found in abridged(lines, moments, LINES_MAX)]
+    shown += journal.of(LogGap)
+    return [gap_line(found) if isinstance(found, LogGap) else found for found in shown]
 
 
 def pods_section(journal: Journal) -> Child:
@@ -19,10 +33,9 @@ def pods_section(journal: Journal) -> Child:
     rows: dict[str, list[tuple[float, str]]] = {}
     for event in journal.of(PodEvent):
         rows.setdefault(event.pod, []).append((event.t, f"── {event.reason}: {event.text}"))
-    for line in journal.of(LogLine):
+    for line in container_lines(journal):
         pod, _, container = line.source.rpartition("/")
-        if pod:
-            rows.setdefault(pod, []).append((line.t, f"{container}: {line.text}"))
+        rows.setdefault(pod, []).append((line.t, f"{container}: {line.text}"))
     if not rows:
         return None
 
@@ -30,8 +43,8 @@ def pods_section(journal: Journal) -> Child:
         restarts = sum(e.pod == pod and e.reason == "Restarted" for e in journal.of(PodEvent))
         why = "hit by a fault" if pod in journal.hit_pods else "not hit"
         title = tag("summary", tag("strong", pod), f" {why}, restarts: {restarts}")
-        latest = sorted(rows[pod], key=lambda row: row[0])[-LINES_MAX:]
-        text = "\n".join(f"{t:9.3f}  {text}" for t, text in latest)
+        ordered = sorted(rows[pod], key=lambda row: row[0])
+        text = "\n".join(f"{t:9.3f}  {text}" for t, text in ordered)
         return tag("details", title, code(text), open=len(rows) == 1)
 
     note = f"The first {PODS_MAX} of {len(rows)}." if len(rows) > PODS_MAX else None

@@ -17,6 +17,7 @@ from k8slite.lab.journal.leadership.work import bursts_of, work_of
 from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.journal.verdict import Failover, Verdict
 from k8slite.lab.report.calls import Lanes
+from k8slite.lab.report.pods import container_lines
 from k8slite.lab.report.requests import Requests
 
 __all__ = ["DRAWN", "failovers_json", "record_json", "whole_run"]
@@ -67,7 +68,7 @@ def failovers_json(failovers: Sequence[Failover]) -> Any:
 
 def whole_run(journal: Journal, verdict: Verdict) -> dict[str, Any]:
     """Encode a finished run as one update."""
-    drawn: list[Record] = [*_samples(journal.of(Member)), *_log_lines(journal.of(LogLine))]
+    drawn: list[Record] = [*_samples(journal.of(Member)), *_log_lines(journal)]
     for kind in DRAWN:
         if kind not in (Member, LogLine):
             drawn += journal.of(kind)
@@ -121,9 +122,12 @@ def _samples(samples: Sequence[Member]) -> Iterable[Member]:
         last[sample.member] = state
 
 
-def _log_lines(lines: Sequence[LogLine]) -> Iterable[Record]:
-    """Keep warnings and errors in preference to other lines, and say what was left out."""
+def _log_lines(journal: Journal) -> Iterable[Record]:
+    """Prefer warnings and errors, and then the lines of containers. Say what was left out."""
+    lines = container_lines(journal)
+    lines += (line for line in journal.of(LogLine) if "/" not in line.source)
     yield from sorted(lines, key=lambda line: line.level in ("info", "debug"))[:LOG_LINES_MAX]
     if len(lines) > LOG_LINES_MAX:
-        text = f"This page has {LOG_LINES_MAX:,} of the journal's {len(lines):,} log lines"
+        total = len(journal.of(LogLine))
+        text = f"This page has {LOG_LINES_MAX:,} of the journal's {total:,} log lines"
         yield records.Note(0.0, text)

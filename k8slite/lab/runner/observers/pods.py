@@ -14,7 +14,8 @@ from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client, with_query
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.lab.checkers.fatal_errors import COLOUR, fatal_lines
+from k8slite.lab.checkers.fatal_errors import COLOUR
+from k8slite.lab.checkers.log_abridging import Moments
 from k8slite.lab.journal import (
     FaultEvidence,
     FaultStarted,
@@ -25,13 +26,14 @@ from k8slite.lab.journal import (
 )
 from k8slite.lab.journal.cluster_records import TERMINATED, ContainerExit, EventCount
 from k8slite.lab.journal.service_records import NOT_ATTACHED
+from k8slite.lab.runner.observers.container_logs import ContainerLog, Growth, ReadLine
 from k8slite.lab.world import SeesLogFiles, World
 
 __all__ = ["PodObserver", "containers_of"]
 
 PODS_MAX: Final = 30
 """The most pods whose logs are read, since reading them is load on the cluster."""
-TAIL_LINES: Final = 200
+UNREAD_BYTES_MAX: Final = 256 * 1024
 CRASH_LINES: Final = 5000
 """How far back the error of a program is looked for, since long stack traces may follow it."""
 TEXT_MAX: Final = 500
@@ -60,8 +62,9 @@ class PodObserver:
         self._noted: dict[str, None] = {}
         """The pods that were hit or have crashed."""
         self._unread: dict[str, None] = {}
-        self._lines: dict[str, dict[tuple[str, str], LogLine | None]] = {}
-        """By pod, the lines that were read. Those that are in the journal are None."""
+        self._logs: dict[str, dict[str, ContainerLog]] = {}
+        """By pod and container, what was read."""
+        self._moments = Moments()
         self._exits: dict[tuple[str, ...], float | None] = {}
         """The recorded exits, by `_identity`, each with the time of its last line."""
         self._events: set[tuple[str, int]] = set()
@@ -69,6 +72,8 @@ class PodObserver:
         self._files = world if isinstance(world, SeesLogFiles) else None
         self._last_read: dict[str, tuple[Obj, dict[str, int]]] = {}
         """Each pod and the sizes of its log files, from before its logs were last read in full."""
+        self._sizes_read: dict[str, dict[str, int]] = {}
+        """Those sizes, even if a later read has failed."""
 
     def time_of(self, timestamp: str) -> float:
         """The time in the journal for a timestamp of the cluster. Raises ValueError."""
@@ -79,6 +84,8 @@ class PodObserver:
         if deleted:
             self.pods.pop(key, None)
             self._last_read.pop(key, None)
+            self._sizes_read.pop(key, None)
+            self._mark_unread_ends(pod)
             return
         self.pods[key] = pod
         if old is None or meta.uid(old) != meta.uid(pod):
@@ -93,6 +100,7 @@ class PodObserver:
             self.include(key)
 
     def saw_record(self, record: Record) -> None:
+        self._moments.saw_record(record)
         if isinstance(record, FaultStarted | FaultEvidence):
             aims = (
                 record.aims if isinstance(record, FaultStarted) else {*record.pods, *record.peers}
@@ -117,11 +125,13 @@ class PodObserver:
             await trio.sleep(ROUND_SECONDS)
             others = [key for key in self.pods if in_advance and not key.startswith("kube-system/")]
             unread, self._unread = self._unread, {}
-            for key in dict.fromkeys([*unread, *others[:PODS_MAX]]):
+            talkative = filter(self._is_talkative, self._noted)
+            for key in dict.fromkeys([*unread, *talkative, *others[:PODS_MAX]]):
                 await self._read_logs(key, previous=key in unread)
 
     async def finish(self) -> None:
         """Record the Events and the last lines of the pods that were hit or have crashed."""
+        unread = [key for key in self._noted if key in self.pods]
         with trio.move_on_after(FINISH_SECONDS):
             for namespace in dict.fromkeys(key.partition("/")[0] for key in self._noted):
                 with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(READ_SECONDS):
@@ -129,6 +139,10 @@ class PodObserver:
                         self._record_event(event)
             for key in list(self._noted):
                 await self._read_logs(key, previous=True)
+                if key in unread and key in self._last_read:
+                    unread.remove(key)
+        for key in sorted(self.pods.keys() & unread):
+            self._mark_unread_ends(self.pods[key])
 
     def _record_event(self, event: Obj) -> None:
         about = event["involvedObject"]
@@ -151,6 +165,15 @@ class PodObserver:
             if count > 1:
                 self._journal.write(EventCount(t, key, reason, count))
 
+    def _growth(self, key: str, sizes: dict[str, int]) -> Growth:
+        return Growth.between(self._sizes_read.get(key, {}), sizes)
+
+    def _is_talkative(self, key: str) -> bool:
+        """Whether a pod has logged so much that a later read might not reach back far enough."""
+        if self._files is None or key not in self.pods:
+            return False
+        return self._growth(key, self._files.log_sizes(self.pods[key])).size > UNREAD_BYTES_MAX
+
     async def _read_logs(self, key: str, *, previous: bool) -> None:
         if key not in self.pods or self._world.kind == "simulation":  # its pods run no programs
             return
@@ -158,32 +181,47 @@ class PodObserver:
         sizes = self._files.log_sizes(pod) if self._files else {}
         if sizes and not previous and self._last_read.get(key) == (pod, sizes):
             return
+        growth = self._growth(key, sizes)
+        if previous and not sizes:  # nothing says how much it has logged
+            growth = Growth(UNREAD_BYTES_MAX, has_rotated=False)
         missing = len(containers_of(pod))
         for status in containers_of(pod):
             with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(2 * READ_SECONDS):
-                missing -= await self._read_container(key, status, previous=previous)
+                missing -= await self._read_container(key, status, growth, previous=previous)
         if not missing:
             self._last_read[key] = pod, sizes
+            self._sizes_read[key] = sizes
         elif key in self._last_read:
             del self._last_read[key]
-        if key in self._noted:
-            self._record_lines(key)
+        self._record_lines(key)
 
-    async def _read_container(self, key: str, status: Obj, *, previous: bool) -> bool:
+    async def _read_container(
+        self, key: str, status: Obj, growth: Growth, *, previous: bool
+    ) -> bool:
         """Read a container's logs and record its exits. Return whether its latest log was read."""
         name = status["name"]
         states = (status.get(field, {}).get("terminated") for field in ("lastState", "state"))
         exits = [each for each in states if each and _identity(key, name, each) not in self._exits]
         if key not in self._noted:
             exits = []
-        count = CRASH_LINES if exits else TAIL_LINES
+        log = self._log_of(key, name)
+        restarts = status.get("restartCount", 0)
+        count = max(growth.lines, CRASH_LINES if exits else 0)
         # The container may restart at any moment. In this order, the log that ended is not missed.
         bodies = [await self._read_log(key, name, count, previous=False)]
-        if exits or (previous and status.get("restartCount")):
+        if exits or (previous and restarts):
             bodies.insert(0, await self._read_log(key, name, count, previous=True))
         if all(body is None for body in bodies):
             return False  # its kubelet may answer the next time
-        logs = [self._keep_lines(key, name, body or b"") for body in bodies]
+        reads = [self._lines_in(body or b"", log.source) for body in bodies]
+        has_lost_log = restarts - log.restarts >= len(bodies)  # only two logs can be read
+        for lines in filter(None, reads):
+            is_cut = has_lost_log or growth.has_rotated or len(lines) >= count
+            log.add(lines, self._moments.times, is_cut=is_cut)
+            has_lost_log = False
+        log.restarts = restarts
+        log.is_complete = "terminated" in status.get("state", {})
+        logs = [[found.line.t for found in lines] for lines in reads]
         for ended in exits:
             # The log of a container that runs is not that of an exit.
             candidates = logs[:1] if "running" in status.get("state", {}) else logs
@@ -221,42 +259,42 @@ class PodObserver:
         if record.code and ended.get("message"):
             self._journal.write(PodEvent(t, key, TERMINATED, ended["message"][-TEXT_MAX:], True))
 
-    def _keep_lines(self, key: str, container: str, body: bytes) -> list[float]:
-        """Remember the lines of a log, and return their times."""
-        lines = self._lines.setdefault(key, {})
-        times = []
-        for line in _abridged(body.decode(errors="replace").removesuffix("\n").split("\n")):
+    def _lines_in(self, body: bytes, source: str) -> list[ReadLine]:
+        now = self._journal.now()
+        lines = []
+        for line in body.decode(errors="replace").removesuffix("\n").split("\n"):
             stamp, _, text = line.partition(" ")
             with contextlib.suppress(ValueError):
                 # A node's clock may be skewed, and no record may lie in the future.
-                t = min(self.time_of(stamp), self._journal.now())
-                entry = LogLine(t, f"{key}/{container}", COLOUR.sub("", text)[:TEXT_MAX])
-                lines.setdefault((container, line[:TEXT_MAX]), entry if t >= 0 else None)
-                times.append(t)
-        for old in list(lines)[: -10 * TAIL_LINES]:
-            del lines[old]
-        return times
+                t = min(self.time_of(stamp), now)
+                lines.append(ReadLine(stamp, LogLine(t, source, COLOUR.sub("", text)[:TEXT_MAX])))
+        return lines
+
+    def _log_of(self, key: str, container: str) -> ContainerLog:
+        logs = self._logs.setdefault(key, {})
+        return logs.setdefault(container, ContainerLog(f"{key}/{container}"))
+
+    def _mark_unread_ends(self, pod: Obj) -> None:
+        """Note that the last lines of a pod's containers can no longer be read."""
+        key = meta.key(pod)
+        is_followed = key in self._noted or key in self._logs
+        for status in (
+            containers_of(pod) if is_followed and self._world.kind != "simulation" else ()
+        ):
+            log = self._log_of(key, status["name"])
+            if {"running", "terminated"} & status.get("state", {}).keys() and not log.is_complete:
+                log.mark_missing(self._journal.now())
+        self._record_lines(key)
 
     def _record_lines(self, key: str) -> None:
-        lines = self._lines.get(key, {})
-        for identity, line in lines.items():
-            if line is not None:
-                self._journal.write(line)
-                lines[identity] = None
+        for log in self._logs.get(key, {}).values() if key in self._noted else ():
+            for record in log.take():
+                self._journal.write(record)
 
 
 def _identity(key: str, container: str, ended: Obj) -> tuple[str, ...]:
     """Build a key that uniquely identifies one container exit."""
     return key, container, ended.get("containerID") or ended.get("startedAt") or ""
-
-
-def _abridged(log: list[str]) -> list[str]:
-    """Shorten a timestamped log to its tail, keeping any earlier lines with a fatal error."""
-    cut = len(log) - TAIL_LINES
-    if cut <= 0:
-        return log
-    fatal = fatal_lines([line.partition(" ")[2][:TEXT_MAX] for line in log])
-    return [log[at] for at in fatal if at < cut] + log[cut:]
 
 
 def _is_ready(pod: Obj) -> bool:
