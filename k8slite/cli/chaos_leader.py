@@ -58,11 +58,13 @@ def add_commands(actions: Any) -> None:
     words = "a regular expression for log lines that show work outside the API"
     add("--work-log", metavar="PATTERN", help=words)
     words = (
-        "the longest time without a leader, except in slow-api and control-plane (default: the "
+        "the longest time without a leader, unless the API is slow or down (default: the "
         "Lease's duration plus the longest of that duration, 10s and five retry periods; a slow "
         "start adds to it if a new pod must take over)"
     )
     add("--max-failover", metavar="TIME", type=seconds, help=words)
+    words = "the longest time without a leader's work, unless the API is slow or down"
+    add("--max-work-gap", metavar="TIME", type=seconds, help=words)
     words = "a limit below the Lease's duration on how long a frozen leader works after waking"
     add("--max-overlap", metavar="TIME", type=seconds, help=words)
     chaos_suites.add_output_flags(parser)
@@ -91,14 +93,17 @@ def _run(arguments: argparse.Namespace) -> int:
         check_rule("--work-log", lease=lease or "any", logs=arguments.work_log)
     if arguments.max_failover == 0:
         raise UsageError("--max-failover must be longer than 0s")
+    if arguments.max_work_gap == 0:
+        raise UsageError("--max-work-gap must be longer than 0s")
     options = Options(
         work=arguments.work or "",
         logs=arguments.work_log or "",
         max_failover=arguments.max_failover,
         max_overlap=arguments.max_overlap,
+        max_work_gap=arguments.max_work_gap,
     )
     flags = chaos_suites.repeated_flags(
-        arguments, ("work", "work_log", "max_failover", "max_overlap")
+        arguments, ("work", "work_log", "max_failover", "max_work_gap", "max_overlap")
     )
     # Only one test needs a store that can fail over, and further control planes cost CPU time.
     planes = 3 if any("control-plane" in tests for tests in arguments.only or [TESTS]) else 1

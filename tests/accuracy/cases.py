@@ -8,7 +8,7 @@ FAILOVER_LIMIT = 11
 CLUSTERS = ("default", "realistic", "upstream")
 BY_LEASE = ("lease", "logs")
 ASKED = (*BY_LEASE, "http", "exec")
-CORRECT = ("exits", "rejoins", "chatty")
+CORRECT = ("exits", "rejoins", "chatty", "backs-off")
 BUGS = [  # the variant, the faults that expose it, the rules that can show it, and its cause
     ("keeps-working", ("freeze",), ASKED, "keepsWorking"),
     ("keeps-working", ("partition", "node-partition"), ASKED, "stopsLate"),
@@ -19,6 +19,9 @@ BUGS = [  # the variant, the faults that expose it, the rules that can show it, 
     ("shared-identity", ("api-pause",), BY_LEASE, "sharedIdentity"),
     ("releases-early", ("rollout",), ASKED, "releasesEarly"),
     ("impatient", ("crash", "node"), BY_LEASE, "earlyTakeover"),
+    ("gives-up", ("freeze", "partition"), BY_LEASE, "leftElection"),
+    ("standby-quits", ("api-outage",), BY_LEASE, "standbyQuit"),
+    ("works-at-shutdown", ("rollout",), ("lease",), "worksAtShutdown"),
 ]
 WITH_LABELS = ("crash", "node", "rollout")
 """The faults under which a label tells the truth. A pod that is cut off cannot remove its label."""

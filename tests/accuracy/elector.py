@@ -7,6 +7,7 @@ Each line of its record in /truth has a time and one of these words:
     renewed   it has acquired or renewed the Lease, or is about to release it
     leading   it believes or its label says that it leads, which it notes ten times a second
     worked    it has done a piece of the leader's work
+    left      it has left the election, and goes on running
 """
 
 import contextlib
@@ -135,14 +136,23 @@ def write_lease(lease, holder):
 def acquire():
     patience = {"never-takes-over": 1e9, "impatient": 2}.get(VARIANT, LEASE_SECONDS)
     seen = since = None
-    while not terminating.wait(RETRY_SECONDS):
-        if lease := call("GET", LEASE):
+    pause = RETRY_SECONDS
+    while not terminating.wait(pause):
+        lease = call("GET", LEASE)
+        if VARIANT == "backs-off":
+            pause = RETRY_SECONDS if lease else min(2 * pause, LEASE_SECONDS)
+        if VARIANT == "standby-quits" and not lease:
+            note("left")
+            terminating.wait()
+        if lease:
             if lease["spec"] != seen:
                 seen = lease["spec"]
                 since = time.monotonic()
             is_free = seen.get("holderIdentity", "") in ("", IDENTITY)
             if (is_free or time.monotonic() - since > patience) and write_lease(lease, IDENTITY):
                 return
+    if VARIANT == "works-at-shutdown" and touch(NAME):
+        note("worked")
     os._exit(0)
 
 
@@ -184,6 +194,7 @@ def lead():
     if VARIANT != "keeps-working":
         set_leading(False)
     if VARIANT == "gives-up":
+        note("left")
         terminating.wait()
     if VARIANT not in ("keeps-working", "rejoins", "worker-dies"):
         os._exit(1)

@@ -35,6 +35,9 @@ def truth_of(case, directory, end):
     leaders = [p for p in elected if p["leading"] and p["leading"][-1] > end - SILENCE_SECONDS]
     is_broken = (
         len(leaders) != 1
+        or any(
+            process["left"] or (process["worked"] and not process["won"]) for process in processes
+        )
         or max(leaders[0]["worked"], default=0) < end - LEASE_SECONDS
         or overlap > case.overlap_limit
         or (case.limits_failover and max(vacancies, default=0) > FAILOVER_LIMIT)

@@ -11,7 +11,7 @@ from itertools import pairwise
 from typing import Final, NamedTuple
 
 from k8slite.lab.checkers.processor_times import starved_samples
-from k8slite.lab.journal import FaultSpan
+from k8slite.lab.journal import FaultSpan, Readiness
 from k8slite.lab.journal.leadership.leaders import node_of
 from k8slite.lab.journal.leadership.work import (
     CONFLICT,
@@ -23,7 +23,7 @@ from k8slite.lab.journal.leadership.work import (
     bursts_of,
 )
 from k8slite.lab.journal.traits import Trait
-from k8slite.lab.journal.work_records import LEASES, InFlight, PodProcess, PodWrite
+from k8slite.lab.journal.work_records import LEASES, InFlight, LeaseRead, PodProcess, PodWrite
 
 DELIVERY_SECONDS: Final = 1.0
 """How long a request or a log line may take to reach us if no fault delays it."""
@@ -42,7 +42,7 @@ class Excuse(NamedTuple):
 
 def _is_start_up(late: LateWork, work: Work) -> bool:
     """Programs may write as they start, for example to install their CRDs."""
-    if late.own_term or _acts_as_leader(late, work):
+    if not _may_be_starting(late, work):
         return False
     return len(_lines(late)) < 2 and late.seconds <= work.lease_seconds
 
@@ -72,6 +72,12 @@ def _is_new_kind(late: LateWork, work: Work) -> bool:
     """A pod may record that it has stepped down, or make a rare write that any standby makes."""
     kinds = {LOGGED, *(act.kind for act in work.acts if work.is_by_leader(act))}
     return len(bursts_of(late.acts)) == 1 and kinds.isdisjoint(act.kind for act in late.acts)
+
+
+def _may_be_from_webhook(late: LateWork, work: Work) -> bool:
+    """A standby may get too few calls to show that a kind of write belongs to its webhook."""
+    is_brief = late.seconds <= work.lease_seconds and not _lines(late)
+    return work.serves_webhooks and is_brief and _is_occasional(late, work)
 
 
 def _was_frozen(late: LateWork, work: Work) -> bool:
@@ -105,7 +111,7 @@ def _was_delivered_late(late: LateWork, work: Work) -> bool:
 
 
 def _has_no_deadline(late: LateWork, work: Work) -> bool:
-    if work.lease and (late.own_term or _acts_as_leader(late, work)):
+    if work.lease and not _may_be_starting(late, work):
         return False
     return late.seconds <= work.lease_seconds
 
@@ -114,6 +120,7 @@ EXCUSES: Final = (
     Excuse(_is_start_up, "a process may write as it starts", is_real=False),
     Excuse(_was_in_flight, "these requests may have been in flight", is_real=False),
     Excuse(_is_new_kind, "no leader made such a write", is_real=False),
+    Excuse(_may_be_from_webhook, "its admission webhook may have made them", is_real=False),
     Excuse(_was_frozen, "a frozen leader needs time to notice", is_real=True),
     Excuse(_was_deposed, "it lost the Lease before the expiry", is_real=True),
     Excuse(_had_distorted_timers, "a fault distorted its timers", is_real=True),
@@ -147,6 +154,32 @@ def real_late_work(work: Work) -> list[LateWork]:
     """Return what pods certainly did without leading, whether or not it is excused."""
     judged = ((late, excuse_of(late, work)) for late in work.late_work)
     return [late for late, excuse in judged if excuse is None or excuse.is_real]
+
+
+def _may_be_starting(late: LateWork, work: Work) -> bool:
+    return _is_occasional(late, work) and late.start <= _start_up_end(late.acts[0], work)
+
+
+def _is_occasional(late: LateWork, work: Work) -> bool:
+    """Whether a process that has never led did only a little work, and not as it shut down."""
+    return not (late.own_term or work.is_at_shutdown(late.acts[-1]) or _acts_as_leader(late, work))
+
+
+def _start_up_end(act: Act, work: Work) -> float:
+    """A process is starting until one Lease duration after it has first asked for the Lease.
+
+    Where requests are unknown, its readiness tells how long a slow process has needed.
+    """
+    started = work.process_start(act)
+    if not work.was_inspected:
+        started = next(state.t for state in work.states if act.pod in state.pods)
+    if started < 0:  # it is older than the run
+        return started
+    if work.lease and work.journal.of(LeaseRead):
+        return work.joined(act.pod, started) + work.lease_seconds
+    seen = (seen for seen in work.journal.of(Readiness) if seen.name == act.pod)
+    ready = next((s.t for s in seen if s.state == "ready" and s.t >= started), started)
+    return ready + work.lease_seconds
 
 
 def _acts_as_leader(late: LateWork, work: Work) -> bool:

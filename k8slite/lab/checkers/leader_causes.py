@@ -50,6 +50,10 @@ CAUSES: Final = {
         "{} works without having won the election",
         "start the workers only after the Lease is acquired",
     ),
+    "worksAtShutdown": (
+        "{} does the leader's work as it shuts down, although it is a standby",
+        "on SIGTERM, start no workers and run their clean-up only if this process is the leader",
+    ),
     "sharedIdentity": (
         "the replicas use the same identity, so each takes the Lease for its own",
         "use the pod's name, with a random suffix, as the identity",
@@ -69,6 +73,14 @@ CAUSES: Final = {
     "standbyIdle": (
         "{} was running, but did not take the expired Lease",
         "retry the election every few seconds and after any error; see its log for denied requests",
+    ),
+    "standbyQuit": (
+        "{} has stopped competing, so it would not take over from the leader",
+        "retry the election after any error, set a timeout on its requests, and exit if it ends",
+    ),
+    "slowWarmUp": (
+        "{} won the election, but began to work only much later",
+        "let standbys fill their caches in advance, as controller-runtime does with EnableWarmup",
     ),
     "slowStart": (
         "{} was still starting, and had not yet asked for the Lease",
@@ -147,7 +159,7 @@ def violation_of(late: LateWork, work: Work) -> Violation:
     """Describe late work, with its cause."""
     term = late.own_term
     if term is None:
-        cause = "workWithoutLease"
+        cause = "worksAtShutdown" if work.is_at_shutdown(late.acts[0]) else "workWithoutLease"
     elif late.was_frozen:
         cause = "keepsWorking" if late.seconds > work.duration_of(term) else "noticesLate"
     else:
@@ -155,7 +167,7 @@ def violation_of(late: LateWork, work: Work) -> Violation:
     kinds = Counter(act.kind for act in late.acts).most_common(5)
     details = [f"{count} x {kind}" for kind, count in kinds]
     found = diagnosis(cause, late.pod)
-    if _may_reuse_identity(late, work):
+    if cause == "workWithoutLease" and _may_reuse_identity(late, work):
         found = Diagnosis(cause, found.text, f"{found.fix}; {RESTART_FIX}")
     return Violation(
         late.start, late_text(late, work), details, cause=Cause.TWO_HOLDERS, diagnoses=[found]

@@ -34,6 +34,7 @@ from k8slite.lab.checkers.limits.limit import Outage
 from k8slite.lab.checkers.limits.recovery import Recovery
 from k8slite.lab.checkers.limits.restarts import Restarts
 from k8slite.lab.checkers.limits.two_leaders import TwoLeaders
+from k8slite.lab.checkers.limits.work_gap import WorkGap
 from k8slite.lab.checkers.limits.write_gap import WriteGap
 from k8slite.lab.checkers.operators.oracles import Oracles
 from k8slite.lab.checkers.run.baseline import Baseline
@@ -77,6 +78,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         FailoverTime,
         TwoLeaders,
         LeaderSurvives,
+        WorkGap,
         Latency,
         Errors,
         Restarts,

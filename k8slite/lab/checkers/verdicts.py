@@ -11,6 +11,7 @@ from attrs import evolve
 
 from k8slite.lab.base.table import extended
 from k8slite.lab.base.user_code import error_text, place_of
+from k8slite.lab.checkers.application.standbys import unless_outsider_led
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
 from k8slite.lab.checkers.crashes import crashes
@@ -69,6 +70,7 @@ def _judge(journal: Journal) -> Verdict:
         made = [diagnosed(check, journal) for check in _checks_of(checker, journal)]
         made = [unless_starved(check, journal) for check in made]
         made = [unless_api_failed(check, journal) for check in made]
+        made = [unless_outsider_led(check, journal) for check in made]
         made = [unless_injector_failed(check, checker, journal) for check in made]
         if doubt and not checker.safety:
             made = [_doubted(check, doubt, cause) for check in made]

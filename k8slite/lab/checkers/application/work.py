@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from attrs import evolve
 
 from k8slite.lab.checkers.application.handover import handover_caveats, handover_losses
+from k8slite.lab.checkers.application.standbys import Standbys
 from k8slite.lab.checkers.application.work_notes import (
     contested_objects,
     kinds_text,
@@ -38,6 +39,7 @@ from k8slite.lab.journal.leadership.leases import Term, holds
 from k8slite.lab.journal.leadership.periods import MISSED_PERIODS_MAX, steady_period
 from k8slite.lab.journal.leadership.process_terms import MISSED_RENEWALS_MAX
 from k8slite.lab.journal.leadership.work import LOGGED, LateWork, Work, bursts_of, work_of
+from k8slite.lab.journal.leadership.work_gaps import gaps_of
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Violation, seconds
 from k8slite.lab.journal.work_records import PodProcess
@@ -83,14 +85,17 @@ class LeaderWork(Checker):
         return evolve(self.skip(text), caveat=text)
 
     def _check(self, work: Work) -> Check:
-        check = self._judge(work)
-        notes = [*_excused(work), *check.notes, *unjudged_writes(work)]
+        standbys = Standbys(work)
+        check = self._judge(work, standbys)
+        notes = [*_excused(work), *check.notes, *standbys.caveats(), *unjudged_writes(work)]
         return evolve(check, notes=notes, measurements=[*check.measurements, *_commands(work)])
 
-    def _judge(self, work: Work) -> Check:
+    def _judge(self, work: Work, standbys: Standbys) -> Check:
         found = [*_election_mistakes(work), *stuck_rollouts(work), *handover_losses(work)]
         found += [violation_of(late, work) for late in work.late_work if not excuse_of(late, work)]
+        found += standbys.violations()
         doubt = _contest_after_takeover(work) or _work_without_known_expiry(work)
+        doubt = doubt or standbys.doubt()
         if (idle := _idle_leader(work)) and _has_recovered(work.journal):
             silence = work.journal.duration - max(idle.since, _healthy_since(work.journal))
             doubt = f"{name_of(idle.pod)} leads, but has done no work for {seconds(silence)}"
@@ -99,7 +104,7 @@ class LeaderWork(Checker):
                 found.append(Violation(idle.last_work, doubt, cause=Cause.BROKEN, diagnoses=causes))
         elif late := _ongoing(work):
             doubt = f"the run ended while {name_of(late.pod)} still worked without leading"
-        if not (found or work.was_seen):
+        if not (found or work.was_seen or standbys.doubt()):
             check = self._unseen(work.app)
             if work.is_busy:
                 doubt = f"{check.text}: either its leader is idle, or only its log shows the work"
@@ -135,6 +140,8 @@ def _measurements(work: Work) -> list[Measurement]:
     ]
     if lines := sum(act.kind == LOGGED for act in work.acts):
         measured.append(Measurement(measures.LOG_LINES, lines))
+    if gaps := gaps_of(work):
+        measured.append(Measurement(measures.NO_WORK, max(gap.seconds for gap in gaps), "seconds"))
     return measured
 
 
@@ -163,7 +170,7 @@ def why_unsettled(work: Work) -> str:
         if work.journal.duration < term.renewed + usual_failover(work, term):
             return f"nobody holds {term.lease}"
     late = _ongoing(work)
-    return f"{name_of(late.pod)} works without leading" if late else ""
+    return f"{name_of(late.pod)} works without leading" if late else Standbys(work).why_unsettled()
 
 
 def two_at_once(work: Work) -> list[Interval]:

@@ -15,6 +15,7 @@ from k8slite.lab.journal import (
     AppState,
     FaultEnded,
     FaultStarted,
+    Health,
     Journal,
     LeaseHeld,
     Phase,
@@ -22,6 +23,7 @@ from k8slite.lab.journal import (
     Readiness,
     Step,
 )
+from k8slite.lab.journal.cluster_records import ApiOutage
 from k8slite.lab.journal.leadership.elections import (
     DEFAULT_LEASE_SECONDS,
     is_heartbeat,
@@ -55,7 +57,7 @@ from k8slite.lab.journal.work_records import (
 RECORDS: Final = (
     AppState, FaultEnded, FaultStarted, FaultTraits, InFlight, LeaseHeld, LeaseRead, LeaseUpdated,
     Phase, PodProcess, PodTerminating, PodWrite, ProcessorTime, Readiness, ServesWebhooks, Step,
-    WorkLogged, WorkWatched,
+    WorkLogged, WorkWatched, ApiOutage, Health,
 )  # fmt: skip
 """The records from which the work is judged."""
 BURST_SECONDS: Final = 0.2
@@ -63,6 +65,7 @@ BURST_SECONDS: Final = 0.2
 OWN_OBJECTS_MAX: Final = 3
 """If more objects of one resource have a pod's name, they are the results of its work."""
 START_UP_BURSTS_MAX: Final = 3
+WATCH_LAG_SECONDS: Final = 1.0
 CONFLICT: Final = 409
 LOGGED: Final = "log line"
 NEVER_WORK: Final = re.compile(
@@ -176,9 +179,34 @@ class Work:
 
     def process_start(self, act: Act) -> float:
         """When the process that did an act started, or minus infinity if before the run."""
-        events = (event for event in self.journal.of(PodProcess) if event.pod == act.pod)
-        starts = (event.t for event in events if event.event == "started" and 0 < event.t <= act.t)
+        return self.start_of_process(act.pod, act.t)
+
+    def start_of_process(self, pod: str, t: float) -> float:
+        """Like `process_start`, for the process that ran in a pod at `t`."""
+        events = (event for event in self.journal.of(PodProcess) if event.pod == pod)
+        starts = (event.t for event in events if event.event == "started" and 0 < event.t <= t)
         return max(starts, default=-math.inf)
+
+    def is_at_shutdown(self, act: Act) -> bool:
+        """Whether the process that did an act had been told to shut down.
+
+        The kubelet may learn of a pod's deletion a moment before we do.
+        """
+        told = [record.t for record in self.journal.of(PodTerminating) if record.pod == act.pod]
+        return any(self.process_start(act) <= t <= act.t + WATCH_LAG_SECONDS for t in told)
+
+    @cached_property
+    def requests(self) -> dict[str, list[float]]:
+        """When each pod read or wrote the named Lease, whether or not it succeeded."""
+        namespace = self.lease.partition("/")[0]
+        names = (self.lease, f"{namespace}/", "/")  # a list or a creation may have no name
+        asked = [(read.pod, read.t) for read in self.journal.of(LeaseRead) if read.lease in names]
+        writes = (write for write in self.journal.of(PodWrite) if write.resource == LEASES)
+        asked += [(write.pod, write.t) for write in writes if write.name in names]
+        found = defaultdict(list)
+        for pod, t in sorted(asked):
+            found[pod].append(t)
+        return dict(found)
 
     def joined(self, pod: str, started: float) -> float:
         """When a process that `started` then first asked for the Lease; infinity if it has not.
@@ -243,7 +271,7 @@ class Work:
 
         These are the kinds that a standby wrote before the first fault. That time may be too short
         for a rare kind, or there may be no standby. A kind then counts whenever a pod writes it
-        before it first leads.
+        before it first leads, unless it does a leader's routine work only as it shuts down.
         """
         first_led = {
             pod: min((term.start for term in self.terms_of(pod)), default=math.inf)
@@ -251,10 +279,13 @@ class Work:
         }
         early = Counter(act.kind for act in self.writes if act.t < self.calm_until)
         is_alone = all(len(state.pods) < 2 for state in self.states if state.t < self.calm_until)
+        by_leaders = filter(self.is_by_leader, self.writes)
+        routine = {act.kind for act in by_leaders if not self.is_at_shutdown(act)}
         return {
             act.kind
             for act in self.writes
             if act.t < first_led[act.pod] and not self.is_by_leader(act)
+            if not (act.kind in routine and self.is_at_shutdown(act))
             if act.t < self.calm_until or early[act.kind] < 2 or is_alone
         }
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
@@ -12,7 +13,7 @@ from k8slite.lab.journal import Journal
 from k8slite.lab.journal.leadership.elections import is_heartbeat
 from k8slite.lab.journal.leadership.lease_updates import update_of, updates_of
 from k8slite.lab.journal.leadership.leases import Lease
-from k8slite.lab.journal.work_records import Audited
+from k8slite.lab.journal.work_records import LEASES, Audited, LeaseRead, PodWrite
 
 NODE_LEASES: Final = "kube-node-lease"
 WITHOUT_LEASE: Final = (
@@ -29,6 +30,13 @@ def held_leases(
     held = (update for update in latest if update.holder)
     leases = {u.lease: Lease(updates_of(journal, u.lease, u.duration), pods) for u in held}
     return {key: lease for key, lease in sorted(leases.items()) if lease.terms[-1].pod in pods}
+
+
+def requests_for(lease: str, audited: Sequence[Audited]) -> Counter[str]:
+    """Count how often each pod has asked for a Lease by its name, as a candidate does."""
+    readers = [read.pod for read in audited if isinstance(read, LeaseRead) and read.lease == lease]
+    writes = (write for write in audited if isinstance(write, PodWrite))
+    return Counter([*readers, *(w.pod for w in writes if (w.resource, w.name) == (LEASES, lease))])
 
 
 def elections_by_workload(

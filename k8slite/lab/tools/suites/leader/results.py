@@ -37,7 +37,7 @@ BLIND_PARTITION: Final = (
 class LeaderRow(Row):
     subject = "lease"
     questions = QUESTIONS
-    columns = ("No leader", "Overlap")
+    columns = ("No leader", "No work", "Overlap")
 
     @classmethod
     def caveat_of(cls, passed: Sequence[Row]) -> str:
@@ -59,6 +59,11 @@ class LeaderRow(Row):
         return max([*totals, 0.0 if has_leader else vacant])
 
     @property
+    def no_work(self) -> float | None:
+        """The longest time without a leader's work, if the leader always has some."""
+        return self._measured(WORK, measures.NO_WORK)
+
+    @property
     def overlap(self) -> float | None:
         return self._measured(WORK, measures.OVERLAP)
 
@@ -70,9 +75,8 @@ class LeaderRow(Row):
 
     @property
     def figures(self) -> list[str]:
-        return [
-            "-" if value is None else seconds(value) for value in (self.no_leader, self.overlap)
-        ]
+        values = (self.no_leader, self.no_work, self.overlap)
+        return ["-" if value is None else seconds(value) for value in values]
 
     @property
     def finding(self) -> str:
@@ -110,6 +114,7 @@ class LeaderRow(Row):
         return {
             **super().to_json(),
             "noLeader": self.no_leader,
+            "noWork": self.no_work,
             "overlap": self.overlap,
             "lateWork": self._measured(WORK, measures.LATE_WORK),
             "failedWork": self._measured(WORK, measures.FAILED_COMMANDS),

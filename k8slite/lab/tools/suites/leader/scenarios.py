@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 import attrs
 
 from k8slite.grammar.fields import duration_text
+from k8slite.lab.checkers.application.standbys import BACKOFF_SECONDS_MAX
 from k8slite.lab.faults.kinds.leases import DELAY_SECONDS_MAX
 from k8slite.lab.journal.leadership.elections import failover_limit
 from k8slite.lab.targets.pods import PodInfo
@@ -39,6 +40,7 @@ LATENCY_STEPS: Final = ((0.1, 1 / 3), (0.2, 1.0), (0.3, 1.0), (0.5, 1.0))
 LATENCY_SHARE_MIN: Final = 0.2
 """A leader must survive this step. client-go's requests time out at a third of its Lease."""
 SHORT_FAULTS: Final = ("store-failover", "api-restart", "last-api-restart", "api-stall")
+LAST_CRASH: Final = "crash-after-outage"
 
 Step = dict[str, Any]
 
@@ -51,11 +53,12 @@ class Options:
     logs: str = ""
     max_failover: float | None = None
     max_overlap: float | None = None
+    max_work_gap: float | None = None
 
 
 @attrs.frozen
 class Replicas:
-    """A workload, as NAMESPACE/NAME, with its label selector and its pods."""
+    """The competing pods, with their label selector and their workloads as NAMESPACE/NAME."""
 
     workload: str
     selector: str = ""
@@ -122,11 +125,7 @@ def plan_tests(
         usual = failover_limit(controller.lease_seconds, controller.retry_seconds)
         if kind == "rollout" or not controller.standbys:  # only a new process can take over
             usual += controller.slow_start
-        expect: list[Step] = []
-        # Nobody can lead while the API is down, or while the only replica cannot renew.
-        if kind not in ("control-plane", "slow-api") and (kind != "renewal" or controller.standbys):
-            limit = duration_text(options.max_failover or usual)
-            expect.append({"failover": {"of": APP, "max": limit}})
+        expect = list(_time_limits(kind, controller, options, usual))
         if kind == "freeze" and options.max_overlap is not None:
             expect.append({"twoLeaders": {"of": APP, "max": duration_text(options.max_overlap)}})
         if kind == "slow-api":
@@ -141,19 +140,32 @@ def plan_tests(
             ]
             expect.append({"leaderSurvives": {"of": APP, "faults": faults, "required": False}})
         steps = _Steps(controller, options, max(usual, options.max_failover or 0) + 2)
+        recovery = max(RECOVERY_SECONDS, usual + BACKOFF_SECONDS_MAX, options.max_work_gap or 0)
         spec = {
             "description": QUESTIONS[kind],
             "apps": [app],
             "load": [{"command": {"name": "work", "run": options.work}}] if options.work else [],
             "steps": [_wait(BASELINE_SECONDS), *steps.of(kind)],
             "expect": expect,
-            "recoveryTimeout": duration_text(max(RECOVERY_SECONDS, usual) + controller.slow_start),
+            "recoveryTimeout": duration_text(recovery + controller.slow_start),
         }
         given: dict[str, Any] = {key: value for key, value in spec.items() if value}
         if kind != "control-plane":
             given["backgroundLoad"] = False
         caveats = tuple(_caveats(kind, controller))
         yield SuiteTest(kind, kind, given, caveats=caveats, needs_ha=kind == "control-plane")
+
+
+def _time_limits(
+    kind: str, controller: Controller, options: Options, usual: float
+) -> Iterator[Step]:
+    # Nobody can lead while the API is down, or while the only replica cannot renew.
+    if kind == "slow-api" or (kind in ("renewal", "control-plane") and not controller.standbys):
+        return
+    window = {"window": {"fault": LAST_CRASH}} if kind == "control-plane" else {}
+    yield {"failover": {"of": APP, "max": duration_text(options.max_failover or usual), **window}}
+    if options.max_work_gap:
+        yield {"workGap": {"of": APP, "max": duration_text(options.max_work_gap), **window}}
 
 
 def _caveats(kind: str, controller: Controller) -> Iterator[str]:
@@ -263,7 +275,8 @@ class _Steps:
         return {"wait": {"until": {"failover": APP}, "timeout": timeout, "orStop": True}}
 
     def _working(self) -> Step:
-        timeout = duration_text(max(RECOVERY_SECONDS, self._patience) + self._controller.slow_start)
+        seconds = max(RECOVERY_SECONDS, self._patience + BACKOFF_SECONDS_MAX)
+        timeout = duration_text(seconds + self._controller.slow_start)
         return {"wait": {"until": {"working": APP}, "timeout": timeout}}
 
     def _rollout_timeout(self) -> str:
@@ -274,7 +287,8 @@ class _Steps:
     def _control_plane(self) -> Iterator[Step]:
         """Yield failures that the leader outlasts, and then an outage that outlasts its Lease.
 
-        A leader that loses its Lease restarts, which would hide a worker that has died.
+        A leader that loses its Lease restarts, which would hide a worker that has died. If it
+        then leads again, only its crash shows whether a standby would still take over.
         """
         lease = self._controller.lease_seconds
         healthy = {"wait": {"until": "healthy"}}
@@ -299,6 +313,10 @@ class _Steps:
         yield _wait(lease / 3 + 1)
         yield self._working()
         yield {"kill": {"target": "apiserver-all", "for": duration_text(lease)}}
+        if self._controller.standbys:
+            yield healthy
+            yield self._working()
+            yield from self._depose("kill", name=LAST_CRASH)
 
 
 def _wait(seconds: float) -> Step:

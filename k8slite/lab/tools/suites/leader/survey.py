@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
 from typing import Final
@@ -39,8 +40,10 @@ from k8slite.lab.tools.suites.leader.discovery import (
     elections_by_workload,
     held_leases,
     is_meant,
+    requests_for,
 )
 from k8slite.lab.tools.suites.leader.scenarios import Controller, Replicas
+from k8slite.lab.tools.suites.leader.selection import is_twin, selector_for
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.rollback import Rollback
 from k8slite.lab.tools.suites.shared.waiting import Waiter
@@ -61,12 +64,6 @@ FIRST_LEASE_SECONDS: Final = 60.0
 FORBIDDEN_SECONDS: Final = 15.0
 """That time if RBAC lets none of them write one, and only other credentials could."""
 START_SECONDS_MAX: Final = 300.0
-OPERATORS: Final = {
-    "In": "{} in ({})",
-    "NotIn": "{} notin ({})",
-    "Exists": "{}",
-    "DoesNotExist": "!{}",
-}
 
 
 @attrs.define
@@ -86,7 +83,10 @@ class Survey:
     _wanted: int = 1
     _candidates: set[str] = attrs.Factory(set)
     """The workloads that may turn out to be the controller."""
-    _may_write: bool = True
+    _accounts: set[tuple[str, str]] = attrs.Factory(set)
+    """The namespace and the name of each service account that may write Leases."""
+    _workloads: dict[str, Obj] = attrs.Factory(dict)
+    """The workloads and plain pods that compete for the Lease, by uid."""
     _running_since: float = math.inf
     _elected_since: float = math.inf
 
@@ -110,7 +110,7 @@ class Survey:
     async def _note_candidates(self, client: Client) -> None:
         objects = await list_all(client, (*WORKLOADS, *RBAC))
         writers = creators_of(["leases"], objects)
-        self._may_write = bool(writers)
+        self._accounts = {(template.namespace, template.account) for template in writers}
         templates = writers or templates_in(objects)
         self._candidates = {meta.key(template.owner) for template in templates}
         self._waiter.startup = startup_seconds(templates)
@@ -132,7 +132,13 @@ class Survey:
         lease = leases[self._lease]
         duration = lease.duration or DEFAULT_LEASE_SECONDS
         self._elected_since = min(self._elected_since, now)
-        await self._note_workload(pods[lease.terms[-1].pod], client)
+        holder = pods[lease.terms[-1].pod]
+        live = [pod for pod in pods.values() if not pod.has_ended]
+        asked = requests_for(self._lease, audited)
+        others = await self._note_competitors(holder, live, asked, client)
+        self._await_rivals(others, duration, now)
+        own = [pod for pod in live if pod.namespace == holder.namespace and pod not in others]
+        await self._note_replicas(own, others, client)
         await self._check_replicas(client, world)
         # A few renewals show the retry period, and meanwhile the pods renew their other Leases.
         renewals = sum(isinstance(r, PodWrite) and r.renews(self._lease) for r in audited)
@@ -157,6 +163,14 @@ class Survey:
             plane_numbers=tuple(self._spec.plane_numbers),
             why_no_rollout=await self.rollback.remember(self._replicas, client),
         )
+
+    def _await_rivals(self, others: Sequence[PodInfo], lease_seconds: float, now: float) -> None:
+        """Raise NotReady until any other competitor has had the time to ask for the Lease."""
+        since = min(self._running_since, self._elected_since + FIRST_LEASE_SECONDS)
+        patience = min(lease_seconds, OTHER_ELECTIONS_SECONDS)
+        rivals = list(filter(self._may_compete, others))
+        if rivals and now < max(since, self._elected_since) + patience:
+            raise NotReady(f"{rivals[0].name} may compete for {self._lease} too")
 
     async def _discover(
         self, leases: Mapping[str, Lease], pods: Mapping[str, PodInfo], client: Client, now: float
@@ -193,37 +207,44 @@ class Survey:
             return NotReady(f"{problem}, but pods renew {', '.join(sorted(set(written)))}")
         hint = "check that leader election is enabled, and look for denied requests in the logs"
         patience = FIRST_LEASE_SECONDS + self._waiter.startup
-        if not self._may_write:
+        if not self._accounts:
             hint = "RBAC allows no workload to write Leases"
             patience = FORBIDDEN_SECONDS
         is_final = now > self._running_since + (self._waiter.timeout or patience)
         cause = Cause.BROKEN if is_final else None
         return NotReady(f"{problem}: {hint}; {WITHOUT_LEASE}", cause=cause)
 
-    async def _note_workload(self, holder: PodInfo, client: Client) -> None:
-        """Note how to select the holder's replicas: by its workload, or else by its labels."""
-        workload = await _workload_of(holder, client)
-        selector = _selector_text(
-            workload["spec"].get("selector") or {"matchLabels": holder.labels}
-        )
-        if not selector:
-            raise Invalid(
-                f"{holder.key} holds the Lease, but has no labels that select its replicas"
-            )
-        # A chart's other workloads, such as its webhook, may match the selector too.
-        matching = await client.list(PODS, holder.namespace, labels=selector)
-        for pod in PodInfo.of(matching.items if workload is not holder.obj else ()):
-            if meta.uid(await _workload_of(pod, client)) != meta.uid(workload):
-                others = sorted(pod.labels.items() - holder.labels.items())
-                if not others:
-                    raise Invalid(f"no label tells {pod.key} from the controller's pods: add one")
-                selector += ",{}!={}".format(*others[0])
-        self._replicas = Replicas(meta.key(workload), selector)
-        scheduled = workload.get("status", {}).get("desiredNumberScheduled", 1)
+    async def _note_competitors(
+        self, holder: PodInfo, pods: Sequence[PodInfo], asked: Counter[str], client: Client
+    ) -> list[PodInfo]:
+        """Note the workloads of the pods that compete, and return the other pods beside them."""
+        self._accounts.add(_account_of(holder))
+        rivals = [pod for pod in pods if asked[pod.key] and self._may_compete(pod)]
+        for pod in rivals:
+            if pod.namespace != holder.namespace and asked[pod.key] > 1:
+                raise Invalid(
+                    f"{holder.key} and {pod.key} compete for {self._lease}, but the pods under "
+                    "test must be in one namespace: deploy them into the same one"
+                )
+        nearby = [pod for pod in pods if pod.namespace == holder.namespace]
+        owners = await _workloads_of([holder, *nearby], client)
+        competing = [holder, *(pod for pod in nearby if pod in rivals or is_twin(pod, holder))]
+        self._workloads = {meta.uid(owners[pod.key]): owners[pod.key] for pod in competing}
+        self._candidates = set(map(meta.key, self._workloads.values()))
+        return [pod for pod in nearby if meta.uid(owners[pod.key]) not in self._workloads]
+
+    async def _note_replicas(
+        self, own: Sequence[PodInfo], others: Sequence[PodInfo], client: Client
+    ) -> None:
+        workloads = list(self._workloads.values())
+        selector = selector_for(workloads, own, others)
+        self._replicas = Replicas(", ".join(sorted(self._candidates)), selector)
         autoscalers = await list_all(client, ["horizontalpodautoscalers.autoscaling"])
-        is_scaled = "replicas" in workload["spec"]
-        self._wanted = wanted_replicas(workload, autoscalers) if is_scaled else scheduled
-        self._candidates = {meta.key(workload)}
+        self._wanted = sum(_wanted_pods(workload, autoscalers) for workload in workloads)
+
+    def _may_compete(self, pod: PodInfo) -> bool:
+        """A pod that may not write Leases reads them only to find the leader."""
+        return _account_of(pod) in self._accounts
 
     async def _check_replicas(self, client: Client, world: World) -> None:
         """Read the replicas. Raises NotReady unless they all run."""
@@ -258,6 +279,17 @@ class Survey:
                     await client.delete(PODS, pod.name, pod.namespace, grace_period_seconds=1)
 
 
+def _account_of(pod: PodInfo) -> tuple[str, str]:
+    return pod.namespace, pod.obj["spec"].get("serviceAccountName", "default")
+
+
+def _wanted_pods(workload: Obj, autoscalers: Sequence[Obj]) -> int:
+    if "replicas" in workload["spec"]:
+        return wanted_replicas(workload, autoscalers)
+    scheduled: int = workload.get("status", {}).get("desiredNumberScheduled", 1)
+    return scheduled
+
+
 def _start_seconds(pods: Sequence[PodInfo], first_term: Term) -> float:
     """Estimate how long a process needs until it is ready, or until it takes a free Lease."""
     times = [0.0]
@@ -275,9 +307,7 @@ def _start_seconds(pods: Sequence[PodInfo], first_term: Term) -> float:
 
 
 def _concerns_lease(record: Audited) -> bool:
-    if isinstance(record, LeaseRead):
-        return False
-    return isinstance(record, LeaseUpdated) or record.resource == LEASE_RESOURCE
+    return isinstance(record, LeaseRead | LeaseUpdated) or record.resource == LEASE_RESOURCE
 
 
 async def try_work(command: str, world: World) -> None:
@@ -295,6 +325,18 @@ async def try_work(command: str, world: World) -> None:
     raise Invalid(f"--work runs every second, and must succeed each time: {problem}")
 
 
+async def _workloads_of(pods: Sequence[PodInfo], client: Client) -> dict[str, Obj]:
+    """Return the workload of each pod, reading it only once for pods with the same owner."""
+    by_owner: dict[str, Obj] = {}
+    found = {}
+    for pod in pods:
+        owner = (_workload_above(pod.obj) or pod.obj["metadata"])["uid"]
+        if owner not in by_owner:
+            by_owner[owner] = await _workload_of(pod, client)
+        found[pod.key] = by_owner[owner]
+    return found
+
+
 async def _workload_of(pod: PodInfo, client: Client) -> Obj:
     """Return the topmost built-in workload above a pod, or the pod itself if it has none."""
     workload = pod.obj
@@ -308,12 +350,3 @@ async def _workload_of(pod: PodInfo, client: Client) -> Obj:
 def _workload_above(obj: Obj) -> Obj | None:
     owners: list[Obj] = obj["metadata"].get("ownerReferences") or []
     return next((o for o in owners if o.get("controller") and o["apiVersion"] == "apps/v1"), None)
-
-
-def _selector_text(selector: Obj) -> str:
-    terms = [f"{key}={value}" for key, value in (selector.get("matchLabels") or {}).items()]
-    for term in selector.get("matchExpressions") or ():
-        terms.append(
-            OPERATORS[term["operator"]].format(term["key"], ",".join(term.get("values") or ()))
-        )
-    return ",".join(terms)

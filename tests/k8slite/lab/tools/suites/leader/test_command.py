@@ -33,6 +33,7 @@ CONTROLLER = Controller(
         (["a/b/c", "--name", "a"], "the Lease: must be"),
         (["lock", "--name", "a", "--work-log", "("], "--work-log: is not a regular expression"),
         (["lock", "--name", "a", "--max-failover", "0s"], "--max-failover must be longer"),
+        (["lock", "--name", "a", "--max-work-gap", "0s"], "--max-work-gap must be longer"),
     ],
 )
 def test_a_mistake_is_refused_before_a_cluster_starts(flags, words, capsys):
@@ -42,7 +43,11 @@ def test_a_mistake_is_refused_before_a_cluster_starts(flags, words, capsys):
 
 @pytest.mark.parametrize(
     ("options", "limits"),
-    [(Options(), [30]), (Options(work="true", logs="x", max_failover=5, max_overlap=0), [5, 0])],
+    [
+        (Options(), [30]),
+        (Options(work="true", logs="x", max_failover=5, max_overlap=0), [5, 0]),
+        (Options(max_work_gap=7), [30, 7]),
+    ],
 )
 def test_each_test_is_a_valid_scenario_with_the_limits_of_the_flags(options, limits):
     scenarios = [
@@ -55,9 +60,18 @@ def test_each_test_is_a_valid_scenario_with_the_limits_of_the_flags(options, lim
 def test_the_limits_reach_the_suite_and_the_command_that_repeats_it(monkeypatch):
     suites = []
     monkeypatch.setattr("k8slite.cli.chaos_suites.run_suite", suites.append)
-    main(["chaos", "leader", "lock", "--name", "a", "--max-failover", "1m", "--max-overlap", "0s"])
+    limits = ["--max-failover", "1m", "--max-overlap", "0s", "--max-work-gap", "2m"]
+    main(["chaos", "leader", "lock", "--name", "a", *limits])
     main(suites[0].words[1:])
-    assert [suite.options for suite in suites] == [Options(max_failover=60, max_overlap=0)] * 2
+    options = Options(max_failover=60, max_overlap=0, max_work_gap=120)
+    assert [suite.options for suite in suites] == [options] * 2
+
+
+def test_a_standby_must_take_over_after_the_faults_of_the_control_plane():
+    (test,) = plan_tests(CONTROLLER, Options(), ["control-plane"])
+    crash = test.spec["steps"][-2]["kill"]
+    assert crash["target"] == "leader:controller"
+    assert test.spec["expect"][0]["failover"]["window"] == {"fault": crash["name"]}
 
 
 def test_a_single_replica_skips_only_the_tests_that_need_a_standby():

@@ -78,3 +78,20 @@ def test_the_leaders_service_must_drop_a_former_leader(
     code, row, causes = run_suite([*objects, deployment, service], "crash", tmp_path)
     assert (code, causes) == (len(expected), expected), row["reason"]
     assert '"leaderService"' in (tmp_path / "out/crash/journal.jsonl").read_text()
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize(
+    ("variant", "test", "expected"),
+    [
+        ("backs-off", "control-plane", []),
+        ("standby-quits", "control-plane", ["standbyQuit"]),
+        ("works-at-shutdown", "rollout", ["worksAtShutdown"]),
+    ],
+)
+def test_a_standby_must_compete_and_do_nothing_else(variant, test, expected, tmp_path, monkeypatch):
+    monkeypatch.setenv("K8SLITE_HOME", str(tmp_path / "home"))
+    case = cases.Case("ctl", variant, "lease", test, "realistic")
+    code, row, causes = run_suite(cases.objects_of(case, tmp_path), test, tmp_path)
+    assert (code, causes[:1]) == (len(expected), expected), row["reason"]
+    assert row["noWork"] > 0
