@@ -19,7 +19,7 @@ from raftkv.base.starvation import stretched
 PAUSE_SECONDS: Final = 0.5
 LAST_PAUSE_SECONDS: Final = 0.1
 """The pause while the end of the run waits for enough new connections."""
-START_SECONDS: Final = 10.0
+START_SECONDS: Final = 20.0
 STEADY_SECONDS: Final = 60.0
 """How long after healing an endpoint may take to lead to the primary."""
 LAST_SECONDS: Final = 10.0
