@@ -142,7 +142,7 @@ def test_a_creation_without_a_uid_counts_only_if_one_client_made_it_at_that_time
     [
         *[(verb, "", "write") for verb in ("update", "patch", "delete", "deletecollection")],
         *[("create", name, "write") for name in ("eviction", "binding")],
-        *[(verb, name, "exec") for verb in ("get", "create") for name in ("exec", "attach")],
+        *[(verb, name, "") for verb in ("get", "create") for name in ("exec", "attach")],
         *[("get", "", ""), ("get", "log", ""), ("create", "token", ""), ("create", "", "")],
     ],
 )
@@ -151,9 +151,9 @@ def test_an_audit_event_is_a_change_if_it_may_have_written(verb, subresource, ki
     target = {"subresource": subresource} if subresource else {}
     provenance.read([orjson.dumps(audit_event(RUN, pod, verb, code, **target))])
     provenance.identify({}, KINDS)
-    found = [(c.ref, c.is_exec, c.has_failed, c.result) for c in provenance.changes]
+    found = [(c.ref, c.has_failed, c.result) for c in provenance.changes]
     result = pod if (verb, code) == ("patch", 200) else None
-    assert found == [(ref_of(pod), kind == "exec", code != 200, result)] * bool(kind)
+    assert found == [(ref_of(pod), code != 200, result)] * bool(kind)
 
 
 def test_one_server_that_logs_no_changes_makes_the_changes_incomplete():
