@@ -112,3 +112,16 @@ async def test_the_volume_of_another_provisioner_is_left_alone(api, autojump_clo
     api.add(PODS, user("old", node="a"))
     await api.start(run_local_attacher)
     assert await holder(api) is None
+
+
+async def test_a_recreated_volume_gets_its_own_six_minutes(api, autojump_clock):
+    await contend(api, ready="Unknown")
+    api.remove(PODS, "n/old")
+    await trio.sleep(FORCE_SECONDS - 20)
+    api.remove(VOLUMES, "pv")
+    await api.settle()
+    api.add(VOLUMES, volume(notes={**OURS, ATTACHED_TO: "a"}, claimRef=BOUND))
+    await trio.sleep(FORCE_SECONDS - 20)
+    assert await holder(api) == "a"
+    await trio.sleep(20)
+    assert await holder(api) == "b"

@@ -187,3 +187,19 @@ def test_the_command_exports_and_discards_without_a_running_cluster(trash, tmp_p
     assert [entry["id"] for entry in json.loads(capsys.readouterr().out)] == [second]
     assert main(["trash", "discard", "--all"]) == 0
     assert list(trash.directory.iterdir()) == []
+
+
+@pytest.mark.parametrize(("number", "may_hold"), [(errno.EACCES, True), (errno.ENOENT, False)])
+def test_an_unreadable_directory_may_hold_files_but_a_deleted_one_does_not(
+    tmp_path, monkeypatch, number, may_hold
+):
+    def scandir(path):
+        if Path(path).name == "private":
+            raise OSError(number, os.strerror(number))
+        return real_scandir(path)
+
+    (tmp_path / "private").mkdir()
+    real_scandir = os.scandir
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "scandir", scandir)
+        assert holds_files(tmp_path) == may_hold

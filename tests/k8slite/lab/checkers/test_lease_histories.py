@@ -3,9 +3,12 @@
 import random
 from collections import Counter
 
+import pytest
+
 from k8slite.lab.checkers.control_plane.leases import Leases
-from k8slite.lab.journal import Journal, LeaseHeld, LeaseWrite
+from k8slite.lab.journal import FaultEnded, FaultStarted, Journal, LeaseHeld, LeaseWrite
 from k8slite.lab.journal.cluster_records import QuorumForced
+from k8slite.lab.journal.traits import FaultTraits, Trait
 
 NAMES = ("kube-system/a", "kube-system/b")
 
@@ -58,3 +61,12 @@ def test_only_the_mistakes_that_survive_a_forced_quorum_count():
         assert (check.result == "fail", measured["overlaps"]) == (mistakes > 0, mistakes), seed
         seen.update([check.result.value, *excused])
     assert min(seen[word] for word in ("pass", "fail", "write", "takeover")) > 10, seen
+
+
+@pytest.mark.parametrize("trait", [Trait.SKEWS_CLOCK, Trait.CUTS_LINKS])
+@pytest.mark.parametrize("start", [1, 10, 11])
+def test_only_a_skew_that_began_before_an_early_takeover_excuses_it(start, trait):
+    fault = [FaultStarted(start, 1, "a", "a"), FaultTraits.of(start, 1, trait), FaultEnded(20, 1)]
+    terms = [LeaseHeld(0, NAMES[0], "x", 1), LeaseHeld(10, NAMES[0], "y", 2, early=5)]
+    is_excused = trait is Trait.SKEWS_CLOCK and start <= 10
+    assert Leases().check(Journal([*fault, *terms])).result == ("pass" if is_excused else "fail")

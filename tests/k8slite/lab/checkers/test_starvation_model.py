@@ -158,3 +158,12 @@ def test_starvation_is_blamed_for_a_missing_baseline_unless_the_client_is_wrong(
     assert was_starved(journal) == (seconds > 10)
     check = Check(name, Result.INCONCLUSIVE, "no answer", cause=cause)
     assert is_excused(check, journal) == (seconds > 10 and name != "set" and not cause)
+
+
+@pytest.mark.parametrize("has_begun", [False, True])
+@pytest.mark.parametrize("cause", [Cause.BROKEN, Cause.TIMEOUT])
+def test_starvation_is_not_blamed_for_a_setup_that_is_broken(cause, has_begun):
+    records = [*journal_of(ALWAYS).of(ProcessorTime), Step(0, END, "not ready", "error", cause)]
+    journal = Journal(records + [Phase(STEPS, "steps")] * has_begun)
+    check = Check("baseline", Result.INCONCLUSIVE, "no answer")
+    assert is_excused(check, journal) == (has_begun or cause is Cause.TIMEOUT)

@@ -226,12 +226,13 @@ def test_a_deleted_pod_of_the_user_protects_a_claim_with_its_volume_and_namespac
     assert (cluster.doomed(), cluster.plan().written_claims) == ("ours", [claim])
 
 
-def test_automatic_objects_and_released_volumes_protect_nothing(cluster):
+@pytest.mark.parametrize("phase", ["Released", "Failed"])
+def test_automatic_objects_and_released_volumes_protect_nothing(cluster, phase):
     for label in ("ns/ns", "svc/web"):
         cluster.add(RUN, label)
     for label in ("endpoints/web", "sa/default", "cm/kube-root-ca.crt"):
         cluster.add(CONTROLLER, label)
-    cluster.volume(OLDER, cluster.add(RUN, "pvc/a"), "Retain")["status"] = {"phase": "Released"}
+    cluster.volume(OLDER, cluster.add(RUN, "pvc/a"), "Retain")["status"] = {"phase": phase}
     assert (cluster.doomed(), cluster.plan().kept) == ("ns web a", [])
 
 

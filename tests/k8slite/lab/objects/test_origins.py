@@ -209,3 +209,26 @@ def test_a_label_or_annotation_is_a_change_but_not_on_objects_that_always_change
         old, changed = new(kind, "x", namespace), new(kind, "x", namespace)
         changed["metadata"][field] = {"a": "b"}
         assert bool(first_change(inventory([old]), inventory([changed]))) == is_change
+
+
+@pytest.mark.parametrize("had_older_set", [False, True])
+def test_a_claim_is_not_the_runs_if_an_older_set_of_that_name_may_have_caused_it(had_older_set):
+    older, own = (
+        new("StatefulSet", "db", volumeClaimTemplates=[{"metadata": {"name": "d"}}])
+        for _ in range(2)
+    )
+    older["metadata"]["uid"] = "older"
+    claim = new("PersistentVolumeClaim", "d-db-0")
+    provenance = Provenance("run-1", inventory([older] * had_older_set))
+    entries = [{"user": CONTROLLERS[0], "object": claim}, {"user": RUN, "object": own}]
+    provenance.read(map(orjson.dumps, entries))
+    assert (meta.uid(claim) in provenance.created_by_run()) != had_older_set
+
+
+@pytest.mark.parametrize("is_read_only", [False, True])
+def test_the_run_inherits_an_older_claim_only_by_writing_to_it(is_read_only):
+    claim = new("PersistentVolumeClaim", "data")
+    source = {"claimName": "data", "readOnly": is_read_only}
+    pod = new("Pod", "p", volumes=[{"persistentVolumeClaim": source}])
+    inherited = Footprint(inventory([claim])).inherited_claims(inventory([claim, pod]))
+    assert inherited == ([] if is_read_only else [claim])

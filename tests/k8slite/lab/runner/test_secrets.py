@@ -201,3 +201,15 @@ async def test_a_secret_value_that_the_cluster_uses_as_a_name_stays_readable(aut
     async with reading(api, journal):
         hidden = journal.passwords.hide("tulips-rw-0 refused gardener with sunflower")
     assert hidden == "tulips-rw-0 refused gardener with [hidden]"
+
+
+@pytest.mark.parametrize("field", ["initContainers", "containers", "ephemeralContainers"])
+@pytest.mark.parametrize("part", ["command", "lifecycle", "readinessProbe", "startupProbe"])
+async def test_every_command_of_every_container_is_searched(field, part, autojump_clock):
+    words = ["login", "--password", "Tulip-42"]
+    action = {"exec": {"command": words}}
+    container = {part: {"command": words, "lifecycle": {"preStop": action}}.get(part, action)}
+    api, journal = FakeApi(), j.JournalWriter(None, float)
+    api.add(PODS, pod() | {"spec": {field: [container]}})
+    async with reading(api, journal):
+        assert journal.passwords.hide("bad Tulip-42") == "bad [hidden]"

@@ -4,6 +4,7 @@ import io
 import random
 import re
 import string
+import typing
 
 import pytest
 
@@ -206,3 +207,21 @@ def test_the_command_that_repeats_a_suite_hides_even_a_weak_password(password):
     flags = SuiteFlags(kinds=[], words=["k8slite", "chaos", "database", "--password", password])
     command = flags.command(["crash"], Passwords({"password": password}))
     assert command.replace("'", "") == "k8slite chaos database --password [hidden] --only crash"
+
+
+def test_a_known_password_is_hidden_even_where_an_unknown_one_would_be_prose():
+    line = "trying password: admin on db"
+    assert Passwords().hide(line) == line
+    assert Passwords({"password": "admin"}).hide(line) == "trying password: [hidden] on db"
+
+
+def test_the_sentences_and_errors_of_every_type_of_record_are_redacted():
+    checked = set()
+    for kind in typing.get_args(j.Record):
+        names = {"text", "error", "detail", "seen", "problem", "command", "repeat"}
+        names |= {"reason"} if kind is j.HistoryDoubted else set()
+        for field in names.intersection(kind._fields):
+            record = kind(**dict.fromkeys(kind._fields, "") | {field: "a://u:Tulip-42@db"})
+            assert getattr(Passwords().hide_record(record), field) == "a://u:[hidden]@db"
+            checked.add(kind)
+    assert checked >= {j.LogLine, j.Op, j.Step, j.HistoryDoubted}
