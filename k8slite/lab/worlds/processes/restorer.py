@@ -189,7 +189,7 @@ class _Restorer:
         detail = "in place"
         if origin.is_snapshot:
             await _copy_unless_there(volume.files, origin.directory)
-        elif is_there and not holds_files(origin.directory):
+        elif is_there and await trio.to_thread.run_sync(_is_empty, origin.directory):
             await _copy_into(volume.files, origin.directory)
         elif is_there and self._replaces:
             await self._require_unused(origin)
@@ -275,6 +275,20 @@ class _Restorer:
     async def _create(self, obj: Obj) -> Obj | None:
         with trio.fail_after(stretched(REQUEST_SECONDS)):
             return await ObjectClient(self._client).create(obj)
+
+
+def _is_empty(directory: Path) -> bool:
+    """Whether a volume has no files. It may belong to a container's user, so root has to look."""
+
+    def require_empty() -> None:
+        if holds_files(directory):
+            raise FileExistsError(directory)
+
+    try:
+        as_root(require_empty)
+    except OSError:
+        return False
+    return True
 
 
 async def _copy_unless_there(files: Path, directory: Path) -> None:
