@@ -1,4 +1,8 @@
-"""Watches over WebSocket get the same answers from our API server and from kube-apiserver."""
+"""Watches over WebSocket get the same answers from our API server and from kube-apiserver.
+
+Bookmarks are not compared. Only a streaming list yields one at once, and kube-apiserver 1.34 on
+etcd 3.4 answers a streaming list with an error.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +25,6 @@ pytestmark = [
     pytest.mark.tool("etcd"),
 ]
 TEXT = "Grüße, 世界 🎉"
-WATCH_LIST = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
 
 
 @asynccontextmanager
@@ -64,7 +67,6 @@ async def observe(api):
     for name, path, headers in (
         ("json", f"{WATCH}&timeoutSeconds=1", None),
         ("protobuf", f"{WATCH}&timeoutSeconds=1", {"Accept": PROTOBUF}),
-        ("bookmark", f"{WATCH}&timeoutSeconds=2&{WATCH_LIST}", None),
         ("old path", "/api/v1/watch/namespaces/default/configmaps/a?timeoutSeconds=1", None),
     ):
         async with watching(api.target, path, headers) as watch:
