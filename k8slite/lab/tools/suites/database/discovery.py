@@ -25,6 +25,7 @@ SIDECARS: Final = re.compile(r"sentinel|exporter|metrics|backup|agent")
 CHANGING_LABELS: Final = re.compile(
     r"(?i)hash$|(?<!pod)role$|pod-name$|pod-index$|instanceName$|^topology\."
 )
+SEPARATE: Final = ": if they are separate databases, select one with --pods"
 LOOPBACK: Final = ("", "127.0.0.1", "::1")
 
 
@@ -312,7 +313,7 @@ def _with_primary_first(members: Sequence[Server]) -> list[Server]:
     primaries = [member.pod.name for member in members if member.status.role == "primary"]
     if len(primaries) != 1:
         state = f"several primaries ({', '.join(primaries)})" if primaries else "no primary"
-        hint = ": if they are separate databases, select one with --pods" if primaries else ""
+        hint = SEPARATE if primaries else ""
         raise NotReady(f"{name} has {state}{hint}")
     return sorted(members, key=lambda member: member.status.role != "primary")
 

@@ -110,6 +110,11 @@ class Survey:
                 if self._has_lasted("login", LOGIN_SECONDS):
                     raise Invalid(str(refusal)) from None
                 raise
+            except NotReady as problem:
+                # An operator starts each member as a primary of its own, and joins them later.
+                if self._may_grow and str(problem).endswith(discovery.SEPARATE):
+                    raise NotReady(str(problem).removesuffix(discovery.SEPARATE)) from None
+                raise
 
         async with world.open_api(2) as client:
             self._found = await self._waiter.until(
