@@ -87,6 +87,8 @@ class DatabaseSuite(BaseSuite):
     def _announce(self, database: Database) -> None:
         """Print what was found, and keep it for the reports."""
         facts = database.facts()
+        # An operator's Secret may repeat the name of a Service, which is no password.
+        self.passwords.learn([{"host": e.host.partition(".")[0]} for e in database.endpoints])
         if len(database.members) > 1:
             manager = self.options.failover_manager(database)
             within = f"within {duration_text(self.options.failover_seconds(database))}"

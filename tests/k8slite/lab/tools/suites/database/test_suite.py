@@ -7,6 +7,8 @@ import pytest
 from k8slite.cli import chaos_suites
 from k8slite.cli.command import main
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.tools.suites.database.discovery import Endpoint
+from k8slite.lab.tools.suites.database.suite import DatabaseSuite
 from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
 from tests.k8slite.lab.tools.suites.database.test_discovery import CLAIM, database_of, server
 
@@ -38,3 +40,12 @@ def test_the_reports_say_what_was_tested(monkeypatch):
     assert facts["Engine"].startswith("Redis")
     assert facts["Members"] == "db-0, db-1 (app=db)"
     assert facts["Failover"] == "required of its failover manager, within 3m"
+
+
+def test_the_write_service_is_shown_although_a_secret_repeats_its_name(monkeypatch):
+    secret = {"apiVersion": "v1", "kind": "Secret", "stringData": {"host": "pg-rw"}}
+    monkeypatch.setattr(DatabaseSuite, "sensitive", [secret])
+    endpoints = [Endpoint(host="pg-rw.default", port=5432)]
+    database = database_of([server("db-0", "primary")], endpoints=endpoints)
+    suite, _ = discover(monkeypatch, database, "--allow-data-loss")
+    assert suite.clusters.facts["Writes to"] == "pg-rw.default:5432"
