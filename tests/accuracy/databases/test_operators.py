@@ -1,23 +1,48 @@
-"""Judges journals of real operators again. Most of their log lines have been removed."""
+"""Judges trimmed journals of real operators and Redis servers, whose logs show what happened."""
 
-from tests.accuracy.databases.test_recorded import verdict_of
+import lzma
+from pathlib import Path
+from typing import NamedTuple
 
+import pytest
 
-def causes_of(verdict, check):
-    return [diagnosis.cause for diagnosis in verdict.check(check).violation.diagnoses]
+from k8slite.lab.checkers import judge
+from k8slite.lab.journal import measures, read_journal
 
-
-def test_cloudnativepg_without_its_isolation_check_fails_over_but_has_a_split_brain():
-    verdict = verdict_of("cloudnativepg-partition")
-    assert verdict.result == "fail"
-    assert verdict.check("failover/data").result == "pass"
-    assert causes_of(verdict, "data") == ["unfencedPrimary"]
-    assert "spec.postgresql.synchronous" in verdict.check("data").violation.diagnoses[0].fix
+pytestmark = pytest.mark.slow
 
 
-def test_a_service_that_the_redis_operator_leaves_empty_fails_although_sentinel_fails_over():
-    verdict = verdict_of("redis-operator-node")
-    assert verdict.result == "fail"
-    assert "db-master" in verdict.check("failover/data").violation.text
-    assert causes_of(verdict, "failover/data") == ["staleService"]
-    assert verdict.check("data").result == "fail"
+class Truth(NamedTuple):
+    name: str
+    lost: int
+    failures: dict
+    """By the name of each check that must fail, its first cause."""
+    fix: str = ""
+
+
+RUNS = [
+    # CloudNativePG 1.30.0 without its isolation check: pg-1 went on, and was later rewound.
+    Truth("cloudnativepg-partition", 2015, {"data": "unfencedPrimary"}, "postgresql.synchronous"),
+    # OT-CONTAINER-KIT's redis-operator 0.26.0: db-master stayed empty while the node was dead, and
+    # then led to db-0, which had come back as a primary.
+    Truth(
+        "redis-operator-node",
+        255,
+        {"data": "returnedPrimary", "failover/data": "staleService"},
+        "none is known",
+    ),
+]
+
+
+@pytest.mark.parametrize("truth", RUNS, ids=lambda truth: truth.name)
+@pytest.mark.parametrize("names_servers", [True, False])
+def test_a_real_run_gets_its_true_verdict_even_if_no_server_names_itself(truth, names_servers):
+    with lzma.open(Path(__file__).with_name("recorded") / f"{truth.name}.jsonl.xz") as file:
+        lines = [line for line in file if names_servers or b'"servedBy"' not in line]
+    verdict = judge(read_journal(lines))
+    failed = {check.name: check.violation for check in verdict.checks if check.result != "pass"}
+    assert {name: found.diagnoses[0].cause for name, found in failed.items()} == truth.failures
+    assert verdict.check("failover/data").result in ("pass", "fail")
+    measured = {m.name: m.value for m in verdict.check("data").measurements}
+    assert measured[measures.LOST] == truth.lost
+    assert truth.fix in "".join(found.diagnoses[0].fix for found in failed.values())

@@ -29,7 +29,7 @@ def _names(pods: Iterable[str]) -> str:
     return " and ".join(sorted(map(pod_name, pods)))
 
 
-def _manager_down(run: DatabaseRun, span: FaultSpan) -> Diagnosis | None:
+def manager_down(run: DatabaseRun, span: FaultSpan) -> Diagnosis | None:
     """Blame another application, such as the operator, if faults had stopped most of its pods."""
     faults = (s for s in run.journal.faults if s.start < span.end and span.start < s.end)
     victims = set[str]().union(*map(run.victims, faults))
@@ -44,7 +44,7 @@ def _manager_down(run: DatabaseRun, span: FaultSpan) -> Diagnosis | None:
 
 def no_failover(run: DatabaseRun, span: FaultSpan) -> list[Diagnosis]:
     """Say why no replica took over during a fault."""
-    if found := _manager_down(run, span):
+    if found := manager_down(run, span):
         return [found]
     victims = run.victims(span)
     members = {member.pod for member in run.members}

@@ -15,7 +15,11 @@ from attrs import evolve
 from k8slite.lab.checkers.checker import conclude
 from k8slite.lab.checkers.histories.circumstances import pod_name
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
-from k8slite.lab.checkers.histories.failover_causes import endpoint_causes, no_failover
+from k8slite.lab.checkers.histories.failover_causes import (
+    endpoint_causes,
+    manager_down,
+    no_failover,
+)
 from k8slite.lab.journal import AppState, Call, FaultSpan
 from k8slite.lab.journal.application_records import EndpointFailed, WriteEndpoint
 from k8slite.lab.journal.diagnosis import Diagnosis
@@ -127,7 +131,8 @@ def _stale(
     successor = state.leaders[0]
     waited = seconds(span.end - state.t)
     text = f"{endpoint.name} did not lead to {pod_name(successor)} within {waited} of its promotion"
-    return _late(state.t, span.end, text, endpoint_causes(run, endpoint, successor, span.end))
+    causes = endpoint_causes(run, endpoint, successor, span.end)
+    return _late(state.t, span.end, text, [*filter(None, [manager_down(run, span)]), *causes])
 
 
 def _late(start: float, end: float, text: str, causes: Sequence[Diagnosis]) -> Violation:

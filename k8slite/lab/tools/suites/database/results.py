@@ -66,7 +66,8 @@ class DatabaseRow(Row):
         """Once a cause is known, leave out those that only quote the restarts that it led to."""
         violations = (c.violation for c in self.verdict.checks if c.name.split("/")[-1] == LOAD)
         own = {d.cause for v in violations if v for d in v.diagnoses} - {"unknownCause"}
-        found = super().diagnoses
+        first = self._shown and self._shown.violation
+        found = sorted(super().diagnoses, key=lambda d: not (first and d in first.diagnoses))
         known = [diagnosis for diagnosis in found if diagnosis.fix or diagnosis.cause in own]
         return [attrs.evolve(d, fix=d.fix or NO_FIX) for d in known or found]
 
