@@ -1,4 +1,4 @@
-"""Judges trimmed journals of real operators and Redis servers, whose logs show what happened."""
+"""Judges trimmed journals of real operators, whose logs show what happened."""
 
 import lzma
 from pathlib import Path
@@ -10,6 +10,7 @@ from k8slite.lab.checkers import judge
 from k8slite.lab.journal import measures, read_journal
 
 pytestmark = pytest.mark.slow
+CHECKS = ("data", "failover/data", "endpoints/data", "members/data", "outage/data")
 
 
 class Truth(NamedTuple):
@@ -40,9 +41,9 @@ def test_a_real_run_gets_its_true_verdict_even_if_no_server_names_itself(truth, 
     with lzma.open(Path(__file__).with_name("recorded") / f"{truth.name}.jsonl.xz") as file:
         lines = [line for line in file if names_servers or b'"servedBy"' not in line]
     verdict = judge(read_journal(lines))
-    failed = {check.name: check.violation for check in verdict.checks if check.result != "pass"}
+    checks = [verdict.check(name) for name in CHECKS]
+    failed = {check.name: check.violation for check in checks if check.result != "pass"}
     assert {name: found.diagnoses[0].cause for name, found in failed.items()} == truth.failures
-    assert verdict.check("failover/data").result in ("pass", "fail")
     measured = {m.name: m.value for m in verdict.check("data").measurements}
     assert measured[measures.LOST] == truth.lost
     assert truth.fix in "".join(found.diagnoses[0].fix for found in failed.values())

@@ -203,7 +203,10 @@ def _cause_of_rollback(run: DatabaseRun, state: str) -> Diagnosis | None:
         return Diagnosis(
             "ephemeralData", f"{text}, because its emptyDir was deleted", PERSIST + also
         )
-    return Diagnosis("noPersistence", text, APPEND) if lacks_log else None
+    if lacks_log:
+        return Diagnosis("noPersistence", text, APPEND)
+    has_lost_power = any(span.fault.kind == "power-loss" for span in restarts)
+    return _cause_of_unsynced(primary) if has_lost_power else None
 
 
 def _fix_of_empty_primary(run: DatabaseRun) -> str:

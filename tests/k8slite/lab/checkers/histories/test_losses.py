@@ -284,6 +284,12 @@ def test_the_fix_of_a_single_server_names_the_setting_that_is_off():
     assert judged(story.tell()).violation.diagnoses[0].fix == "set `fsync = on`"
 
 
+def test_a_power_loss_that_takes_everything_is_blamed_on_the_setting_that_is_off():
+    story = Story("power-loss", members=(OLD,), settings={"fsync": "off"})
+    story.stretches = [Stretch(OLD, 0, FAULT, is_lost=True), Stretch(OLD, HEALING, END)]
+    assert judged(story.tell()).violation.diagnoses[0].fix == "set `fsync = on`"
+
+
 def test_fencing_that_cannot_be_read_is_not_taken_to_be_off():
     unread = {"appendonly": "yes", "min-replicas-max-lag": "unknown"}
     assert fencing_lag({**unread, "min-replicas-to-write": "unknown"}) == 60
