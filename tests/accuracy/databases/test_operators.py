@@ -1,4 +1,4 @@
-"""Judges trimmed journals of real operators, whose logs show what happened."""
+"""Judges trimmed journals of real operators and servers, whose logs show what happened."""
 
 import lzma
 from pathlib import Path
@@ -10,7 +10,7 @@ from k8slite.lab.checkers import judge
 from k8slite.lab.journal import measures, read_journal
 
 pytestmark = pytest.mark.slow
-CHECKS = ("data", "failover/data", "endpoints/data", "members/data", "outage/data")
+CHECKS = ("data", "failover/data", "endpoints/data", "outage/data", "members/data")
 
 
 class Truth(NamedTuple):
@@ -32,6 +32,8 @@ RUNS = [
         {"data": "returnedPrimary", "failover/data": "staleService"},
         "none is known",
     ),
+    # Redis with Sentinel and fencing, whose Service db-master selects db-0 by name.
+    Truth("redis-stale-service", 84, dict.fromkeys(CHECKS[1:4], "staleService"), "role label"),
 ]
 
 
