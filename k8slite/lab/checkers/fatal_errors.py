@@ -8,11 +8,12 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
+from k8slite.lab.journal.secrets.hiding import COLOUR
+
 QUOTE_LENGTH_MAX: Final = 300
 SHUTDOWN_LINES_MAX: Final = 60
 """How many lines, apart from stack frames, a program may log between its error and its end."""
 
-COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
 TIMESTAMP: Final = re.compile(r"^\[?\d{4}[-/]\d\d[-/]\d\d[T ][\d:.,]+(Z|[+-][\d:]+| UTC)?\]?\s+")
 FRAME: Final = re.compile(
     r"\t|\s\s+[^\s\d\[]|\s+(at |\d+: )|goroutine \d+ |created by |[\w./*()\[\]@-]+\(.*\)$"

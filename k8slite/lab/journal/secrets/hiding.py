@@ -41,6 +41,7 @@ PENDING: Final = "\uffff"
 """Stands for a known password while places are searched, since it may be part of a longer one."""
 CUT_LENGTH_MIN: Final = 200
 """A text of this length may have been cut off without an ellipsis, as log lines are."""
+COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
 PROSE: Final = frozenset(
     ("text", "error", "detail", "details", "seen", "problem", "problems", "command", "repeat")
 )
@@ -120,6 +121,10 @@ class Passwords:
 
     def hide(self, text: str) -> str:
         """The text without these passwords, and without any value in the place of a password."""
+        plain = COLOUR.sub("", text)
+        # A logger may colour a key, so that its code stands between the key and the value.
+        if plain != text and (hidden := self.hide(plain)) != plain:
+            return hidden
         known, public = self._known, self._public
         if known.parts.starts(text):
             text = known.parts.hide(text, public, mark=lambda _: PENDING)

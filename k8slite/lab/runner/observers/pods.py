@@ -14,7 +14,6 @@ from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client, with_query
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.lab.checkers.fatal_errors import COLOUR
 from k8slite.lab.checkers.log_abridging import Moments
 from k8slite.lab.journal import (
     FaultEvidence,
@@ -25,6 +24,7 @@ from k8slite.lab.journal import (
     Record,
 )
 from k8slite.lab.journal.cluster_records import TERMINATED, ContainerExit, EventCount
+from k8slite.lab.journal.secrets.hiding import COLOUR
 from k8slite.lab.journal.service_records import NOT_ATTACHED
 from k8slite.lab.runner.observers.container_logs import ContainerLog, Growth, ReadLine
 from k8slite.lab.world import SeesLogFiles, World

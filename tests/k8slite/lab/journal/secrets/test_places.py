@@ -225,3 +225,9 @@ def test_the_sentences_and_errors_of_every_type_of_record_are_redacted():
             assert getattr(Passwords().hide_record(record), field) == "a://u:[hidden]@db"
             checked.add(kind)
     assert checked >= {j.LogLine, j.Op, j.Step, j.HistoryDoubted}
+
+
+@pytest.mark.parametrize("key", ["\x1b[36mpassword\x1b[0m=", "\x1b[36mpassword=\x1b[0m"])
+def test_a_loggers_colours_do_not_protect_a_password(key):
+    assert Passwords().hide(f"{key}Zq81x user=app") == "password=[hidden] user=app"
+    assert Passwords().hide("\x1b[32mready\x1b[0m") == "\x1b[32mready\x1b[0m"
