@@ -34,6 +34,8 @@ RUNS = [
     ),
     # Redis with Sentinel and fencing, whose Service db-master selects db-0 by name.
     Truth("redis-stale-service", 84, dict.fromkeys(CHECKS[1:4], "staleService"), "role label"),
+    # Each of two Redis servers promoted the other in its preStop hook, and went on for 20 seconds.
+    Truth("redis-lossy-handover", 1251, {"data": "lossyHandover"}, "CLIENT PAUSE"),
 ]
 
 
@@ -43,7 +45,7 @@ def test_a_real_run_gets_its_true_verdict_even_if_no_server_names_itself(truth, 
     with lzma.open(Path(__file__).with_name("recorded") / f"{truth.name}.jsonl.xz") as file:
         lines = [line for line in file if names_servers or b'"servedBy"' not in line]
     verdict = judge(read_journal(lines))
-    checks = [verdict.check(name) for name in CHECKS]
+    checks = [check for check in verdict.checks if check.name in CHECKS]
     failed = {check.name: check.violation for check in checks if check.result != "pass"}
     assert {name: found.diagnoses[0].cause for name, found in failed.items()} == truth.failures
     measured = {m.name: m.value for m in verdict.check("data").measurements}

@@ -130,7 +130,7 @@ def _cause_by_author(loss: Loss) -> Diagnosis | None:
         return Diagnosis("returnedPrimary", text, fix)
     if loss.by(Author.HANDING_OVER):
         name = loss.name_of(Author.HANDING_OVER)
-        text = f"{name} kept taking the application's writes after its successor had begun"
+        text = f"{name} kept taking the application's writes after a successor had begun"
         fix = HAND_OVER.get(engine, "make the primary read-only before its successor is promoted")
         return Diagnosis("lossyHandover", text, fix)
     if loss.by(Author.LINGERING):

@@ -31,7 +31,7 @@ BURST_SECONDS: Final = 2.0
 UNBOUNDED: Final = {
     Author.SUCCESSOR: "after it had taken over",
     Author.RETURNED: "after it had been replaced and had restarted",
-    Author.HANDING_OVER: "after the handover to its successor",
+    Author.HANDING_OVER: "after the handover",
     Author.LINGERING: "long after the fault had ended",
     Author.EARLY: f"more than {LAG_SECONDS:g} seconds before the fault",
     Author.UNHARMED: "while no fault was hitting it",
@@ -100,8 +100,9 @@ class Loss:
         return self._by_author.get(author, ())
 
     def name_of(self, author: Author) -> str:
-        """The name of the member that acknowledged the first of these lost writes."""
-        return pod_name(self.authors.member_of(self.by(author)[0]))
+        """Name the members that acknowledged these lost writes."""
+        pods = dict.fromkeys(map(self.authors.member_of, self.by(author)))
+        return " and ".join(map(pod_name, pods))
 
     @cached_property
     def unrouted(self) -> list[Call]:
