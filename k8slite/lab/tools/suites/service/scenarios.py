@@ -92,6 +92,8 @@ class Deployed:
     """Names a Job that would take requests during a real upgrade. The tests never rerun a Job."""
     keeps_data: bool = False
     """Whether the cluster is the user's, so that the data in its pods may matter."""
+    has_pod_network: bool = True
+    """False if pods are plain processes, whose probes no partition affects."""
 
     def workloads_of(self, pods: Sequence[PodInfo]) -> list[Obj]:
         """Return the workloads whose templates have the labels of these pods."""
@@ -332,10 +334,12 @@ class _Planner:
         if any(pod.obj["spec"].get("hostNetwork") for pod in victim.pods):
             caveats.append(f"{victim.service} uses the host network, so it only crashed")
         else:
+            # No real partition comes between a kubelet and its pods, so their probes still pass.
+            peers = {"peers": "pods:*/"} if self.deployed.has_pod_network else {}
             steps += [
                 _until(_ready(own), waits.ready_seconds(own.pods) + waits.EFFECT_SECONDS),
                 {"wait": "5s"},  # for the connection pools to fill again
-                {"partition": {"target": target, "allowIdle": True}},
+                {"partition": {"target": target, **peers, "allowIdle": True}},
                 {"wait": duration_text(silence)},
             ]
             keeps_data = self.deployed.keeps_data

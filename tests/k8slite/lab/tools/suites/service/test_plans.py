@@ -104,6 +104,7 @@ def test_a_dependency_is_deleted_while_silent_and_may_be_optional(optional):
     (test,) = plan_tests(deployed(), {}, ["dependency"], Demands(optional=optional))
     kinds = [kind for step in test.spec["steps"] for kind in step if kind != "wait"]
     assert kinds == ["kill", "partition", "maintenance", "heal"]
+    assert steps_of(test, "partition")[0]["peers"] == "pods:*/", "its kubelet still reaches it"
     assert any("errors" in check for check in test.spec["expect"]) == bool(optional)
 
 
