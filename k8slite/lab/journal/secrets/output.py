@@ -42,8 +42,9 @@ OUTPUT_PLACES: Final = tuple(
 )
 MASK: Final = re.compile(
     r"(?i)\W{1,2}|\*+|x{3,}|<[a-z_ -]+>|null|none|nil|yes|no|true|false|%[sv]|sha256:[0-9a-f]{12}"
+    r"|(?-i:VALUE)"
 )
-"""Matches what programs print in place of a password, and our own digests."""
+"""Matches what programs print in place of a password, and our own digests and placeholders."""
 KEY: Final = re.compile(r"""([\w.-]+)\W*$""")
 VAGUE_KEY: Final = re.compile(r"(?i)pass|secret|token|credentials?")
 """These words also label counters and objects, as in `token=7` and `secret: db-login`."""
