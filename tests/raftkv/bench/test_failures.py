@@ -30,8 +30,15 @@ from tests.waiting import until
 OPTIONS = LoadOptions(seconds=1)
 
 
-def made_up(sizes, speeds=(0.99, 1, 1.01), lost=0):
-    """Return results in which only three members suffer from a slow follower."""
+def made_up(sizes, speeds=(0.99, 1, 1.01), lost=0, is_drift=True):
+    """Return results in which only three members suffer from a slow follower.
+
+    With `is_drift`, all sizes see the same speed in the same round, so that pairing removes it.
+    """
+
+    def rounds(size):
+        order = speeds if is_drift or size == sizes[0] else speeds[::-1]
+        return [one_round(size, speed) for speed in order]
 
     def one_round(size, speed):
         cells = {}
@@ -41,7 +48,7 @@ def made_up(sizes, speeds=(0.99, 1, 1.01), lost=0):
             cells[state] = Cell("raftkv", size, 1, OPTIONS, *figures, None)
         return Round(cells, cells, {"leader_frozen": [1.0, 1.4]} if size > 2 else {}, 100, lost)
 
-    rows = [combine([one_round(n, s) for s in speeds], with_estimate=True) for n in sizes]
+    rows = [combine(rounds(size), with_estimate=True) for size in sizes]
     return FailureMeasurement(Grid(sizes, [256], OPTIONS)).results() | {
         "results": rows,
         "advice": advice(rows),
@@ -58,7 +65,7 @@ def test_the_advice_claims_only_what_the_rounds_show():
     assert "estimated throughput on separate hosts changes by -20% (-20% to -20%)" in to_five
     assert ("no additional failure" in to_six, "latency" in to_six) == (True, False)
     for speeds in ([1], [0.3, 2]):
-        recommended, unsure = made_up([3, 5], speeds)["advice"]
+        recommended, unsure = made_up([3, 5], speeds, is_drift=False)["advice"]
         assert ("too few rounds" in unsure, "latency" in unsure) == (True, False)
 
 
