@@ -11,7 +11,8 @@ import attrs
 from k8slite.cluster.layout import Layout
 from k8slite.grammar.fields import Invalid, duration_text
 from k8slite.lab.experiments.progress import say, warn
-from k8slite.lab.objects.older_volumes import FLAG
+from k8slite.lab.objects.older_volumes import FLAG, Harm, Hazard
+from k8slite.lab.targets.pods import parse_pods
 from k8slite.lab.tools.suites.database import power
 from k8slite.lab.tools.suites.database.discovery import Database
 from k8slite.lab.tools.suites.database.results import DatabaseRow
@@ -19,7 +20,8 @@ from k8slite.lab.tools.suites.database.scenarios import NODE_TESTS, Options, pla
 from k8slite.lab.tools.suites.database.survey import MEMBER_SECONDS, SUBJECT, Hints, Survey
 from k8slite.lab.tools.suites.shared.base import BaseSuite
 from k8slite.lab.tools.suites.shared.contract import Discovery, Needs
-from k8slite.lab.tools.suites.shared.plans import SuiteTest
+from k8slite.lab.tools.suites.shared.plans import SuiteTest, scenario_of
+from k8slite.lab.worlds.processes.data_guard import endangered, read_volume_users
 
 
 @attrs.frozen(kw_only=True)
@@ -47,7 +49,8 @@ class DatabaseSuite(BaseSuite):
 
     def losses(self, layout: Layout, tests: Sequence[SuiteTest]) -> dict[str, list[str]]:
         """Even a crash can wipe a database, so every test counts."""
-        return {test.name: [f"the database {self.title}"] for test in tests}
+        losses = super().losses(layout, tests)
+        return {name: [f"the database {self.title}", *losses[name]] for name in losses}
 
     def discover(self, layout: Layout) -> Discovery:
         spec = layout.read()[0]
@@ -69,11 +72,13 @@ class DatabaseSuite(BaseSuite):
         if not self._discovered:
             self._discovered.append(database.primary.workload)
             self._announce(database)
-        if self.name and not (self.allows_data_loss or self.save):
-            raise Invalid(_refusal(database))
         options = self._options_for(layout)
-        tests = plan_tests(database, options, self.kinds, nodes=spec.nodes, runtime=spec.runtime)
-        return Discovery(survey, list(tests))
+        tests = list(
+            plan_tests(database, options, self.kinds, nodes=spec.nodes, runtime=spec.runtime)
+        )
+        if self.name and not (self.allows_data_loss or self.save):
+            raise Invalid(_refusal(database, _other_volumes(layout, database, tests)))
+        return Discovery(survey, tests)
 
     def _options_for(self, layout: Layout) -> Options:
         if self.name:
@@ -103,9 +108,25 @@ class DatabaseSuite(BaseSuite):
             self.clusters.warnings.append(warning)
 
 
-def _refusal(database: Database) -> str:
+def _other_volumes(layout: Layout, database: Database, tests: Sequence[SuiteTest]) -> list[str]:
+    """Name the volumes besides the database's claims whose data the tests can destroy."""
+    users = read_volume_users(layout)
+    found: set[str] = set()
+    for test in (test for test in tests if not test.skipped):
+        scenario = scenario_of(test.name, test.spec)
+        found.update(endangered(users, scenario, scenario.steps)[1])
+        if database.operator and test.kind in NODE_TESTS:  # it may be evicted from the node first
+            operator = parse_pods(f"pods:{database.operator.selection}")
+            found.update(users.endangered_by(Hazard(test.name, Harm.REPLACES_PODS, [operator])))
+    namespace = database.primary.pod.namespace
+    return sorted(found - {f"claim {namespace}/{claim}" for claim in database.claims})
+
+
+def _refusal(database: Database, other_volumes: Sequence[str]) -> str:
     claims = f" in the claims {', '.join(database.claims)}" if database.claims else ""
+    others = f", and also the data in {', '.join(other_volumes)}" if other_volumes else ""
     return (
         f"these tests can destroy all data of {database.primary.workload}{claims}, since even a "
-        f"crash can wipe a database: pass {FLAG} if you do not need it, or test a copy with -f"
+        f"crash can wipe a database{others}: pass {FLAG} if you do not need it, or test a copy "
+        "with -f"
     )

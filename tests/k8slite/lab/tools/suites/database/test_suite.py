@@ -7,19 +7,25 @@ import pytest
 from k8slite.cli import chaos_suites
 from k8slite.cli.command import main
 from k8slite.grammar.fields import Invalid
+from k8slite.lab.objects.older_volumes import VolumeUsers
+from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.tools.suites.database import suite as module
 from k8slite.lab.tools.suites.database.discovery import Endpoint
+from k8slite.lab.tools.suites.database.operators import Operator
 from k8slite.lab.tools.suites.database.suite import DatabaseSuite
 from k8slite.lab.tools.suites.shared.clusters import SuiteClusters
+from tests.k8slite.lab.scenario.test_hazards import EMPTY_DIR, pod
 from tests.k8slite.lab.tools.suites.database.test_discovery import CLAIM, database_of, server
 
 LAYOUT = SimpleNamespace(read=lambda: [SimpleNamespace(runtime="oci", nodes=3)])
 
 
-def discover(monkeypatch, database, *flags):
+def discover(monkeypatch, database, *flags, pods=()):
     """Return the suite of a command and its tests, as if the survey had found this database."""
     suites = []
     monkeypatch.setattr(chaos_suites, "run_suite", lambda suite: suites.append(suite) or 0)
     monkeypatch.setattr(SuiteClusters, "in_world", lambda *_: database)
+    monkeypatch.setattr(module, "read_volume_users", lambda _: VolumeUsers([], pods))
     assert main(["chaos", "database", "--name", "mine", "--only", "crash", *flags]) == 0
     return suites[0], suites[0].discover(LAYOUT).tests
 
@@ -31,6 +37,22 @@ def test_a_database_needs_allow_data_loss_with_or_without_claims(monkeypatch, vo
         discover(monkeypatch, database)
     _, tests = discover(monkeypatch, database, "--allow-data-loss")
     assert [test.name for test in tests] == ["crash"]
+
+
+@pytest.mark.parametrize(("test", "named"), [("crash", []), ("node", ["manager", "impatient"])])
+def test_the_refusal_names_the_other_pods_that_would_lose_data(monkeypatch, test, named):
+    pods = [
+        pod(name, name, "node-1", name, toleration, cache=EMPTY_DIR)
+        for name, toleration in (("manager", 300), ("impatient", 5), ("bystander", 300))
+    ]
+    operator = Operator(
+        workload="default/manager", selection="default/app=manager", pods=PodInfo.of(pods[:1])
+    )
+    database = database_of([server("db-0", "primary"), server("db-1")], operator=operator)
+    with pytest.raises(Invalid) as refusal:
+        discover(monkeypatch, database, "--only", test, pods=pods)
+    names = [obj["metadata"]["name"] for obj in pods]
+    assert [name for name in names if f"cache of pod default/{name}" in str(refusal.value)] == named
 
 
 def test_the_reports_say_what_was_tested(monkeypatch):
