@@ -50,7 +50,10 @@ class WebSocketResponse(StreamResponse):
                 await self.run(writer)
                 await websocket.close()
                 nursery.cancel_scope.cancel()
-        except* trio.BrokenResourceError as errors:
+        except ExceptionGroup as errors:
+            # Before Python 3.11.4, `except*` would wrap the new exception in another group.
+            if errors.split(trio.BrokenResourceError)[1] is not None:
+                raise
             raise trio.BrokenResourceError("the stream broke off") from errors
 
 
