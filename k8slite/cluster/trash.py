@@ -244,14 +244,17 @@ class Keeper:
 
     def empty_volume(self, origin: Origin) -> None:
         """Keep the files of a volume that no process uses, and leave it empty."""
-        status = origin.directory.stat()
+        files = self._next_place() / "files"
         self.move_unused_volume(origin)
-        as_root(partial(_create_like, origin.directory, status))
+        as_root(partial(_create_like, origin.directory, files))
+
+    def _next_place(self) -> Path:
+        return self._directory() / "volumes" / str(self._volume_count)
 
     def _keep_volume(self, origin: Origin, *, may_rename: bool) -> None:
         if origin.directory.is_symlink() or not origin.directory.exists():
             return
-        place = self._directory() / "volumes" / str(self._volume_count)
+        place = self._next_place()
         self._volume_count += 1
         place.mkdir()
         record = {
@@ -312,7 +315,8 @@ def _try_rename(source: Path, target: Path) -> bool:
     return True
 
 
-def _create_like(directory: Path, status: os.stat_result) -> None:
+def _create_like(directory: Path, model: Path) -> None:
+    status = model.stat()  # here, because owners have other IDs outside a user namespace
     directory.mkdir(exist_ok=True)
     os.chown(directory, status.st_uid, status.st_gid)
     directory.chmod(status.st_mode)
