@@ -27,7 +27,8 @@ if sys.argv[1] != "default":
 if sys.argv[1] == "blocks":
     signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
 with socket.create_server(("127.0.0.1", 0)) as listener:
-    print(os.getpid(), listener.getsockname()[1], flush=True)
+    # One write, because two servers may share the pipe.
+    os.write(1, b"%d %d\\n" % (os.getpid(), listener.getsockname()[1]))
     while True:
         time.sleep(0.05)
 """
