@@ -65,7 +65,8 @@ class WatchStream:
         if ended or not data:
             raise Refused("the server ended a stream of watches")
         self._socket.sendall(back)
-        now, before = time.monotonic(), len(self.delays)
+        now = time.monotonic()
+        before = len(self.delays)
         for response in map(WatchResponse.FromString, split_messages(self._buffer)):
             if response.canceled:
                 raise Refused(f"a watch was canceled: {response.cancel_reason}")

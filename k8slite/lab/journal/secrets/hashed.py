@@ -16,7 +16,8 @@ from k8slite.lab.journal.secrets.passwords import HIDDEN, names_in, replace_in_d
 
 def hidden_for_hash(document: Any, sources: Iterable[Any]) -> Any:
     """Copy a document without the passwords that the `sources` have."""
-    known, names = Known(None, has_all_spellings=False), ""
+    known = Known(None, has_all_spellings=False)
+    names = ""
     for source in sources:
         replace_in_data(source, known.note)
         for name in names_in(source):

@@ -37,7 +37,8 @@ class ObjectReader:
 
     def _documents(self, kind: str, obj: Mapping[str, Any]) -> Iterator[Any]:
         metadata = obj["metadata"]
-        namespace, name = metadata.get("namespace", ""), metadata["name"]
+        namespace = metadata.get("namespace", "")
+        name = metadata["name"]
         yield {"kind": kind, "metadata": {"namespace": namespace, "name": name}}
         if kind == "Secret":
             yield {"kind": kind, "data": obj.get("data")}
