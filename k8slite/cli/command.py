@@ -30,6 +30,7 @@ from k8slite.cli import (
     node,
     operate,
     proxy,
+    repair,
     status,
     store,
     trash,
@@ -92,7 +93,7 @@ def parser(called: str = "bench") -> argparse.ArgumentParser:
     )
     made.add_argument("--version", action=_Version, nargs=0, help="show the version and exit")
     commands = made.add_subparsers(title="commands", metavar="COMMAND")
-    for group in (up, end, operate, status, describe, logs, node, store, backup, trash):
+    for group in (up, end, operate, repair, status, describe, logs, node, store, backup, trash):
         group.add_commands(commands)
     chaos.add_commands(commands, called=called in ("bench", "chaos"))
     for group in (dashboard, cloud, images, proxy, kind_launcher, envtest, doctor, demo, version):

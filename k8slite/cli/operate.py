@@ -1,4 +1,4 @@
-"""`k8slite scale | remove | replace | restart | repair`: change a running cluster."""
+"""`k8slite scale | remove | replace | restart`: change a running cluster."""
 
 from __future__ import annotations
 
@@ -17,14 +17,11 @@ from k8slite.cli.common import (
     add_command,
     add_name,
     add_output,
-    existing,
-    note_if_stopped,
     running,
 )
-from k8slite.cli.output import CommandFailed, UsageError, error_message, pluralize, print_json
+from k8slite.cli.output import CommandFailed, UsageError, pluralize, print_json
 from k8slite.cluster import lock
 from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.parser import seconds
@@ -32,8 +29,6 @@ from raftkv.base.cli.parser import seconds
 if TYPE_CHECKING:
     from k8slite.cluster.changes.actions import LiveCluster
     from k8slite.cluster.changes.runner import Runner
-    from k8slite.cluster.changes.view import Process
-    from k8slite.cluster.store.recovery import Survey
 
 __all__ = ["Report", "add_commands", "operate"]
 
@@ -56,11 +51,13 @@ have no quorum. If the command is interrupted, it prints the command that finish
 
 examples:
   k8slite remove control-plane-1
+  k8slite remove control-plane-4,control-plane-5
   k8slite remove raft-leader      the control plane whose member leads the store
 """
 REPLACE: Final = """\
 Replace control planes by name, dead or alive, with new machines. The old member is removed from the
-store, and an empty member with the same name and a new ID joins. The old machine's faults end.
+store, and an empty member with the same name and a new ID joins. Faults no longer apply to the
+replaced machine, but continue on all others.
 
 This needs a working majority of the store's members, and is refused if the other members would have
 no quorum.
@@ -78,16 +75,6 @@ targets:
   raftkv, apiserver, scheduler, kubelet, ...  all components of a role
   control-plane-2, control-plane              one control plane, or all of them
   node-1                                      the kubelet and the proxy of a node
-"""
-REPAIR: Final = """\
-Replace store members whose data is lost or damaged. This needs a running cluster with a working
-majority of members, and loses no writes.
-
-Without a majority, --force-new-quorum continues from the most up-to-date surviving member, whether
-the cluster is running or stopped. Writes that only the other members had are lost, and all watches
-restart.
-
-A member that a fault holds down stays down, and its disk is not read: see `k8slite replace`.
 """
 
 
@@ -113,23 +100,20 @@ def add_commands(commands: Any) -> None:
         )
     restart = add_command(commands, "restart", "restart components gracefully", _restart, RESTART)
     restart.add_argument("targets", nargs="+", metavar="TARGET", help="see above")
-    repair = add_command(
-        commands, "repair", "replace store members that lost their data", _repair, REPAIR
+    for parser in (scale, remove, replace, restart):
+        add_common_flags(parser)
+
+
+def add_common_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags that `operate` and `Report` read."""
+    parser.add_argument(
+        "--timeout",
+        type=_seconds,
+        default="2m",
+        metavar="TIME",
+        help="give up after this long without progress (default: %(default)s)",
     )
-    repair.add_argument(
-        "--force-new-quorum",
-        action="store_true",
-        help="without a majority, continue from the most up-to-date member; may lose writes",
-    )
-    for parser in (scale, remove, replace, restart, repair):
-        parser.add_argument(
-            "--timeout",
-            type=_seconds,
-            default="2m",
-            metavar="TIME",
-            help="give up after this long without progress (default: %(default)s)",
-        )
-        add_output(add_name(parser))
+    add_output(add_name(parser))
 
 
 def _seconds(text: str) -> float:
@@ -228,7 +212,7 @@ def operate(
                 await operation(runner, cluster)
             finally:
                 if cluster.forced:  # the user must learn of the loss even if the rest fails
-                    report.warn(_loss(cluster.forced))
+                    report.warn(loss_warning(cluster.forced))
             return runner, cluster
 
     try:
@@ -303,16 +287,17 @@ def _warn_of_even_size(spec: ClusterSpec, report: Report) -> None:
 
 async def _control_planes(arguments: argparse.Namespace, cluster: LiveCluster) -> list[int]:
     """The numbers of the control planes that a command names. Raises CommandFailed."""
-    from k8slite.cluster.changes.targets import NoTarget, control_plane_of
+    from k8slite.cluster.changes.targets import NoTarget, control_plane_of, split_targets
 
     view = await cluster.observe(nodes=False)
+    names = split_targets(arguments.targets)
     try:
-        return list(dict.fromkeys(control_plane_of(view, name) for name in arguments.targets))
+        return list(dict.fromkeys(control_plane_of(view, name) for name in names))
     except NoTarget as error:
         raise CommandFailed(str(error)) from error
 
 
-def _plane_names(numbers: Iterable[int]) -> list[str]:
+def plane_names(numbers: Iterable[int]) -> list[str]:
     return [f"control-plane-{number}" for number in numbers]
 
 
@@ -322,13 +307,13 @@ def _remove(arguments: argparse.Namespace) -> int:
     report = Report(arguments)
 
     def gone(_: Runner) -> set[str]:
-        return set(targets.names) - set(_plane_names(layout.read()[0].plane_numbers))
+        return set(targets.names) - set(plane_names(layout.read()[0].plane_numbers))
 
     targets = _Targets(arguments, "remove", gone)
 
     async def remove(runner: Runner, cluster: LiveCluster) -> None:
         numbers = await _control_planes(arguments, cluster)
-        targets.names = _plane_names(numbers)
+        targets.names = plane_names(numbers)
         if numbers and len(numbers) == layout.read()[0].control_planes:
             raise CommandFailed(
                 "cannot remove the last control plane: add another with `k8slite scale "
@@ -340,7 +325,7 @@ def _remove(arguments: argparse.Namespace) -> int:
     after, _ = layout.read()
     _warn_of_even_size(after, report)
     removed = targets.names
-    left = _plane_names(after.plane_numbers)
+    left = plane_names(after.plane_numbers)
     return report.result(
         f"Removed {', '.join(removed)}. Cluster {arguments.name!r} has {', '.join(left)}.",
         removed=removed,
@@ -354,11 +339,11 @@ def _replace(arguments: argparse.Namespace) -> int:
     if spec.store == "memory":
         raise CommandFailed("with --store memory, a new control plane would have no objects")
     report = Report(arguments)
-    targets = _Targets(arguments, "replace", lambda runner: _plane_names(runner.replaced))
+    targets = _Targets(arguments, "replace", lambda runner: plane_names(runner.replaced))
 
     async def replace(runner: Runner, cluster: LiveCluster) -> None:
         numbers = await _control_planes(arguments, cluster)
-        targets.names = _plane_names(numbers)
+        targets.names = plane_names(numbers)
         for number in numbers:
             await runner.replace_control_plane(number)
 
@@ -367,7 +352,7 @@ def _replace(arguments: argparse.Namespace) -> int:
 
 
 def _restart(arguments: argparse.Namespace) -> int:
-    from k8slite.cluster.changes.targets import NoTarget, components_of
+    from k8slite.cluster.changes.targets import NoTarget, components_of, split_targets
 
     spec, _ = running(arguments.name).read()
     report = Report(arguments)
@@ -375,8 +360,9 @@ def _restart(arguments: argparse.Namespace) -> int:
 
     async def restart(runner: Runner, cluster: LiveCluster) -> None:
         view = await cluster.observe(nodes=False)
+        given = split_targets(arguments.targets)
         try:
-            names = [name for target in arguments.targets for name in components_of(view, target)]
+            names = [name for target in given for name in components_of(view, target)]
         except NoTarget as error:
             raise CommandFailed(str(error)) from error
         if spec.store == "memory" and "apiserver-1" in names:
@@ -393,101 +379,7 @@ def _restart(arguments: argparse.Namespace) -> int:
     return report.result(f"Restarted {what}.", restarted=names)
 
 
-def _repair(arguments: argparse.Namespace) -> int:
-    layout = existing(arguments.name)
-    spec, _ = layout.read()
-    report = Report(arguments)
-    require_own_control_plane(spec, "a repair")
-    if not spec.raft_members:
-        raise CommandFailed(f"with --store {spec.store}, the cluster has no members to repair")
-    if not layout.is_running():
-        return _repair_stopped(arguments, layout, spec, report)
-    from k8slite.cluster.changes.steps import ReplaceMember
-
-    down: list[Process] = []
-
-    async def repair(runner: Runner, cluster: LiveCluster) -> None:
-        view = await cluster.observe(nodes=False)
-        down.extend(member for member in view.members if member.is_down)
-        cluster.damage = _survey(layout, spec, report, [member.number for member in down]).damage
-        await runner.repair(force=arguments.force_new_quorum)
-
-    runner, cluster = operate(arguments, report, repair)
-    for member in down:
-        plane = f"control-plane-{member.number}"
-        report.warn(
-            f"a fault holds {member.name} down, so its disk was not read and it stays down: run "
-            f"`k8slite replace {plane}`, `k8slite remove {plane}` or `k8slite chaos heal`"
-        )
-    replaced = [step.component for step in runner.done if isinstance(step, ReplaceMember)]
-    if cluster.forced:
-        replaced += cluster.forced["replaced"]
-    elif arguments.force_new_quorum:
-        report.tell("note: the store has a majority, so no new quorum was forced")
-    sentence = f"No {'other ' if down else ''}member has lost or damaged its data."
-    if replaced:
-        sentence = f"Replaced {', '.join(replaced)}."
-    if cluster.forced:
-        sentence = f"The store has a new quorum, with the data of {cluster.forced['survivor']}."
-    return report.result(sentence, replaced=replaced, forced=cluster.forced)
-
-
-def _survey(
-    layout: Layout, spec: ClusterSpec, report: Report, down: Collection[int] = ()
-) -> Survey:
-    from k8slite.cluster.store.recovery import survey
-    from raftkv.errors import KvError
-
-    report.step(f"checking the data of {pluralize(spec.raft_members - len(down), 'member')}")
-    try:
-        return survey(layout, spec, down)
-    except (KvError, ValueError) as error:
-        raise CommandFailed(error_message(error)) from error
-
-
-def _repair_stopped(
-    arguments: argparse.Namespace, layout: Layout, spec: ClusterSpec, report: Report
-) -> int:
-    from k8slite.cluster.launcher import cleanup
-    from k8slite.cluster.store.members import number_of
-    from k8slite.cluster.store.recovery import force_quorum
-    from raftkv.errors import KvError
-
-    name = arguments.name
-    start = "`k8slite start" + ("`" if name == "local" else f" --name {name}`")
-    try:
-        layout.claim(name)
-        with lock.take(layout.lock):
-            cleanup.end_strays(layout)  # members may outlive a killed supervisor for a moment
-            found = _survey(layout, spec, report)
-            if found.outage and not (arguments.force_new_quorum and found.best):
-                raise CommandFailed(found.outage)
-            if found.outage:
-                report.step("forcing a new quorum")
-            forced = force_quorum(layout, spec) if found.outage else None
-    except lock.Held as error:
-        raise CommandFailed(f"cluster {name!r} is being started or repaired: try again") from error
-    except (KvError, ValueError) as error:
-        raise CommandFailed(error_message(error)) from error
-    if forced:
-        report.warn(_loss(forced))
-        return report.result(
-            f"The store has a new quorum, with the data of {forced['survivor']}. The other members "
-            f"join it at {start}.",
-            replaced=forced["replaced"],
-            forced=forced,
-        )
-    if found.damage:
-        names = ", ".join(f"raftkv-{number_of(id_)}" for id_ in found.damage)
-        raise CommandFailed(
-            f"{names} must be replaced. The store still has a majority, so there is no need to "
-            f"force a new quorum: run {start}, then `k8slite repair`"
-        )
-    note_if_stopped(name)
-    return report.result("No member has lost or damaged its data.", replaced=[], forced=None)
-
-
-def _loss(forced: Mapping[str, Any]) -> str:
+def loss_warning(forced: Mapping[str, Any]) -> str:
     return (
         f"{forced['loss']} Revisions continue from {forced['new_revision']}, so watchers get 410 "
         "Gone and list again."

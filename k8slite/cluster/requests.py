@@ -39,6 +39,8 @@ class Observation:
     """The IDs of the members that have never started."""
     isolated: tuple[str, ...] = ()
     """The control plane components that a fault cuts off from all other control planes."""
+    faults: tuple[Json, ...] = ()
+    """The active faults, as in `Status`."""
 
 
 class Observe(Request[Observation]):
@@ -110,6 +112,17 @@ class ForceQuorumWithout(Request[Json]):
 
     op = "force-quorum"
     down: tuple[int, ...] = ()
+
+
+@attrs.frozen
+class ForceQuorumFrom(Request[Json]):
+    """Like `ForceQuorum`, but continues from the member with this number.
+
+    It is a request of its own, because an older supervisor would ignore a new field.
+    """
+
+    op = "force-quorum-from"
+    survivor: int
 
 
 class ForceQuorum(Request[Json]):

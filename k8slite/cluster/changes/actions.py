@@ -105,8 +105,9 @@ class LiveCluster:
                 await self._ask(requests.Restart(step.component))
             case steps.ReplaceMember():
                 await self._ask(requests.ReplaceMember(step.component))
-            case steps.ForceQuorum():
-                self.forced = await self._ask(requests.ForceQuorum())
+            case steps.ForceQuorum(survivor=survivor):
+                force = requests.ForceQuorumFrom(survivor) if survivor else requests.ForceQuorum()
+                self.forced = await self._ask(force)
                 self._led_at = math.inf
             case steps.MoveLeader(to=to):
                 await self._in_store(lambda store: store.move_leader(to))

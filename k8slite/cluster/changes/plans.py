@@ -23,14 +23,10 @@ from k8slite.cluster.changes.steps import (
     Step,
     Wait,
 )
+from k8slite.cluster.changes.survivors import why_not_force
 from k8slite.cluster.changes.view import Process, View
 from k8slite.cluster.spec import CONTROL_ROLES, ROLES
-from k8slite.cluster.store.advice import (
-    FORCE_ADVICE,
-    FORCE_INTERRUPTED,
-    NO_REACHABLE_SURVIVOR,
-    NO_SURVIVOR,
-)
+from k8slite.cluster.store.advice import FORCE_ADVICE, FORCE_INTERRUPTED
 
 __all__ = ["plan_control_planes", "plan_repair", "plan_restart"]
 
@@ -100,20 +96,20 @@ def _wait_until_dispensable(view: View, process: Process) -> Step | None:
 # --- repair --------------------------------------------------------------------------------------
 
 
-def plan_repair(view: View, *, force: bool) -> Step | None:
+def plan_repair(view: View, *, force: bool, survivor: int = 0) -> Step | None:
     """Plan the next repair step, replacing one member at a time.
 
-    With `force`, a store that has no majority gets a new quorum.
+    With `force`, a store that has no majority gets a new quorum. It continues from the member with
+    the number `survivor`, or else from the most up-to-date member within reach.
     """
     if view.forcing:
-        return ForceQuorum("forcing a new quorum") if force else Refuse(FORCE_INTERRUPTED)
+        return ForceQuorum("forcing a new quorum", survivor) if force else Refuse(FORCE_INTERRUPTED)
     if why := _why_no_majority(view):
-        if all(member.damage for member in view.members):
-            return Refuse(f"{why}. {NO_SURVIVOR}")
-        if all(member.damage or member.is_down for member in view.members):
-            return Refuse(f"{why}. {NO_REACHABLE_SURVIVOR}")
+        is_hopeless = all(member.damage or member.is_down for member in view.members)
+        if (force or is_hopeless) and (obstacle := why_not_force(view, survivor)):
+            return Refuse(f"{why}. {obstacle}")
         if force:
-            return ForceQuorum(f"{why}; forcing a new quorum")
+            return ForceQuorum(f"{why}; forcing a new quorum", survivor)
         return Refuse(f"{why}. {_advice(view)}")
     working = [member for member in view.likely_voters if not member.is_down]
     # A leader needs an election timeout to notice that it has lost its majority.

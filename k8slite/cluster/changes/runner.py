@@ -155,10 +155,10 @@ class Runner:
     def restarted(self) -> list[str]:
         return [step.component for step in self.done if isinstance(step, Restart)]
 
-    async def repair(self, *, force: bool) -> None:
+    async def repair(self, *, force: bool, survivor: int = 0) -> None:
         def plan(view: View) -> Step | None:
             forced = any(isinstance(step, ForceQuorum) for step in self.done)
-            return plan_repair(view, force=force and not forced)
+            return plan_repair(view, force=force and not forced, survivor=survivor)
 
         await self._converge(plan)
 

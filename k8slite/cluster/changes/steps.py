@@ -100,6 +100,9 @@ class ReplaceControlPlane(Step):
 class ForceQuorum(Step):
     """Make the most advanced survivor the only voter, and replace all others."""
 
+    survivor: int = 0
+    """The number of the member to continue from instead, if the user has named one."""
+
 
 @attrs.frozen
 class Cordon(Step):

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterable
+
 from k8slite.cluster.changes.view import View
 from k8slite.cluster.spec import CONTROL_ROLES, LEADERS
 
@@ -10,6 +13,11 @@ __all__ = ["NoTarget", "components_of"]
 
 class NoTarget(Exception):
     """Raised when a target does not exist. The message is shown to the user."""
+
+
+def split_targets(texts: Iterable[str]) -> list[str]:
+    """Split lists such as `raftkv-1,raftkv-2`, which the commands of `k8slite chaos` accept too."""
+    return [name.strip() for text in texts for name in re.split("[+,]", text)]
 
 
 def control_plane_of(view: View, target: str) -> int:

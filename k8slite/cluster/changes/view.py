@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import attrs
 
 from k8slite.cluster.changes.steps import Pod
-from k8slite.cluster.health.store import needs_repair
+from k8slite.cluster.health.store import Faults, disk_faults, is_cut, needs_repair
 from k8slite.cluster.node_numbers import numbers_of
 from k8slite.cluster.requests import Observation
 from k8slite.cluster.spec import CONTROL_ROLES
@@ -29,16 +29,20 @@ class Process:
     state: str = "running"
     status: Mapping[str, Any] = attrs.field(factory=dict)
     held: bool = False
-    """Whether it is paused or killed without a time limit, and so does not come back by itself."""
+    """Whether a fault without a time limit pauses it, kills it or disables its disk."""
     last_words: str = ""
     id: int = 0
     """The id of a member of the store."""
     damage: str = ""
     """Why a member of the store must be replaced."""
     isolated: bool = False
-    """Whether a fault cuts it off from all other control planes."""
+    """Whether a fault cuts it off from the store's majority, or from all other control planes."""
     is_new: bool = False
     """Whether a member of the store has never started, and so cannot be a voter."""
+    cut_from: frozenset[str] = frozenset()
+    """The names of the members that a fault cuts it off from."""
+    disk_fault: str = ""
+    """What a fault has done to a member's disk: "is full", "hangs" or nothing."""
 
     @property
     def name(self) -> str:
@@ -51,7 +55,7 @@ class Process:
     @property
     def is_down(self) -> bool:
         """Whether a fault keeps it out of reach, for a while or for good."""
-        return self.state in ("paused", "killed") or self.isolated
+        return self.state in ("paused", "killed") or self.isolated or bool(self.disk_fault)
 
     @property
     def leads(self) -> bool:
@@ -155,6 +159,8 @@ class View:
             return f"{name} was removed from the store"
         if process.lost:
             return f"{name} has lost or damaged its data"
+        if process.disk_fault:
+            return f"the disk of {name} {process.disk_fault}"
         if process.state == "crashed" and process.last_words:
             return f"{name} has crashed ({process.last_words})"
         if process.state in ("waiting", "starting", "crashed"):
@@ -202,8 +208,38 @@ def view_of(answer: Observation, damage: Mapping[int, str]) -> View:
     return View(
         control_planes=answer.spec["control_planes"],
         node_count=answer.spec["nodes"],
-        processes=tuple(processes),
+        processes=_under_faults(processes, answer.faults),
         forcing=answer.forcing,
         own_names=tuple(each.get("name", "") for each in answer.spec.get("node_settings", ())),
         vacant=tuple(answer.spec.get("vacant", ())),
     )
+
+
+def _under_faults(processes: Sequence[Process], faults: Faults) -> tuple[Process, ...]:
+    """Add the effects of network and disk faults, which the state of a process does not show."""
+    members = [process for process in processes if process.role == "raftkv"]
+    electable = {member.name for member in members if _is_electable(member, members, faults)}
+
+    def under_faults(process: Process) -> Process:
+        if process.role not in CONTROL_ROLES:
+            return process
+        cut_from = frozenset(m.name for m in members if is_cut(process.name, m.name, faults))
+        on_disk = disk_faults(process.name, faults)
+        effects = ["is full" if fault["disk_full"] else "hangs" for fault in on_disk]
+        return attrs.evolve(
+            process,
+            cut_from=cut_from,
+            isolated=electable <= cut_from if electable else process.isolated,
+            disk_fault=next(iter(effects), ""),
+            held=process.held or any(fault["seconds"] is None for fault in on_disk),
+        )
+
+    return tuple(map(under_faults, processes))
+
+
+def _is_electable(member: Process, members: Sequence[Process], faults: Faults) -> bool:
+    """Whether a member is a voter that reaches a running majority of the voters that it knows."""
+    voters = member.status.get("members", ())
+    running = [other for other in members if other.id in voters and other.runs]
+    reached = [other for other in running if not is_cut(member.name, other.name, faults)]
+    return member.id in voters and 2 * len(reached) > len(voters)

@@ -130,8 +130,13 @@ def _problem(row: Row, leader: Mapping[str, Any]) -> str:
 
 def _can_write(member: str, faults: Faults) -> bool:
     """Whether no fault fills or hangs a member's disk, which its status would not show yet."""
-    broken = (fault for fault in faults if fault["disk_full"] or fault.get("kind") == "hang-disk")
-    return all(fault["host"] != member for fault in broken)
+    return not disk_faults(member, faults)
+
+
+def disk_faults(member: str, faults: Faults) -> Faults:
+    """List the faults that fill or hang a member's disk."""
+    own = (fault for fault in faults if fault["host"] == member)
+    return [fault for fault in own if fault["disk_full"] or fault.get("kind") == "hang-disk"]
 
 
 def _tolerance(working: Sequence[str], voters: int, faults: Faults) -> int:
@@ -149,7 +154,7 @@ def _has_quorum(members: Collection[str], voters: int, faults: Faults) -> bool:
 
 
 def _reach(member: str, members: Collection[str], faults: Faults) -> int:
-    return sum(not _is_cut(member, other, faults) for other in members)
+    return sum(not is_cut(member, other, faults) for other in members)
 
 
 def is_isolated(component: str, peers: Collection[str], faults: Faults) -> bool:
@@ -158,7 +163,8 @@ def is_isolated(component: str, peers: Collection[str], faults: Faults) -> bool:
     return any(not cut["others"] or (peers and set(peers) <= set(cut["others"])) for cut in cuts)
 
 
-def _is_cut(a: str, b: str, faults: Faults) -> bool:
+def is_cut(a: str, b: str, faults: Faults) -> bool:
+    """Whether a fault drops all packets between two hosts, in at least one direction."""
     return a != b and any(
         fault["loss"] >= 1
         and fault["host"] == host

@@ -16,6 +16,8 @@ import trio
 from k8slite.cluster import control
 from k8slite.cluster.changes.configuring import kubelets_to_restart, with_changeable
 from k8slite.cluster.changes.jobs import surplus
+from k8slite.cluster.changes.survivors import why_not_force, within_reach
+from k8slite.cluster.changes.view import view_of
 from k8slite.cluster.health.store import is_isolated
 from k8slite.cluster.messages import Json
 from k8slite.cluster.nodes import machines
@@ -25,6 +27,7 @@ from k8slite.cluster.publishing import PortTaken
 from k8slite.cluster.requests import (
     Configure,
     ForceQuorum,
+    ForceQuorumFrom,
     ForceQuorumWithout,
     Observation,
     Observe,
@@ -56,6 +59,7 @@ Change = (
     | ReplaceMember
     | ReplaceControlPlane
     | ForceQuorum
+    | ForceQuorumFrom
 )
 
 ELECTED_ROLES: Final = ("scheduler", "controller-manager")
@@ -102,6 +106,8 @@ class Requests:
         match request:
             case ForceQuorum():
                 return await self._force_quorum()
+            case ForceQuorumFrom(survivor):
+                return await self._force_quorum(survivor)
             case Configure(wanted):
                 await self._configure(with_changeable(self._supervisor.spec, wanted))
             case Resize(control_planes, nodes):
@@ -111,7 +117,8 @@ class Requests:
                 await self._resize(self._supervisor.spec.with_planes(numbers))
             case ReplaceControlPlane(number):
                 planes = self._of(*CONTROL_ROLES)
-                await self._replace([child for child in planes if child.component.number == number])
+                plane = [child for child in planes if child.component.number == number]
+                await self._replace(plane, is_new_machine=True)
             case SetNodes(numbers):
                 await self._resize(self._supervisor.spec.with_nodes(numbers))
             case Restart(name) | ReplaceMember(name):
@@ -133,6 +140,7 @@ class Requests:
             record.forcing,
             new_ids=tuple(id_ for id_ in record.ids if id_ not in record.started),
             isolated=tuple(child.name for child in self._isolated(*CONTROL_ROLES)),
+            faults=tuple(supervisor.faults.listed()),
         )
 
     def _isolated(self, *roles: str) -> list[SupervisedProcess]:
@@ -187,27 +195,35 @@ class Requests:
                     return
                 await trio.sleep(LOOK_AGAIN_SECONDS)
 
-    async def _replace(self, group: Sequence[SupervisedProcess]) -> None:
-        """Start these components as if on a new machine, which has no data and no faults."""
+    async def _replace(
+        self, group: Sequence[SupervisedProcess], *, is_new_machine: bool = False
+    ) -> None:
+        """Start these components without data. Only a new machine is also free of faults."""
+        await self._supervisor.job(MakeCertificates())  # the old ones may have expired
         layout, spec = self._supervisor.layout, self._supervisor.spec
         store = [child for child in group if child.component.role == "raftkv"]
         async with self._stopped(group, graceful=group != store):
             if store:
                 numbers = [member.component.number for member in store]
                 members.renew(layout, members.load(layout, spec), numbers)
-            await self._supervisor.faults.heal([child.name for child in group])
+            if is_new_machine:
+                await self._supervisor.faults.heal([child.name for child in group])
 
-    async def _force_quorum(self) -> Json:
+    async def _force_quorum(self, survivor: int = 0) -> Json:
         """Force a new quorum, and restart components whose caches may hold lost writes.
 
-        Components that a fault holds down stay down, and restart when it ends.
+        No fault ends. Components that a fault holds down stay down, and restart when it ends.
         """
         supervisor = self._supervisor
         store = self._of("raftkv")
-        isolated = self._isolated("raftkv")
+        view = view_of(await self._observe(), {})
+        if obstacle := why_not_force(view, survivor):
+            raise ValueError(obstacle)
+        reached = [member.number for member in within_reach(view, survivor)]
+        read = [survivor] if survivor else reached
+        unread = tuple(member.number for member in view.members if member.number not in read)
+        await supervisor.job(MakeCertificates())
         dead = [child for child in store if child.paused or child.dead_until is not None]
-        survivors = [child for child in store if child not in dead and child not in isolated]
-        down = tuple(child.component.number for child in store if child not in survivors)
         others = [k for k in self._of(*CONTROL_ROLES, "kubelet", "fleet") if k not in store]
         running = [child for child in others if child.alive and not child.paused]
         with ExitStack() as held:
@@ -217,13 +233,15 @@ class Requests:
             supervisor.fenced.update(process.pid for process in paused if process)
             awake = [child for child in store if child not in dead]
             async with self._stopped([*awake, *running], graceful=False):
-                forced = await supervisor.job(ForceQuorumWithout(down))
+                forced = await supervisor.job(ForceQuorumWithout(unread))
                 report("quorumForced", **{field: forced[field] for field in REPORTED})
                 for child in dead:
                     child.became_ready = trio.Event()  # it is a new member, which has no data yet
-                if not isolated:  # healing their peers would end the isolation
-                    await supervisor.faults.heal([child.name for child in survivors])
-        return forced
+        renewed = [member for member in view.members if member.name != forced["survivor"]]
+        return forced | {
+            "replaced": [member.name for member in renewed if member.number in reached],
+            "down": [member.name for member in renewed if member.number not in reached],
+        }
 
     # --- a changed description ------------------------------------------------------------------
 
@@ -296,7 +314,7 @@ class Requests:
         return await supervisor.job(job, spec=new)
 
     async def _retire(self, leaving: Sequence[SupervisedProcess]) -> None:
-        """Stop these components for good, and end the faults of their hosts."""
+        """Stop these components for good, and take their hosts out of all faults."""
         supervisor = self._supervisor
         async with self._stopped(leaving, graceful=True):
             supervisor.remove(leaving)

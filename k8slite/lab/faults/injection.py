@@ -57,6 +57,17 @@ SCRIPTED: Final = Evidence(False, "known only to the process that has injected i
 """The placeholder evidence that a cluster holds for a scripted fault."""
 
 
+@attrs.frozen
+class Release:
+    """Hosts that have left a fault although nobody healed it, as when their machine is removed."""
+
+    time: float
+    """A Unix timestamp."""
+    hosts: tuple[str, ...]
+    is_last: bool
+    """Whether the fault has ended, because nothing was left for it to affect."""
+
+
 @attrs.frozen(kw_only=True)
 class Injection:
     """A fault that was injected into a cluster."""
@@ -84,6 +95,7 @@ class Injection:
     """Whether the fault is still waiting for its crash point. `seconds` counts from then."""
     fired: float = 0.0
     """When a fault that waited for a moment of the store took effect, as a Unix timestamp."""
+    releases: tuple[Release, ...] = ()
 
     def __attrs_post_init__(self) -> None:
         # Only the evidence knows of pods that were hit after the start.
@@ -118,6 +130,7 @@ class Injection:
             "active": self.active,
             **({"armed": True} if self.is_armed else {}),
             **({"fired": self.fired} if self.fired else {}),
+            **({"releases": to_json(self.releases)} if self.releases else {}),
             "evidence": {
                 "tookEffect": evidence.took_effect,
                 "text": evidence.text,
@@ -166,4 +179,5 @@ class Injection:
             notes=tuple(stored["notes"]),
             is_armed=stored.get("armed", False),
             fired=stored.get("fired", 0.0),
+            releases=tuple(from_json(Release, release) for release in stored.get("releases", ())),
         )

@@ -9,6 +9,7 @@ import abc
 import collections
 import itertools
 import math
+import time
 from collections import Counter
 from collections.abc import Callable, Collection
 from typing import Any, Final, Generic, TypeVar
@@ -16,9 +17,9 @@ from typing import Any, Final, Generic, TypeVar
 import attrs
 import trio
 
-from k8slite.lab.faults.injection import Injection
+from k8slite.lab.faults.injection import Injection, Release
 from k8slite.lab.faults.values import Fault, Resolved
-from k8slite.lab.targets.resolution import Hit, NoTarget
+from k8slite.lab.targets.resolution import Hit, NoTarget, flows_without
 
 __all__ = ["Active", "Injector"]
 
@@ -92,6 +93,32 @@ class Active(Generic[C]):
         self.held = {name: each for name, each in self.held.items() if name not in components}
         if not self.held:
             self.heal()
+
+    def withdraw(self, hosts: Collection[str]) -> list[C]:
+        """Take hosts out of the fault, which continues for the others. Returns their components."""
+        before = self.resolved.flows
+        gone = [process for process in self.hit.processes if process.host in hosts]
+        ends = {host for flow in before for host in (*flow.sources, *flow.destinations)}
+        left = [host for host in hosts if host in ends or any(p.host == host for p in gone)]
+        if not left:
+            return []
+        components = [self.held[process.name] for process in gone]
+        flows = flows_without(before, hosts)
+        is_last = len(gone) == len(self.held) or bool(before and not flows)
+        self.record_release(left, is_last=is_last)
+        if is_last:
+            self.heal()
+        else:
+            self.release([process.name for process in gone])
+            self.resolved = attrs.evolve(self.resolved, flows=flows)
+            self.update(targets=self.hit.names, components=self.hit.components, flows=flows)
+        return components
+
+    def record_release(self, hosts: Collection[str], *, is_last: bool) -> None:
+        """Record that hosts leave the fault although nobody has healed it, so a verdict says so."""
+        if not self.timer.cancel_called and trio.current_time() < self.until:
+            release = Release(time.time(), tuple(sorted(hosts)), is_last)
+            self.update(releases=(*self.injection.releases, release))
 
 
 class Injector(abc.ABC, Generic[C]):

@@ -180,6 +180,17 @@ class ServedInjector(Injector[C]):
                 whole.append(active)
         await self.end(whole)
 
+    async def withdraw(self, hosts: Collection[str]) -> None:
+        """Take hosts out of all faults. A fault ends only if it then affects nothing."""
+        emptied = []
+        for active in self.active():
+            components = active.withdraw(hosts)
+            if active.timer.cancel_called:
+                emptied.append(active)
+            elif components:
+                await self._mechanism(active).release(active, components)
+        await self.end(emptied)
+
     def touching(self, hit: Hit) -> list[Active[C]]:
         """The active faults that hold one of these components, or have its host as a peer."""
         return [

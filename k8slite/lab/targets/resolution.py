@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 import random
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -127,6 +127,16 @@ class Flow:
         return source in self.sources and destination in self.destinations
 
 
+def flows_without(flows: Iterable[Flow], hosts: Collection[str]) -> tuple[Flow, ...]:
+    """Take hosts out of both ends of the flows, and drop the flows that are left with one end."""
+
+    def rest(end: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(host for host in end if host not in hosts)
+
+    narrowed = (Flow(rest(flow.sources), rest(flow.destinations)) for flow in flows)
+    return tuple(flow for flow in narrowed if flow.sources and flow.destinations)
+
+
 def resolve_target(target: Target, snapshot: Snapshot, rng: random.Random) -> Hit:
     """Resolve a target in a snapshot. Raises NoTarget, or NotNow if a retry may succeed."""
     return Resolver(snapshot, rng).find(target)
@@ -223,8 +233,10 @@ class Resolver:
             chosen = [unit for unit in units if unit in chosen]
         elif target.which in ("any", "follower"):
             chosen = self._draw(target, free if target.which == "any" else followers)
+        elif target.which == "all":  # If `besides` has them all, they are each other's peers.
+            chosen = free or units
         else:
-            chosen = free if target.which == "all" else followers
+            chosen = followers or [unit for unit in units if unit != leader]
         if not chosen:
             raise NoTarget(f"there is no {target}: this cluster has {len(units)} {target.role}")
         return Hit.union(chosen)

@@ -54,13 +54,16 @@ class NetworkFault(TargetedFault):
     def resolve(self, resolver: Resolver) -> Resolved:
         hit = _with_network(resolver.find(self.target))
         peers = _with_network(resolver.find(self.peers, hit)) if self.peers else Hit()
-        if both := [host for host in hit.hosts if host in peers.hosts]:
-            raise NoTarget(f"there is no network between {both[0]} and itself")
-        near, far = (*hit.hosts, *hit.pods), (*peers.hosts, *peers.pods) if self.peers else OTHERS
-        out = Flow(near, far)
-        back = Flow(far, near)
-        flows = {"both": (out, back), "to": (out,), "from": (back,)}[self.direction]
-        return Resolved(self, hit, peers, flows)
+        near = (*hit.hosts, *hit.pods)
+        far = (*peers.hosts, *peers.pods) if self.peers else OTHERS
+        is_mesh = not set(hit.hosts).isdisjoint(peers.hosts)
+        flows: list[Flow] = []
+        for out in _mesh(near, far, self.direction) if is_mesh else [Flow(near, far)]:
+            back = Flow(out.destinations, out.sources)
+            flows += {"both": (out, back), "to": (out,), "from": (back,)}[self.direction]
+        if not flows:
+            raise NoTarget(f"there is no network between {near[0]} and itself")
+        return Resolved(self, hit, peers, tuple(flows))
 
     def link_words(self, near: Sequence[str], far: str) -> str:
         """Describe the affected links for `k8slite status`."""
@@ -70,6 +73,16 @@ class NetworkFault(TargetedFault):
     def status_words(self, name: str) -> str:
         """The fault's text in `k8slite status`. `name` is like "between node-1 and all others"."""
         return f"packets {name} are hit by {self.kind}"
+
+
+def _mesh(near: Sequence[str], far: Sequence[str], direction: str) -> list[Flow]:
+    """List the links between two ends that share hosts, so that no link is affected twice."""
+    flows: list[Flow] = []
+    for host in near:
+        covered = [f.sources[0] for f in flows if direction == "both" and host in f.destinations]
+        if peers := tuple(peer for peer in far if peer != host and peer not in covered):
+            flows.append(Flow((host,), peers))
+    return flows
 
 
 def _with_network(hit: Hit) -> Hit:

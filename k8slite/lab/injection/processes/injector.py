@@ -31,7 +31,7 @@ from k8slite.lab.injection.processes.process_faults import ProcessFaults
 from k8slite.lab.injection.processes.settings import Settings
 from k8slite.lab.injection.served import ServedInjector
 from k8slite.lab.targets.notation import Target
-from k8slite.lab.targets.resolution import Hit, Process
+from k8slite.lab.targets.resolution import Hit
 
 __all__ = ["FaultInjector"]
 
@@ -127,12 +127,8 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
         await self._settings.apply()  # in case that has failed, so that the caller learns why
 
     async def heal(self, hosts: Collection[str]) -> None:
-        """End the faults of hosts that are replaced or removed."""
-        children = self._cluster.children
-        named = [Process(n, "", children[n].component.node if n in children else "") for n in hosts]
-        held = [p for a in self._active.values() for p in a.hit.processes if p.host in hosts]
-        hit = Hit((*named, *held))
-        await self.release(self.touching(hit), hit.components)
+        """Take hosts that are replaced or removed out of all faults."""
+        await self.withdraw(hosts)
 
     async def renew(self) -> None:
         """Apply the faults again after the nodes' network has changed."""

@@ -180,6 +180,7 @@ class ProcessFaults(Mechanism):
                 if not (child.paused if is_pause else child.has_to_be_dead)
             ]
             if undone:
+                active.record_release(undone, is_last=len(undone) == len(active.held))
                 active.release(undone)
 
     async def settle(self) -> None:

@@ -224,9 +224,13 @@ class ProcessCluster(ServedCluster, FaultMethods):
         """Replace a control plane, dead or alive, with a new machine of the same name."""
         self._change("replace", name)
 
-    def repair(self, *, force_new_quorum: bool = False) -> dict[str, Any]:
-        """Repair the store, and return the report of `k8slite repair -o json`."""
-        return self._change("repair", *(["--force-new-quorum"] if force_new_quorum else []))
+    def repair(self, *, force_new_quorum: bool = False, survivor: str = "") -> dict[str, Any]:
+        """Repair the store, and return the report of `k8slite repair -o json`.
+
+        `survivor` names the member from which a forced quorum continues, such as "raftkv-2".
+        """
+        flags = ["--force-new-quorum"] if force_new_quorum else []
+        return self._change("repair", *flags, *([f"--survivor={survivor}"] if survivor else []))
 
     def _change(self, *words: str) -> dict[str, Any]:
         command = module_command("k8slite.cli.main", *words, "--name", self.name, "-o", "json")

@@ -79,6 +79,26 @@ def test_a_draw_skips_the_dead_and_those_already_drawn():
         assert {*both.hit.names, *both.peers.names} == {"raftkv-1", "raftkv-3"}
 
 
+@pytest.mark.parametrize("direction", ["both", "to", "from"])
+@pytest.mark.parametrize(
+    ("target", "peers", "near", "far"),
+    [
+        ("raft-all", "raft-all", "123", "123"),
+        ("raft-all", "raft-leader", "123", "2"),
+        ("raft-all", "raft-followers", "123", "13"),
+        ("raftkv-1,raftkv-2", "raftkv-2,raftkv-3", "12", "23"),
+    ],
+)
+def test_ends_that_share_hosts_affect_each_link_between_them_once(
+    target, peers, near, far, direction
+):
+    resolved = aim("delay", target, peers=peers, direction=direction)
+    out = {(f"raftkv-{a}", f"raftkv-{b}") for a in near for b in far if a != b}
+    back = {(b, a) for a, b in out}
+    links = [link for f in resolved.flows for link in itertools.product(f.sources, f.destinations)]
+    assert sorted(links) == sorted({"both": out | back, "to": out, "from": back}[direction])
+
+
 def test_a_deposed_leader_that_does_not_know_it_is_not_the_leader():
     snapshot = cluster(changes={"raftkv-3": {"leading": True, "term": 6}})
     assert aim("kill", "raft-leader", snapshot).hit.names == ("raftkv-3",)
@@ -90,7 +110,7 @@ def test_a_deposed_leader_that_does_not_know_it_is_not_the_leader():
         ("kill", "node-7", {}, "there is no target 'node-7'; there are raft-leader"),
         ("kill", "zone:c", {}, "there are local-a, local-b"),
         ("partition", "kubelet-1", {}, "use node-1 instead"),
-        ("partition", "raftkv-1", {"peers": "control-plane-1"}, "and itself"),
+        ("partition", "raftkv-1", {"peers": "raftkv-1"}, "and itself"),
         ("partition", None, {"shape": "ring"}, "at least 4 members"),
         ("partition", None, {"groups": ["raft-leader", "raftkv-2"]}, "in two groups"),
         ("slow-disk", "node-1", {}, "no disk of its own"),

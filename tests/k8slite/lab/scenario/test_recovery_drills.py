@@ -88,8 +88,8 @@ def test_a_forced_quorum_that_reads_dead_disks_fails(tmp_path):
     )
     starts = (
         "cluster/supervision/changes.py",
-        "heal([child.name for child in survivors])",
-        "heal([child.name for child in store])",
+        "        renewed = [",
+        "        await supervisor.faults.heal([child.name for child in store])\n        renewed = [",
     )
     code, verdict = run(tmp_path, "recover-quorum", bug, starts)
     assert (code, check(verdict, "object")["result"]) == (1, "fail"), verdict["reason"]
