@@ -14,6 +14,8 @@ from k8slite.lab.tools.suites.shared.results import Results, Row
 MARKUP: Final = re.compile(r"[\\`*_\[\]<>|~&!]")
 LINKED: Final = re.compile(r"[@#$]|://|www\.|:[\w+-]+:|\bGH-\d|!\d", re.IGNORECASE)
 """What GitHub or GitLab turns into a link, a mention, an emoji or a formula, even if escaped."""
+CODE: Final = re.compile(r"(?<!\S)(`[^`|\\]+`[,;:.)]?)(?!\S)")
+"""A setting or command in backticks, which can stay a code span even in a table."""
 
 
 def as_markdown(results: Results) -> str:
@@ -53,10 +55,14 @@ def _section(title: str, lines: Iterable[str]) -> Iterator[str]:
 
 def escape(text: str) -> str:
     """Return Markdown that shows this text as it is, anywhere but at the start of a line."""
+    parts = CODE.split(printable(text))
+    return "".join(part if index % 2 else _escape_prose(part) for index, part in enumerate(parts))
 
+
+def _escape_prose(text: str) -> str:
     def escape_word(match: re.Match[str]) -> str:
         word = match[0]
         return f"`{word}`" if LINKED.search(word) else MARKUP.sub(r"\\\g<0>", word)
 
     # In a table, a code span cannot hold these three characters, so each is a word of its own.
-    return re.sub(r"[`|\\]|[^\s`|\\]+", escape_word, printable(text))
+    return re.sub(r"[`|\\]|[^\s`|\\]+", escape_word, text)

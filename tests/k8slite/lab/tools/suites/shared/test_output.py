@@ -83,6 +83,7 @@ def results_with(text):
 def test_users_text_stays_text_in_the_summary():
     parser = MarkdownIt().enable(["table", "strikethrough"])
     pieces = [*string.punctuation, *"   ab", "<img src=x>", "[a](b)", "&lt;", "**", "http://a.b"]
+    pieces += [" `", "` ", " `<b>@a` "]
     plain = [token.type for token in parser.parse(as_markdown(results_with("plain")))]
     for seed in range(200):
         text = "a" + "".join(random.Random(seed).choices(pieces, k=12)) + "z"
@@ -90,8 +91,15 @@ def test_users_text_stays_text_in_the_summary():
         assert [token.type for token in tokens] == plain
         parts = tokens[plain.index("tbody_close") - 3].children
         assert {part.type for part in parts} <= {"text", "code_inline"}
-        assert "".join(part.content for part in parts) == text
+        shown = "".join(part.content for part in parts)
+        assert re.sub("[` ]", "", shown) == re.sub("[` ]", "", text)
+        assert shown == text or "`" in text
         assert not any(re.search("[@#]|://", p.content) for p in parts if p.type == "text")
+
+
+def test_a_setting_in_backticks_is_code_in_the_summary():
+    summary = as_markdown(results_with("set `sync_binlog = 1`, and `a*b`"))
+    assert "| set `sync_binlog = 1`, and `a*b` |" in summary
 
 
 def test_a_report_replaces_its_own_summary_but_not_the_users(tmp_path):
