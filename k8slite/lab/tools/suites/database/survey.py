@@ -47,6 +47,11 @@ ABSENT_SECONDS: Final = 15.0
 LOGIN_SECONDS: Final = 5.0
 MEMBER_SECONDS: Final = 60.0
 """The extra time for each member that an operator creates. They often start one after another."""
+UNCHANGED_SECONDS: Final = 20.0
+"""How long the servers are left alone while pods are missing, unless a pod changes.
+
+Each question starts a client program, which takes CPU time from the pods that are starting.
+"""
 SENTINEL_PORT: Final = 26379
 REDIS_TLS_PORT: Final = 6380
 PEER_PORTS: Final = (2380, 4444, 4567, 4568)
@@ -58,6 +63,10 @@ TLS_HINT: Final = (
     "--client-env CLIENT_TLS_CERT=PATH --client-env CLIENT_TLS_KEY=PATH"
 )
 OWN_CLIENT: Final = "for another database, write a scenario with a client (docs/applications.md)"
+
+
+class _PodsMissing(NotReady):
+    """The database lacks a pod, or a pod is not ready. No answer of a server can change that."""
 
 
 @attrs.frozen(kw_only=True)
@@ -95,12 +104,15 @@ class Survey:
     _since: dict[str, float] = attrs.Factory(dict)
     _errors: dict[str, str] = attrs.Factory(dict)
     """Why a server that answers handshakes gave no status, by the name of its pod."""
+    _missing: tuple[object, float, _PodsMissing] | None = None
+    """The state of the pods when some were missing, until when to trust it, and the reason."""
     _found: Database | None = None
     """What `find` has returned, unless a test has begun since."""
 
     async def find(self, world: World) -> Database:
         """Wait until a database has all its members and one primary. Raises NotReady, Invalid."""
         self._since.clear()
+        self._missing = None
         self._waiter.startup = max(self._waiter.startup, MEMBER_SECONDS * self._may_grow)
 
         async def attempt() -> Database:
@@ -144,10 +156,22 @@ class Survey:
         return trio.current_time() > since + stretched(seconds)
 
     async def _read(self, world: World, client: Client) -> Database:
-        hints = self._hints
         listed = (await client.list(PODS, self._namespace or None)).items
         objects = (pod for pod in listed if not why_no_target(pod) and not job_of(pod))
         pods = [pod for pod in PodInfo.of(objects) if not pod.has_ended]
+        state = {(pod.uid, pod.running, meta.condition_is(pod.obj, "Ready")) for pod in pods}
+        if self._missing:
+            earlier, deadline, problem = self._missing
+            if state == earlier and trio.current_time() < deadline:
+                raise problem.with_traceback(None)
+        try:
+            return await self._ask(world, client, pods)
+        except _PodsMissing as missing:
+            self._missing = state, trio.current_time() + UNCHANGED_SECONDS, missing
+            raise
+
+    async def _ask(self, world: World, client: Client, pods: Sequence[PodInfo]) -> Database:
+        hints = self._hints
         servers = await self._servers(world, client, pods)
         chosen = servers
         if hints.pods:
@@ -186,14 +210,14 @@ class Survey:
         own = [member.pod for member in members]
         apart = [s.pod for s in (sentinel.sentinels if sentinel else ()) if s.pod not in own]
         if apart and not await are_all_made(apart, client):
-            raise NotReady("not all Sentinels have started")
+            raise _PodsMissing("not all Sentinels have started")
         labels = (
             await operators.labels_selecting(apart, client) if apart and apart[0].labels else ""
         )
         owner = next(iter(owners), None)
         operator = await operators.find_operator(owner, hints.operator, [*own, *apart], client)
         if operator and not any(meta.condition_is(pod.obj, "Ready") for pod in operator.pods):
-            raise NotReady(f"the operator {operator.workload} is not ready")
+            raise _PodsMissing(f"the operator {operator.workload} is not ready")
         return Database(
             members=members,
             selector=selector,
@@ -226,17 +250,17 @@ class Survey:
         pods = [pod for pod in pods if not job_of(pod.obj)]
         if asking and len(pods) < asking.members:
             wanted = f"{asking.name} asks for {asking.members} members"
-            raise NotReady(f"{wanted}, but has not created all of them: it has {len(pods)}")
+            raise _PodsMissing(f"{wanted}, but has not created all of them: it has {len(pods)}")
         for pod in pods:
             if not (pod.is_active and meta.condition_is(pod.obj, "Ready")):
-                raise NotReady(f"{pod.name} is not ready")
+                raise _PodsMissing(f"{pod.name} is not ready")
             if pod.uid not in {member.uid for member in own}:
                 if error := self._errors.get(pod.name):
                     raise NotReady(f"{pod.name} fails on {error}")
                 hint = "if it is no member, select the members with --pods"
                 raise NotReady(f"{pod.name} does not answer on port {primary.port}; {hint}")
         if not await are_all_made(pods, client):
-            raise NotReady(f"{primary.workload} has not created all its pods")
+            raise _PodsMissing(f"{primary.workload} has not created all its pods")
         return selector
 
     def _why_no_server(self, pods: Sequence[PodInfo]) -> str:
@@ -257,7 +281,7 @@ class Survey:
         )
         if any(why_not_started(pod.obj) for pod in pods):
             self._since.pop("absent", None)
-            return NotReady(problem if self._errors else STARTING)
+            return NotReady(problem) if self._errors else _PodsMissing(STARTING)
         if handshake.REFUSALS.keys() & set(protocols):  # an operator may still configure it
             return NotReady(problem) if self._may_grow else Invalid(problem)
         if self._has_lasted("absent", MEMBER_SECONDS if self._may_grow else ABSENT_SECONDS):

@@ -12,7 +12,12 @@ from k8slite.lab.runner.observers.application import ApplicationObserver
 from k8slite.lab.runner.observers.pods import PodObserver
 from k8slite.lab.tools.suites.database.discovery import Server
 from k8slite.lab.tools.suites.database.logins import Login
-from k8slite.lab.tools.suites.database.survey import ABSENT_SECONDS, Hints, Survey
+from k8slite.lab.tools.suites.database.survey import (
+    ABSENT_SECONDS,
+    UNCHANGED_SECONDS,
+    Hints,
+    Survey,
+)
 from k8slite.lab.tools.suites.shared.waiting import Waiter
 from k8slite.lab.workloads import NotReady
 from k8slite.lab.workloads.application.status import Status
@@ -126,6 +131,29 @@ def test_the_count_of_members_comes_from_the_owner_above_a_statefulset():
         return str(refusal.value)
 
     assert "Store db asks for 3 members" in in_simulation(work)
+
+
+def test_the_servers_are_asked_again_only_when_a_missing_member_may_have_come():
+    asked = []
+
+    class CountingSurvey(SimulatedSurvey):
+        async def _servers(self, world, client, pods):
+            asked.append(trio.current_time())
+            return await super()._servers(world, client, pods)
+
+    async def work(world, client, owner):
+        await create_member(client, "db-0", owner)
+        await create_member(client, "db-1", owner)
+        await trio.sleep(10)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(CountingSurvey(Hints(), "", Waiter(), True).find, world)
+            await trio.sleep(UNCHANGED_SECONDS / 2)
+            while_missing = len(asked)
+            await create_member(client, "db-2", owner)
+        return while_missing
+
+    assert in_simulation(work) == 1
+    assert asked[-1] < asked[0] + UNCHANGED_SECONDS, "the new pod was noticed at once"
 
 
 def test_the_operator_is_found_by_its_permissions_and_leaves_the_primarys_node():
