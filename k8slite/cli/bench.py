@@ -41,7 +41,7 @@ def add_commands(commands: Any, *, called: bool) -> None:
     """Add `bench`; only if it is `called` also its subcommands, which import slow modules."""
     parser = commands.add_parser(
         "bench",
-        help="run benchmarks",
+        help="benchmark quorum sizes, failovers and the control plane",
         description="Run a benchmark on this machine. Nothing else should run at the same time.",
     )
     if called:

@@ -18,6 +18,7 @@ from typing import Any, Final, TypeVar
 import attrs
 
 from k8slite.cli.common import add_name, ask, running
+from k8slite.cli.fault_examples import with_examples
 from k8slite.cli.output import CommandFailed, UsageError, print_json, print_table
 from k8slite.cli.target_help import narrowed, targets_help
 from k8slite.cluster.health.reasons import fault_words, listed
@@ -70,7 +71,7 @@ def _add(
     parser: argparse.ArgumentParser = actions.add_parser(
         action,
         help=f"{first[0].lower()}{first[1:]}".removesuffix(".").replace("%", "%%"),
-        description=words,
+        description=with_examples(words, action),
         formatter_class=argparse.RawDescriptionHelpFormatter,
         **more,
     )

@@ -58,11 +58,12 @@ LONG_RUNNING: Final = ("chaos run", "chaos search", "chaos operator", "chaos mat
 """Commands that may outlast an upgrade of k8slite, and therefore pin their code."""
 EPILOG: Final = """\
 examples:
-  k8slite demo                     see a chaos test from start to finish
-  k8slite up --detach              start 3 control planes and 2 nodes
-  k8slite chaos kill raft-leader   kill the store's leader
-  k8slite status                   see which member took over
-  k8slite down                     delete the cluster
+  k8slite demo                       see a chaos test from start to finish
+  k8slite up --detach                start 3 control planes and 2 nodes
+  k8slite chaos kill raft-leader     kill the store's leader
+  k8slite status                     see which member took over
+  k8slite down                       delete the cluster
+  k8slite bench quorum --sizes 3,5   measure both sizes, to choose a Raft quorum
 
 Run `k8slite COMMAND --help` for a command's options.
 To use kubectl, paste the `export KUBECONFIG=...` line that `up` prints.

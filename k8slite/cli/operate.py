@@ -89,7 +89,7 @@ def add_commands(commands: Any) -> None:
     )
     remove = add_command(commands, "remove", "remove a control plane by name", _remove, REMOVE)
     replace = add_command(
-        commands, "replace", "replace a control plane with a new machine", _replace, REPLACE
+        commands, "replace", "replace a control plane with a new, empty one", _replace, REPLACE
     )
     for parser in (remove, replace):
         parser.add_argument(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 
+from raftkv.base.cli.parser import Parser
 from raftkv.bench.hosts import agent
 from raftkv.bench.table import BENCHMARKS, FOR_DEVELOPERS, add_benchmarks
 
@@ -12,7 +13,7 @@ __all__ = ["build_parser", "main"]
 
 
 def build_parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = Parser(
         prog="raftkv bench",
         description="Benchmark the store. Use an otherwise idle machine. The default benchmark is "
         "`quorum`; see `raftkv bench quorum --help` for its flags.",

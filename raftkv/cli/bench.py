@@ -14,7 +14,7 @@ NOTHING_IS_A_FLAG = "\0"
 def add_command(commands: Any) -> None:
     parser = commands.add_parser(
         "bench",
-        help="run benchmarks on this machine",
+        help="benchmark quorum sizes and failovers on this machine",
         prefix_chars=NOTHING_IS_A_FLAG,
         add_help=False,
     )

@@ -51,6 +51,11 @@ A write is acknowledged once it is on the disks of a majority of the members.
 """
 
 EPILOG = """\
+examples:
+  raftkv serve --data-dir /tmp/kv       run a store with one member
+  raftkv plan --sizes 3,5               predict latency and availability for each quorum size
+  raftkv bench quorum --sizes 3,5       measure them on this machine
+
 Start one member, and use it from a second terminal:
   raftkv serve --data-dir /tmp/kv
   raftkv put greeting hello
@@ -81,6 +86,8 @@ def build_parser() -> argparse.ArgumentParser:
     )
     commands = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
     serve.add_command(commands)
+    plan.add_command(commands)
+    bench.add_command(commands)
     data.add_commands(commands)
     transactions.add_commands(commands)
     locks.add_commands(commands)
@@ -89,8 +96,6 @@ def build_parser() -> argparse.ArgumentParser:
     hashing.add_commands(commands)
     snapshots.add_commands(commands)
     recovery.add_command(commands)
-    plan.add_command(commands)
-    bench.add_command(commands)
     completion.add_command(commands)
     return parser
 

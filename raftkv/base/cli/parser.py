@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import argparse
+import copy
 import os
+import sys
 from collections.abc import Callable
-from typing import NoReturn
+from typing import Any, NoReturn
 
+from raftkv.base.cli import guidance
 from raftkv.base.duration import seconds_of
 
 __all__ = ["Parser", "UsageError", "check_writable", "seconds", "whole_units"]
@@ -17,12 +20,33 @@ class UsageError(Exception):
 
 
 class Parser(argparse.ArgumentParser):
-    """Reports a wrong command line in one sentence, without the whole usage."""
+    """Reports a wrong command line in one sentence, and suggests what was meant.
+
+    Its help opens with the purpose and the examples, instead of a list of all flags.
+    """
 
     error_prefix = "error"
 
     def error(self, message: str) -> NoReturn:
         self.exit(2, f"{self.error_prefix}: {message}\nSee `{self.prog} --help`.\n")
+
+    def parse_args(self, args: Any = None, namespace: Any = None) -> Any:
+        words = list(sys.argv[1:] if args is None else args)
+        parsed, unknown = self.parse_known_args(words, namespace)
+        if unknown:
+            command = guidance.command_in(self, words)
+            command.error(guidance.unknown_arguments(command, unknown))
+        return parsed
+
+    def _check_value(self, action: argparse.Action, value: Any) -> None:
+        if action.choices is not None and value not in action.choices:
+            self.error(guidance.invalid_choice(action, value))
+
+    def format_help(self) -> str:
+        shown = copy.copy(self)
+        shown.usage = self.usage or guidance.short_usage(self)
+        shown.description, shown.epilog = guidance.examples_first(self.description, self.epilog)
+        return argparse.ArgumentParser.format_help(shown)
 
 
 def seconds(text: str, *, unit: str = "s", endless: bool = False) -> float:

@@ -36,4 +36,4 @@ def test_developer_benchmarks_are_unlisted_but_keep_their_own_help(
     assert "promises" in for_developers
     assert set(listed) == benchmarks.keys() - for_developers
     for name in for_developers:
-        assert f"bench {name} [-h]" in help_of(parser, [*words, name], capsys)
+        assert f"bench {name} [options]" in help_of(parser, [*words, name], capsys)

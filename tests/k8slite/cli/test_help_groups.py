@@ -15,7 +15,7 @@ def subcommands(parser):
 
 @pytest.mark.parametrize(("name", "first"), [("", "demo"), ("chaos", "service")])
 def test_help_lists_each_command_once_and_has_valid_examples(name, first):
-    program = command.parser("chaos")
+    program = command.parser()
     parser = subcommands(program)[name] if name else program
     text = parser.format_help()
     listed = re.findall(r"^ {2,4}([a-z][a-z-]+)  ", text, re.MULTILINE)

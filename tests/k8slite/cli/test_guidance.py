@@ -1,0 +1,74 @@
+"""Both programs suggest what a user meant, and open their help with the purpose."""
+
+import shlex
+
+import pytest
+
+from k8slite.cli.chaos_faults import fault_of
+from k8slite.cli.command import parser as k8slite_parser
+from k8slite.cli.fault_examples import ARGUMENTS
+from k8slite.codegen.cli_reference import _commands
+from raftkv.bench.__main__ import build_parser as bench_parser
+from raftkv.cli.command import build_parser as raftkv_parser
+
+
+@pytest.fixture(scope="module")
+def parsers():
+    return {"k8slite": k8slite_parser(), "raftkv": raftkv_parser(), "bench": bench_parser()}
+
+
+def complaint(parsers, line, capsys):
+    program, *words = line.split()
+    with pytest.raises(SystemExit) as left:
+        parsers[program].parse_args(words)
+    assert left.value.code == 2
+    return capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("line", "meant", "command"),
+    [
+        ("k8slite statsu", "status", "k8slite"),
+        ("k8slite Up", "up", "k8slite"),
+        ("k8slite dash", "dashboard", "k8slite"),
+        ("k8slite chaos databse", "database", "k8slite chaos"),
+        ("k8slite up --nodse 3", "--nodes", "k8slite up"),
+        ("k8slite up -detach", "--detach", "k8slite up"),
+        ("k8slite chaos database --max-los2=0", "--max-loss", "k8slite chaos database"),
+        ("k8slite status -o jsno", "json", "k8slite status"),
+        ("raftkv membr list", "member", "raftkv"),
+        ("raftkv get key --perfix", "--prefix", "raftkv get"),
+        ("bench quorum --falures", "--failures", "raftkv bench quorum"),
+    ],
+)
+def test_a_mistyped_word_gets_a_suggestion(parsers, line, meant, command, capsys):
+    told = complaint(parsers, line, capsys)
+    assert f"Did you mean `{meant}`?" in told
+    assert f"See `{command} --help`" in told
+
+
+@pytest.mark.parametrize("line", ["k8slite zebra", "k8slite up --zzz", "k8slite list stray"])
+def test_a_word_that_resembles_nothing_gets_no_suggestion(parsers, line, capsys):
+    told = complaint(parsers, line, capsys)
+    assert line.split()[-1] in told
+    assert "Did you mean" not in told
+
+
+def test_every_help_has_one_line_of_usage_and_its_examples_before_the_options(parsers):
+    for program in ("k8slite", "raftkv"):
+        for command in _commands(parsers[program], program):
+            text = command.parser.format_help()
+            assert text.splitlines()[1] == "", command.name
+            assert text.find("\nexamples:") < text.find("\noptions:"), command.name
+
+
+@pytest.mark.parametrize("action", sorted(ARGUMENTS.keys() - {"heal", "resume"}))
+def test_the_examples_of_a_fault_are_valid(parsers, action):
+    for words in ARGUMENTS[action]:
+        parsed = parsers["k8slite"].parse_args(["chaos", action, *shlex.split(words)])
+        assert fault_of(parsed).kind == action
+
+
+@pytest.mark.parametrize("program", ["k8slite", "raftkv"])
+def test_the_top_of_the_help_shows_how_to_size_a_quorum(parsers, program):
+    assert "bench quorum --sizes" in "".join(parsers[program].format_help().splitlines()[:14])
