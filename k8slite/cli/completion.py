@@ -12,6 +12,7 @@ from k8slite.cli.common import DEFAULT_NAME
 from k8slite.cluster.layout import Layout, NoSuchCluster, find, known
 from k8slite.cluster.nodes.machines import node_names, zone_of
 from k8slite.cluster.spec import LEADERS, RUNTIMES, ClusterSpec, components
+from k8slite.cluster.store_backends import find_store, store_names
 from raftkv.base.cli.completion import paths
 
 __all__ = ["values"]
@@ -52,7 +53,8 @@ def values(
         case _, "--runtime":
             return RUNTIMES
         case _, "--store":
-            return ["raftkv", "memory", "etcd="]
+            names = store_names()
+            return [f"{name}=" if find_store(name).backend.argument else name for name in names]
         case _, argument:
             return _of_laboratory(command, str(argument), word)
 

@@ -52,18 +52,22 @@ def _fate(layout: Layout) -> str:
         spec, _ = layout.read()
     except NoSuchCluster:
         return "its data is kept, but not all of it can be read"
-    return (
-        "its objects were in memory and are lost" if spec.store == "memory" else "its data is kept"
-    )
+    if not spec.backend.is_durable:
+        return "its objects were in memory and are lost"
+    return "its data is kept"
 
 
-def _kept_in_etcd(layout: Layout) -> str:
+def _kept_outside(layout: Layout, *, deletes_etcd_data: bool) -> str:
     """A note about objects that are not deleted."""
     try:
         spec, _ = layout.read()
     except NoSuchCluster:
         return ""
-    if spec.store != "etcd":
+    if not spec.backend.is_external:
+        return ""
+    if not spec.backend.has_etcd_options:
+        return f"Its objects are still in the external store {spec.store!r}."
+    if deletes_etcd_data:
         return ""
     return (
         f"Its objects are still in etcd. To delete them: etcdctl --endpoints {spec.etcd_servers} "
@@ -82,7 +86,7 @@ def _down(arguments: argparse.Namespace) -> int:
         unregister(name)
         print(f"Cluster {name!r} is deleted; its directory {layout.root} did not exist any more.")
         return 0
-    kept = "" if arguments.delete_etcd_data else _kept_in_etcd(layout)
+    kept = _kept_outside(layout, deletes_etcd_data=arguments.delete_etcd_data)
     try:
         stop.delete(name, layout, etcd_data=arguments.delete_etcd_data)
     except stop.CannotEnd as error:

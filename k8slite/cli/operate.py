@@ -336,8 +336,8 @@ def _remove(arguments: argparse.Namespace) -> int:
 def _replace(arguments: argparse.Namespace) -> int:
     spec, _ = running(arguments.name).read()
     require_own_control_plane(spec, "replacing a control plane")
-    if spec.store == "memory":
-        raise CommandFailed("with --store memory, a new control plane would have no objects")
+    if not spec.backend.is_shared:
+        raise CommandFailed(f"with --store {spec.store}, a new control plane would have no objects")
     report = Report(arguments)
     targets = _Targets(arguments, "replace", lambda runner: plane_names(runner.replaced))
 
@@ -365,10 +365,10 @@ def _restart(arguments: argparse.Namespace) -> int:
             names = [name for target in given for name in components_of(view, target)]
         except NoTarget as error:
             raise CommandFailed(str(error)) from error
-        if spec.store == "memory" and "apiserver-1" in names:
+        if not spec.backend.is_durable and "apiserver-1" in names:
             raise CommandFailed(
-                "with --store memory, restarting apiserver-1 would lose all objects; to start "
-                "empty, use `k8slite stop` and `k8slite start`"
+                f"with --store {spec.store}, restarting apiserver-1 would lose all objects; to "
+                "start empty, use `k8slite stop` and `k8slite start`"
             )
         targets.names = names
         await runner.restart(names)

@@ -252,7 +252,7 @@ def _print_status(status: dict[str, Any]) -> None:
     described = ClusterSpec.from_json(spec)
     for port in published(described):
         print(f"Published: {port.listener} -> {target_of(port, described)}")
-    if spec["store"] == "raftkv" and status["health"] != "unavailable":
+    if described.raft_members and status["health"] != "unavailable":
         print(_tolerance(status["members_may_fail"]))
     print()
     rows = [_row(component, row) for component, row in components.items()]

@@ -96,9 +96,9 @@ def _exec(arguments: argparse.Namespace) -> int:
 
 def _members(spec: ClusterSpec, chosen: str | None) -> list[Component]:
     """Return the chosen member, or all members. Raises CommandFailed."""
-    if spec.store == "memory":
+    if not spec.backend.has_members and not spec.backend.has_etcd_options:
         raise CommandFailed(
-            f"cluster {spec.name!r} keeps its objects in the API server's memory: "
+            f"cluster {spec.name!r} uses --store {spec.store}, which etcdctl cannot connect to: "
             "create one with --store raftkv"
         )
     members = {member.name: member for member in components(spec) if member.role == "raftkv"}
@@ -116,7 +116,7 @@ def _variables(
     from k8slite.cluster.store.etcd_port import etcd_address
     from k8slite.cluster.upstream.addresses import ETCD_CLIENT_PORT, private_address
 
-    if spec.store == "etcd":
+    if spec.backend.has_etcd_options:
         own = spec.etcd_cafile, spec.etcd_certfile, spec.etcd_keyfile
         given = {name: file for name, file in zip(ETCDCTL_FILES, own, strict=True) if file}
         return {"ETCDCTL_ENDPOINTS": spec.etcd_servers, **given}

@@ -220,7 +220,7 @@ def _moved(arguments: argparse.Namespace, spec: ClusterSpec) -> ClusterSpec:
     spec = attrs.evolve(spec, node_cidr=arguments.node_cidr or spec.node_cidr)
     spec = attrs.evolve(spec, metrics=arguments.metrics or spec.metrics)
     store, _, servers = (arguments.store or "").partition("=")
-    if spec.store != "etcd" or store not in ("", "etcd"):
+    if not spec.backend.has_etcd_options or store not in ("", spec.store):
         return spec
     spec = attrs.evolve(
         spec,

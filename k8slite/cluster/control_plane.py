@@ -16,6 +16,7 @@ from k8slite.cluster.nodes.machines import provider_prefix
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import FORCE_INTERRUPTED
+from k8slite.cluster.store.opening import open_cluster_store
 from raftkv.base.host import Address
 from raftkv.base.nursery import open_background
 
@@ -104,10 +105,10 @@ def apiserver_config(context: Context) -> ApiserverConfig:
     spec, place, number = context.spec, context.place, context.component.number
     store: StoreConfig | EtcdConfig = StoreConfig()
     compact_seconds = COMPACT_SECONDS
-    if spec.store == "etcd":
+    if spec.backend.has_etcd_options:
         store = etcd_config(spec)
         compact_seconds = compaction_seconds(spec)
-    elif spec.store == "raftkv":
+    elif spec.backend.has_members:
         store = StoreConfig(tuple(place.raft_clients()), context.tls("store-ca", "store-client"))
     tls = context.tls("ca", "apiserver", require_client=False).server
     tls.load_verify_locations(context.layout.pki / "front-proxy-ca.crt")  # front proxies
@@ -177,7 +178,10 @@ async def open_apiserver(context: Context) -> AsyncIterator[Running]:
 
     config = apiserver_config(context)
     monitoring.prepare_listening(context)
-    async with serve_api(config, context.host, intercept=context.hooks.api_interceptor()) as server:
+    async with (
+        open_cluster_store(context.layout, context.spec, config.store, context.host) as store,
+        serve_api(config, context.host, store, context.hooks.api_interceptor()) as server,
+    ):
 
         async def leave() -> None:
             await server.leave(NOTICE_SECONDS, config.request_seconds)

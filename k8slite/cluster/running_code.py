@@ -77,6 +77,7 @@ def _remedy(layout: Layout) -> str:
     flag = "" if name == "local" else f" --name {shlex.quote(name)}"
     words = f"restart the cluster with `k8slite stop{flag} && k8slite start{flag}`"
     with contextlib.suppress(NoSuchCluster):
-        if layout.read()[0].store == "memory":
-            words += ", which loses its objects because of --store memory"
+        spec, _ = layout.read()
+        if not spec.backend.is_durable:
+            words += f", which loses its objects because of --store {spec.store}"
     return words

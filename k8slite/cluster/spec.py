@@ -14,6 +14,7 @@ import attrs
 from k8slite.cluster import address_ranges
 from k8slite.cluster.node_numbers import gaps_in, numbers_of, resized, without_twins
 from k8slite.cluster.place import Place
+from k8slite.cluster.store_backends import StoreBackend, find_store, why_no_store
 from k8slite.cluster.timings import Timings, timings_of
 from k8slite.cluster.up_options import (
     CONTROL_PLANES_MAX,
@@ -109,6 +110,10 @@ class ClusterSpec(UpOptions):
     proxy: str = "userspace"
     etcd_servers: str = ""
     """The URLs of --store etcd=URL,... `store` is then just "etcd"."""
+    store_argument: str = ""
+    """The argument of a store plugin, as in --store NAME=ARGUMENT."""
+    store_package: str = ""
+    """The package of the store plugin. Such a spec stays valid if the package is uninstalled."""
     user_namespace: bool = False
     """Whether the nodes are in a user namespace, for non-root users (`user_namespace.py`)."""
     node_settings: tuple[NodeSettings, ...] = ()
@@ -135,7 +140,6 @@ class ClusterSpec(UpOptions):
         for value, known, flag in (
             (self.runtime, RUNTIMES, "--runtime"),
             (self.proxy, PROXIES, "--proxy"),
-            (self.store, STORES, "--store"),
             (self.ipvs_scheduler, IPVS_SCHEDULERS, "--ipvs-scheduler"),
         ):
             if value not in known:
@@ -155,20 +159,14 @@ class ClusterSpec(UpOptions):
                 f"--ip-families {self.ip_families} needs containers with addresses of their own "
                 f"(--runtime oci), not --runtime {self.runtime}"
             )
-        if self.store == "memory" and self.control_planes > 1:
-            raise InvalidSpec(
-                f"--store memory allows only one API server: --control-planes "
-                f"{self.control_planes} needs --store raftkv"
-            )
+        self._check_store()
         if self.upstream:
             self._check_upstream()
-        if self.realistic and self.store != "raftkv":
+        if self.realistic and not self.backend.has_members:
             raise InvalidSpec(
                 f"--realistic gives each API server its own store member, which --store "
                 f"{self.store} cannot do: leave out one of the two"
             )
-        if (self.store == "etcd") != bool(self.etcd_servers):
-            raise InvalidSpec("--store etcd needs URLs: --store etcd=https://HOST:2379[,...]")
         if not _PREFIX.fullmatch(self.etcd_prefix):
             raise InvalidSpec(f"--etcd-prefix {self.etcd_prefix!r}: must be like /registry")
         if self.bridged != (self.proxy in BRIDGED) and self.proxy != "none":
@@ -191,14 +189,23 @@ class ClusterSpec(UpOptions):
                 f"{flag} leaves too few numbers for {self.control_planes} control planes, as the "
                 f"highest is {CONTROL_PLANES_MAX}"
             )
-        if self.skip_control_planes and self.store == "memory":
-            raise InvalidSpec(f"{flag}: with --store memory there is only control plane 1")
+        if self.skip_control_planes and not self.backend.is_shared:
+            raise InvalidSpec(f"{flag}: with --store {self.store} there is only control plane 1")
+
+    def _check_store(self) -> None:
+        if not self.store_package and (problem := why_no_store(self.kept_in)):
+            raise InvalidSpec(problem)
+        if self.control_planes > 1 and not self.backend.is_shared:
+            raise InvalidSpec(
+                f"--store {self.store} allows only one API server: --control-planes "
+                f"{self.control_planes} needs --store raftkv"
+            )
 
     def _check_upstream(self) -> None:
         own = {
             "--skip-control-planes": self.skip_control_planes,
             "--api-only": self.api_only,
-            f"--store {self.store}": self.store != "raftkv",
+            f"--store {self.store}": not self.backend.has_members,
             "--metrics": self.metrics,
             "--scheduler-config": self.scheduler_config,
             f"--ip-families {self.ip_families}": self.dual_stack,
@@ -238,7 +245,13 @@ class ClusterSpec(UpOptions):
     @property
     def kept_in(self) -> str:
         """The store in the syntax of --store."""
-        return f"{self.store}={self.etcd_servers}" if self.store == "etcd" else self.store
+        argument = self.etcd_servers or self.store_argument
+        return f"{self.store}={argument}" if argument else self.store
+
+    @property
+    def backend(self) -> StoreBackend:
+        """The description of the store, or a placeholder if its plugin cannot be loaded."""
+        return find_store(self.store).backend
 
     @property
     def bridged(self) -> bool:
@@ -267,7 +280,7 @@ class ClusterSpec(UpOptions):
 
     @property
     def raft_members(self) -> int:
-        return self.control_planes if self.store == "raftkv" else 0
+        return self.control_planes if self.backend.has_members else 0
 
     @property
     def plane_numbers(self) -> list[int]:

@@ -25,6 +25,7 @@ from k8slite.cluster.option_types import (
     joined,
     numbers,
 )
+from k8slite.cluster.store_backends import BUILT_IN, DEFAULT_STORE, find_store, why_no_store
 from k8slite.cluster.timings import Timings, with_store_timers
 from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, choice, integer, matching
 from raftkv.base.duration import seconds_of
@@ -40,7 +41,7 @@ __all__ = [
 PROXIES: Final = ("iptables", "nftables", "ipvs", "userspace", "none")
 IPVS_SCHEDULERS: Final = ("rr", "wrr", "lc", "wlc", "sh", "dh", "mh", "sed", "nq", "lblc", "lblcr")
 IP_FAMILIES: Final = ("ipv4", "ipv4,ipv6")
-STORES: Final = ("raftkv", "memory", "etcd")
+STORES: Final = tuple(BUILT_IN)
 CONTROL_PLANES_MAX: Final = 9
 FAKE_NODES_MAX: Final = 5000
 ZONES_MAX: Final = 26
@@ -89,9 +90,16 @@ def _range(what: str, default: tuple[str, str]) -> Any:
 
 
 def _store(text: str) -> str:
-    name, equals, servers = text.partition("=")
-    if name not in STORES or (name == "etcd") != bool(equals and servers):
-        raise argparse.ArgumentTypeError(f"{text!r}: must be raftkv, memory or etcd=URL[,URL...]")
+    # A plugin is checked later, so that the error can say if an existing cluster needs it.
+    if text.partition("=")[0] in BUILT_IN and (problem := why_no_store(text)):
+        raise argparse.ArgumentTypeError(problem)
+    return text
+
+
+def _read_store(value: Any) -> str:
+    text: str = TEXT.read(value)
+    if problem := why_no_store(text):
+        raise Invalid(problem)
     return text
 
 
@@ -257,10 +265,11 @@ class UpOptions:
 
     store: str = flag(
         STORE,
-        matching("raftkv|memory|etcd=.+", "raftkv, memory or etcd=URL[,URL...]"),
+        Type(_read_store, {"type": "string", "pattern": "^[^=]+(=.+)?$"}),
         "where objects are stored: raftkv (replicated, on disk), memory (lost when the API "
-        "server stops), or etcd=URL[,URL...] (an external etcd cluster) (default: raftkv)",
-        "raftkv",
+        "server stops), etcd=URL[,URL...] (an external etcd cluster), or the name of an installed "
+        "store plugin (default: raftkv)",
+        DEFAULT_STORE,
         type=_store,
     )
     heartbeat_interval: str = flag(
@@ -360,7 +369,7 @@ class UpOptions:
 
     def tuned(self, timings: Timings) -> Timings:
         """Apply --heartbeat-interval and --election-timeout to timings. Raises ValueError."""
-        if any(self.given_timers) and self.store != "raftkv":
+        if any(self.given_timers) and not find_store(self.store).backend.has_members:
             given = "--election-timeout" if self.election_timeout else "--heartbeat-interval"
             raise ValueError(f"{given} configures the cluster's own store: leave out --store")
         return with_store_timers(timings, *self.given_timers)

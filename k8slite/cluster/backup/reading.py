@@ -6,10 +6,11 @@ import trio
 
 from k8slite.apiserver.config import EtcdConfig, StoreConfig
 from k8slite.apiserver.store.base import Item
-from k8slite.apiserver.store.open import open_store
 from k8slite.cluster.backup import objects
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.store.opening import open_cluster_store
+from k8slite.cluster.store_backends import find_store
 from raftkv.base.linux.host import OsHost, load_tls
 from raftkv.errors import KvError
 
@@ -24,16 +25,20 @@ def read_objects(layout: Layout, spec: ClusterSpec, place: Place) -> tuple[int, 
     """The store's revision and its keys, as stored. Raises CannotRead, OSError."""
 
     async def read() -> tuple[int, list[Item]]:
-        async with open_store(_store_config(layout, spec, place), OsHost("backup")) as store:
+        connection = _store_config(layout, spec, place)
+        async with open_cluster_store(layout, spec, connection, OsHost("backup")) as store:
             try:
                 return await objects.read_all(store)
             except (KvError, trio.TooSlowError) as error:
                 failure = error  # raised outside, so that it is not wrapped in a group
         raise failure
 
-    if spec.store == "memory":
+    if problem := find_store(spec.store).problem:
+        raise CannotRead(problem)
+    if not spec.backend.is_shared:
         raise CannotRead(
-            "with --store memory its objects exist only in the API server; use --store raftkv"
+            f"with --store {spec.store}, only the API server can read its objects; "
+            "use --store raftkv"
         )
     try:
         return trio.run(read)
@@ -45,10 +50,12 @@ def read_objects(layout: Layout, spec: ClusterSpec, place: Place) -> tuple[int, 
 
 
 def _store_config(layout: Layout, spec: ClusterSpec, place: Place) -> StoreConfig | EtcdConfig:
-    if spec.store == "etcd":
+    if spec.backend.has_etcd_options:
         from k8slite.cluster.etcd import etcd_config
 
         return etcd_config(spec)
+    if not spec.backend.has_members:
+        return StoreConfig()
     tls = load_tls(
         ca=str(layout.pki / "store-ca.crt"),
         certificate=str(layout.pki / "store-client.crt"),

@@ -45,11 +45,12 @@ class CannotRestore(Exception):
 def on_raftkv(spec: ClusterSpec) -> ClusterSpec:
     """Return the spec with raftkv as its store.
 
-    An in-memory store would lose the objects, and an external etcd still holds the original
+    An in-memory store would lose the objects, and an external store still holds the original
     cluster's objects.
     """
-    files: dict[str, Any] = dict.fromkeys(ETCD_FILES, "")
-    return attrs.evolve(spec, store="raftkv", etcd_servers="", etcd_prefix="/registry", **files)
+    fields = (*ETCD_FILES, "etcd_servers", "store_argument", "store_package")
+    cleared: dict[str, Any] = dict.fromkeys(fields, "")
+    return attrs.evolve(spec, store="raftkv", etcd_prefix="/registry", **cleared)
 
 
 def check_vacant(name: str, layout: Layout) -> None:

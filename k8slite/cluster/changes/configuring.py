@@ -17,7 +17,9 @@ CHANGEABLE: Final = (
     "control_planes", "nodes", "vacant", "publish", "registry_mirrors", "node_settings",
     "host_loopback_ports", "skip_control_planes",
 )  # fmt: skip
-IMPLIED: Final = ("name", "user_namespace", "runtime_endpoint", "etcd_servers")
+IMPLIED: Final = (
+    "name", "user_namespace", "runtime_endpoint", "etcd_servers", "store_argument", "store_package",
+)  # fmt: skip
 
 
 def unchangeable(old: ClusterSpec, wanted: ClusterSpec) -> list[tuple[str, object, object]]:

@@ -15,6 +15,7 @@ import attrs
 
 from k8slite.cluster.health.reasons import Row, fault_words, process_problem, sentences, shortened
 from k8slite.cluster.health.store import StoreHealth, judge_store
+from k8slite.cluster.store_backends import find_store
 
 __all__ = ["DEGRADED", "HEALTHY", "UNAVAILABLE", "Health", "judge", "of_role"]
 
@@ -37,7 +38,7 @@ class Health:
     reasons: list[str]
     """Sentences for the user, the gravest first. Empty if the cluster is healthy."""
     members_may_fail: int | None = 0
-    """How many more members the store can lose. None: it is an etcd of the user's."""
+    """How many more members the store can lose. None: the store is external."""
     members_to_repair: list[str] = attrs.field(factory=list)
     """The members that have lost or damaged their data."""
 
@@ -75,7 +76,8 @@ def judge(status: Mapping[str, Any]) -> Health:
         reasons.append(f"the disk is full: free some space on the file system of {status['dir']}")
 
     health = UNAVAILABLE if outage else DEGRADED if reasons else HEALTHY
-    may_fail = None if status["spec"]["store"] == "etcd" else store.may_fail
+    is_external = find_store(status["spec"]["store"]).backend.is_external
+    may_fail = None if is_external else store.may_fail
     return Health(health, reasons, may_fail, store.lost)
 
 
@@ -92,7 +94,7 @@ def _api_outage(servers: Mapping[str, Row], spec: Mapping[str, Any]) -> str:
     if all(map(_server_problem, answering)):
         if WITHHELD in map(_server_problem, answering):
             return "no API server has passed the load balancer's health checks"
-        store = f"etcd at {spec['etcd_servers']}" if spec["store"] == "etcd" else "the store"
+        store = f"etcd at {spec['etcd_servers']}" if spec.get("etcd_servers") else "the store"
         return f"no API server gets an answer from {store}"
     return ""
 

@@ -27,6 +27,7 @@ from k8slite.cluster.messages import from_json
 from k8slite.cluster.processes import launch
 from k8slite.cluster.running_code import why_outdated
 from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.store_backends import find_store
 from k8slite.pinned_code import CodeChanged
 
 __all__ = ["CannotStart", "Started", "running_already", "start"]
@@ -87,9 +88,15 @@ def start(
 
 def _why_no_programs(layout: Layout, new: ClusterSpec | None) -> str:
     try:
-        return distribution_of(new or layout.read()[0]).why_no_start()
+        spec = new or layout.read()[0]
     except NoSuchCluster:
         return ""  # the start reports it
+    if problem := find_store(spec.store).problem:
+        return (
+            f"{problem}. This cluster was created with the package {spec.store_package}. To delete "
+            f"it instead: k8slite down --name {spec.name}"
+        )
+    return distribution_of(spec).why_no_start()
 
 
 def running_already(name: str) -> str:

@@ -48,7 +48,7 @@ def forget_objects(layout: Layout) -> None:
         spec, _ = layout.read()
     except NoSuchCluster as error:
         raise CannotEnd(str(error)) from error
-    if spec.store != "etcd":
+    if not spec.backend.has_etcd_options:
         return
     from k8slite.cluster.etcd import delete_objects  # with an event loop
     from raftkv.errors import KvError

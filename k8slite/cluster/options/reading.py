@@ -14,6 +14,7 @@ import attrs
 from k8slite.cluster.options.checks import BadConfiguration, check_configuration
 from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, add_flags, flag_of
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.store_backends import DEFAULT_STORE, find_store, why_no_store
 from k8slite.cluster.up_options import UpOptions
 
 __all__ = [
@@ -97,13 +98,13 @@ def new_spec(
     default = "fake" if arguments.api_only else "auto"  # needs no network
     runtime, _, endpoint = (arguments.runtime or default).partition("=")
     choice = choose(runtime, arguments.proxy or "auto", directory)
-    store, _, etcd_servers = (arguments.store or "raftkv").partition("=")
+    store = _store_fields(arguments.store or DEFAULT_STORE)
+    is_shared = find_store(store["store"]).backend.is_shared
     decided = {
-        "control_planes": _or(arguments.control_planes, 1 if store == "memory" else 3),
+        "control_planes": _or(arguments.control_planes, 3 if is_shared else 1),
         "nodes": _or(arguments.nodes, 0 if arguments.api_only else 2),
         "runtime": choice.runtime,
         "proxy": choice.proxy,
-        "store": store,
         "upstream": is_upstream(vars(arguments)),
         "realistic": is_realistic(vars(arguments)),
         "fast": bool(arguments.fast) and not is_realistic(vars(arguments)),
@@ -111,10 +112,9 @@ def new_spec(
     }
     given = {option: value for option, value in given_options(arguments).items() if value != ""}
     spec = ClusterSpec(
-        **(given | decided),
+        **(given | decided | store),
         name=arguments.name,
         runtime_endpoint=endpoint,
-        etcd_servers=etcd_servers,
         user_namespace=choice.user_namespace,
         node_settings=getattr(arguments, "node_settings", None) or (),
     )
@@ -131,6 +131,16 @@ def new_spec(
     if spec.runtime == "cri" and (missing := why_no_cri(endpoint)):
         raise UnsupportedOption(f"--runtime {spec.runtime_flag} is not available here: {missing}")
     return spec, choice.notice if spec.nodes else ""
+
+
+def _store_fields(text: str) -> dict[str, str]:
+    """Split the value of --store into the fields of a spec. Raises InvalidSpec."""
+    if problem := why_no_store(text):
+        raise InvalidSpec(problem)
+    name, _, argument = text.partition("=")
+    found = find_store(name)
+    field = "etcd_servers" if found.backend.has_etcd_options else "store_argument"
+    return {"store": name, "store_package": found.package, field: argument}
 
 
 def is_upstream(options: Mapping[str, Any]) -> bool:
@@ -163,7 +173,7 @@ def absolute(path: Path | None) -> str:
 
 def check_store(spec: ClusterSpec) -> None:
     """Check the options of an external etcd. Raises InvalidSpec."""
-    if spec.store == "etcd":
+    if spec.backend.has_etcd_options:
         from k8slite.cluster.etcd import check_etcd
 
         check_etcd(spec)

@@ -115,7 +115,7 @@ def start_zygote(
 def _roles(spec: ClusterSpec) -> list[str]:
     """The roles that the zygote will be asked for, in order."""
     roles = list(dict.fromkeys(component.role for component in components(spec)))
-    if spec.store == "etcd":
+    if spec.backend.has_etcd_options:
         roles.insert(0, "etcd")
     if spec.bridged:
         roles.insert(roles.index("apiserver"), "network")

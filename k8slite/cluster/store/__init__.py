@@ -2,6 +2,7 @@
 
 members.py    which id each member has, and which members must have data
 joining.py    a new member adds itself to the running store
+opening.py    opens any store through its backend, for API servers and backups
 advice.py     what users are told when a majority is lost
 recovery.py   examines the members' directories, and forces a new quorum
 """

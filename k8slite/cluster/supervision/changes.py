@@ -71,8 +71,9 @@ LOOK_AGAIN_SECONDS: Final = 0.05
 async def remove_surplus(supervisor: Supervisor) -> None:
     """Clean up after members and nodes removed by a scale-down. Raises StartFailed."""
     spec = supervisor.spec
-    # With an external etcd, a removed control plane leaves its system pods but no directory.
-    if surplus(supervisor.layout, spec) or (spec.metrics and spec.store == "etcd"):
+    # A removed control plane without a store member leaves its system pods but no directory.
+    leaves_no_directory = spec.backend.is_shared and not spec.backend.has_members
+    if surplus(supervisor.layout, spec) or (spec.metrics and leaves_no_directory):
         await supervisor.job(RemoveSurplus())
 
 

@@ -165,7 +165,7 @@ class Start:
             await self._make_network()
         await certificates.wait("all")
         self._certificates.reap()
-        if spec.store == "etcd":
+        if spec.backend.has_etcd_options:
             step(f"store: etcd at {spec.etcd_servers}")
             await supervisor.job(ClaimEtcd())
         step(f"control plane: {_several(spec.control_planes, 'apiserver')}")

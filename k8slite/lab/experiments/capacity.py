@@ -107,7 +107,7 @@ def why_alone(experiment: Experiment) -> str:
     scenario = experiment.scenario
     if spec is None or not experiment.is_new:
         return "no cluster is started"
-    if spec.publish or spec.etcd_servers or scenario.cluster.options.get("port"):
+    if spec.publish or spec.backend.is_external or scenario.cluster.options.get("port"):
         return "the cluster uses fixed ports"
     if spec.runtime != "oci" and scenario.setup:
         return "pods are not containers"

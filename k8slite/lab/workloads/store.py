@@ -8,6 +8,7 @@ from typing import Final, TypeVar
 
 import trio
 
+from k8slite.cluster.store_backends import find_store
 from k8slite.lab.workloads.api import ApiLoad
 from k8slite.lab.workloads.registers import HistoryGone, Items, OnChange, RegisterLoad, Registers
 from k8slite.lab.workloads.workload import Abilities, Failed
@@ -82,9 +83,9 @@ class StoreLoad(RegisterLoad):
     kind = "store"
 
     def why_not(self, cluster: Abilities) -> str:
-        return (
-            "" if cluster.store == "raftkv" else f"needs raftkv, but the store is {cluster.store}"
-        )
+        if find_store(cluster.store).backend.has_members:
+            return ""
+        return f"needs raftkv, but the store is {cluster.store}"
 
     @contextlib.asynccontextmanager
     async def connect(self, world: World, name: str) -> AsyncIterator[list[Registers]]:

@@ -22,6 +22,7 @@ from k8slite.cluster.options.reading import is_realistic, is_upstream, new_spec,
 from k8slite.cluster.processes.template import without_template
 from k8slite.cluster.running_code import why_outdated
 from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
+from k8slite.cluster.store_backends import find_store
 from k8slite.cluster.trash import Trash
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.checkers.conditions.http import HttpProbe
@@ -58,7 +59,8 @@ def plan_cluster(wanted: WantedCluster, paths_from: str = ".") -> ClusterSpec:
     # These sizes are only defaults of scenarios, which must not contradict other fields.
     if wanted.api_only and wanted.nodes == WantedCluster().nodes:
         del options["nodes"]
-    if wanted.store == "memory" and wanted.control_planes == WantedCluster().control_planes:
+    is_shared = find_store(wanted.store.partition("=")[0]).backend.is_shared
+    if not is_shared and wanted.control_planes == WantedCluster().control_planes:
         del options["control_planes"]
     name = f"chaos-{secrets.token_hex(3)}"
     directory = find(name).root
@@ -111,8 +113,7 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
     check_targets(scenario, Snapshot(tuple(processes)))
     pods = spec.runtime != "fake" and spec.nodes > 0
     services = pods and spec.proxy != "none"
-    store = "raftkv" if spec.raft_members else spec.store
-    scenario.check_loads(Abilities(simulated=False, services=services, store=store, pods=pods))
+    scenario.check_loads(Abilities(simulated=False, services=services, store=spec.store, pods=pods))
     for index, expectation in enumerate(scenario.expect):
         if isinstance(expectation, HttpProbe) and expectation.service and not services:
             raise Invalid(NO_SERVICES, "spec", "expect", index)

@@ -1,0 +1,31 @@
+"""Opens a cluster's store through its backend, for API servers and backups."""
+
+from __future__ import annotations
+
+from contextlib import AbstractAsyncContextManager
+from typing import TYPE_CHECKING
+
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.store_backends import StoreSettings
+from raftkv.base.host import Host
+
+if TYPE_CHECKING:
+    from k8slite.apiserver.config import EtcdConfig, StoreConfig
+    from k8slite.apiserver.store.base import Store
+
+
+def open_cluster_store(
+    layout: Layout, spec: ClusterSpec, connection: StoreConfig | EtcdConfig, host: Host
+) -> AbstractAsyncContextManager[Store]:
+    """Open the store. Raises OSError, ValueError, and whatever a plugin raises."""
+    directory = layout.data("store")
+    if spec.store_package:  # built-in stores keep no files there
+        directory.mkdir(mode=0o700, exist_ok=True)
+    settings = StoreSettings(
+        directory=directory,
+        argument=spec.etcd_servers or spec.store_argument,
+        host=host,
+        connection=connection,
+    )
+    return spec.backend.open(settings)
