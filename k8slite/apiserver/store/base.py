@@ -2,7 +2,8 @@
 
 Every write is one atomic commit of any number of keys, each with the revision that it must still
 have. This one call serves create, update and delete, and creates a Service together with its
-address. There are three implementations, `memory`, `raftkv` and `etcd`, with one test suite.
+address. The built-in implementations are `memory`, `raftkv` and `etcd`, and plugins add more. All
+must pass the checks in `k8slite.testing.store_checks`.
 """
 
 from __future__ import annotations
@@ -85,7 +86,10 @@ class Change(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """All changes up to `revision` that were not reported before, in order; perhaps none."""
+    """All changes up to `revision` that were not reported before, in order; perhaps none.
+
+    The changes of one commit are always in the same batch.
+    """
 
     revision: int
     changes: list[Change]
