@@ -239,6 +239,8 @@ def main() -> None:
     if READS not in ("linearizable", "serializable"):
         sys.exit(f"CLIENT_READS is {READS!r}, but must be linearizable or serializable")
     warnings.filterwarnings("ignore", "Unverified HTTPS request")
+    # No server is verified, yet each new connection would spend 100 ms on loading the system's CAs.
+    ENV["SSL_CERT_FILE"] = os.devnull
     connection = member = None
     for line in sys.stdin:
         operation = json.loads(line)

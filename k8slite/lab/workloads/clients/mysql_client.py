@@ -47,12 +47,13 @@ LEVEL = LEVELS.get(
 UNKNOWN_DATABASE, UNKNOWN_TABLE = 1049, 1146
 CONFLICTS = (1020, 1213)  # a row that has changed since the snapshot, a deadlock
 READ_ONLY = (1290, 1792, 1836)
-DENIALS = (1044, 1045, 1130, 1698)
+DENIALS = (1044, 1045, 1130, 1698, 1820, 1862, 3118, 4151)  # the last four: expired or locked
 SYNTAX_ERROR = 1064
 NO_PRIVILEGE = (1045, 1142, 1227)
 SOURCES = ("SHOW ALL SLAVES STATUS", "SHOW REPLICA STATUS", "SHOW SLAVE STATUS")
 GROUP_STATE = """SELECT member_state AS state FROM performance_schema.replication_group_members
     WHERE member_id = @@server_uuid"""
+DEMOTED = "the server has become a replica"
 UNREAD_SOURCES = "the user may not read the replica status: grant it REPLICATION CLIENT"
 SYSTEM_DATABASES = ("information_schema", "mysql", "performance_schema", "sys", "lost+found")
 VARIABLES = (
@@ -160,9 +161,13 @@ def is_replica(cursor: Any, threads: list[str] | None) -> bool:
     return not (counter(cursor, "Slaves_connected") if replicas is None else replicas)
 
 
-def is_writable(cursor: Any) -> bool:
+def is_read_only(cursor: Any) -> bool:
     cursor.execute("SELECT @@read_only")
-    if cursor.fetchone()[0] not in (0, "OFF"):
+    return cursor.fetchone()[0] not in (0, "OFF")
+
+
+def is_writable(cursor: Any) -> bool:
+    if is_read_only(cursor):
         return False
     # Many charts leave their replicas writable, and a write there would stop replication.
     return not (SKIPS_REPLICAS and is_replica(cursor, replication_threads(cursor)))
@@ -337,6 +342,8 @@ def inspect(connection: Any, f: str) -> tuple[Any, dict[str, Any]]:
 def main() -> None:
     if LEVEL is None:
         sys.exit(f"CLIENT_ISOLATION is {ISOLATION!r}, but must be one of {', '.join(LEVELS)}")
+    # No server is verified, yet each new connection would spend 100 ms on loading the system's CAs.
+    ENV["SSL_CERT_FILE"] = os.devnull
     connection = member = None
     for line in sys.stdin:
         operation = json.loads(line)
@@ -348,9 +355,11 @@ def main() -> None:
         try:
             connection = connection or connect()
             if SKIPS_REPLICAS and not is_writable(connection.cursor()):  # root ignores read_only
-                raise pymysql.OperationalError(0, "the server has become a replica")
+                raise pymysql.OperationalError(0, DEMOTED)
             began = time.monotonic()
             answer = execute(connection.cursor(), operation)
+            if SKIPS_REPLICAS and is_read_only(connection.cursor()):  # it waited for a switchover
+                raise pymysql.OperationalError(0, DEMOTED)
             if is_committing := answer["type"] == "ok":
                 connection.commit()
                 if operation["f"] == "acquire" and time.monotonic() - began > LEASE / 2:

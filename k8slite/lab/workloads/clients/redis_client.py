@@ -273,6 +273,8 @@ def inspect(connection: Any, f: str) -> tuple[Any, dict[str, Any]]:
 
 
 def main() -> None:
+    # No server is verified, yet each new connection would spend 100 ms on loading the system's CAs.
+    ENV["SSL_CERT_FILE"] = os.devnull
     connection = member = None
     for line in sys.stdin:
         operation = json.loads(line)

@@ -314,6 +314,8 @@ def _with_primary_first(members: Sequence[Server]) -> list[Server]:
     if len(primaries) != 1:
         state = f"several primaries ({', '.join(primaries)})" if primaries else "no primary"
         hint = SEPARATE if primaries else ""
+        if primaries and (doubt := next((m.status.error for m in members if m.status.error), "")):
+            hint = f", or writable replicas, since {doubt}"
         raise NotReady(f"{name} has {state}{hint}")
     return sorted(members, key=lambda member: member.status.role != "primary")
 

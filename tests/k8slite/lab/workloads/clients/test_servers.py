@@ -1,8 +1,11 @@
 """What the built-in clients make of real servers with replicas, restricted users and TLS."""
 
 import contextlib
+import os
+import socket
 import subprocess
 import tempfile
+import threading
 from pathlib import Path
 
 import pymysql
@@ -31,6 +34,36 @@ def certificate(tmp_path_factory):
     command += ["-newkey", "rsa:2048", "-out", "crt", "-keyout", "key"]
     subprocess.run(command, cwd=directory, check=True, capture_output=True)
     return directory / "crt", directory / "key"
+
+
+@pytest.fixture
+def unread_authorities(tmp_path, monkeypatch):
+    """Fail if a client loads the system's CAs, which is too slow to do for each connection."""
+    os.mkfifo(pipe := tmp_path / "authorities")
+    monkeypatch.setenv("SSL_CERT_FILE", str(pipe))
+    readers = []
+    ended = threading.Event()
+
+    def count_readers():
+        while not ended.wait(0.01):
+            with contextlib.suppress(OSError):  # opening fails unless a reader waits
+                os.close(os.open(pipe, os.O_WRONLY | os.O_NONBLOCK))
+                readers.append(True)
+
+    thread = threading.Thread(target=count_readers)
+    thread.start()
+    yield
+    ended.set()
+    thread.join()
+    assert not readers
+
+
+@pytest.mark.parametrize("name", ["mariadb", "redis", "etcd"])
+def test_a_new_connection_does_not_load_the_systems_authorities(name, unread_authorities):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        env = {"CLIENT_PORT": str(silent.getsockname()[1]), "CLIENT_TIMEOUT": "0.1"}
+        with client(name, "set", env | {"CLIENT_TLS": "1"}) as ask:
+            assert ask("add", 1)["type"] == "fail"
 
 
 def test_redis_with_tls_needs_the_clients_certificate(tmp_path, certificate):
@@ -168,3 +201,28 @@ def test_mysql_roles_follow_replication_and_not_its_leftovers():
         second.run("START ALL SLAVES")
         first.becomes("replica")
         second.becomes("primary")
+
+
+def test_mysql_root_commits_no_write_that_waited_for_a_switchover():
+    with contextlib.ExitStack() as stack:
+        server = MariaDB(stack, 1)
+        admin = stack.enter_context(
+            pymysql.connect(host="127.0.0.1", port=server.port, user="root")
+        )
+        ask = stack.enter_context(client("mariadb", "set", server.env))
+        cursor = admin.cursor()
+
+        def demote():
+            waiting = "SELECT 1 FROM information_schema.processlist WHERE info LIKE 'INSERT%'"
+            eventually(lambda: cursor.execute(waiting))
+            cursor.execute("SET GLOBAL read_only = ON")
+            cursor.execute("UNLOCK TABLES")
+
+        assert ask("add", 1) == ok()
+        cursor.execute("FLUSH TABLES WITH READ LOCK")
+        assert ask("add", 2, meanwhile=demote)["type"] == "fail"
+        assert ask("read-member") == ok([1])
+
+        # Discovery tries the next login only after a denial.
+        server.run("CREATE USER old@localhost ACCOUNT LOCK")
+        assert status_of("mariadb", server.env | {"CLIENT_USER": "old"})["role"] == "denied"

@@ -133,6 +133,11 @@ def test_disk_loss_erases_only_the_volumes_with_the_data_and_log(directory, obse
         (server("db-3", "primary", sharded=True), Invalid, "is sharded"),
         (server("db-3", "denied", error="WRONGPASS"), discovery.LoginRefused, "--password"),
         (server("db-3", "primary"), NotReady, "several primaries"),
+        (
+            server("db-3", "primary", error="no grant"),
+            NotReady,
+            "writable replicas, since no grant",
+        ),
     ],
 )
 def test_an_untestable_database_is_refused_with_advice(other, error, message):
