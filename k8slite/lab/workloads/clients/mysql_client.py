@@ -21,6 +21,7 @@ PODS = dict.fromkeys([ENV["K8SLITE_POD_IP"], *ENV["K8SLITE_POD_IPS"].split(",")]
 DIRECT = "K8SLITE_DIRECT" in ENV  # it then uses only the server in its own pod
 ANEW = "K8SLITE_ANEW" in ENV  # it then opens a new connection for each operation
 NAMES_SERVER = "K8SLITE_NAME_SERVER" in ENV  # an add then returns the server that took it
+ACCOMPANIES = DIRECT and NAMES_SERVER  # it then writes beside the clients of the endpoints
 HOSTS = [ENV["K8SLITE_POD_IP"]] if DIRECT else ENV.get("CLIENT_HOST", ",".join(PODS)).split(",")
 PORT = ENV.get("CLIENT_PORT", "3306")
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", PORT)
@@ -63,7 +64,8 @@ VARIABLES = (
 )  # fmt: skip
 
 CREATE = f"""CREATE TABLE IF NOT EXISTS {TABLE} (id bigint AUTO_INCREMENT PRIMARY KEY,
-    value text, owner text, expires datetime(6)) ENGINE = InnoDB"""
+    value text, owner text, expires datetime(6),
+    written timestamp(6) DEFAULT CURRENT_TIMESTAMP(6)) ENGINE = InnoDB"""
 # An id of 0 would make the server choose one, so the row of a key has the id key + 1.
 INSERT = f"INSERT INTO {TABLE} (id, value) VALUES (%(key)s + 1, %(value)s) ON DUPLICATE KEY UPDATE"
 ROW = "WHERE id = %(key)s + 1"
@@ -135,7 +137,7 @@ def rows_of(cursor: Any, *spellings: str) -> list[dict[str, Any]] | None:
 
 
 def counter(cursor: Any, name: str) -> int | None:
-    """One of MariaDB's counters, which every user may read. MySQL lacks them."""
+    """A counter, which every user may read. MySQL lacks some of MariaDB's."""
     cursor.execute(f"SHOW GLOBAL STATUS LIKE '{name}'")
     return next((int(value) for found, value in cursor.fetchall() if found == name), None)
 
@@ -173,15 +175,35 @@ def is_writable(cursor: Any) -> bool:
     return not (SKIPS_REPLICAS and is_replica(cursor, replication_threads(cursor)))
 
 
+def is_in_use(cursor: Any) -> bool:
+    """Whether the load has reached this server since it started, by an endpoint or replication.
+
+    A restarted member is often writable until an operator makes it a replica. MySQL cannot undo a
+    write of that time, so it would break the member for good, although no application made it.
+    """
+    uptime = (counter(cursor, "Uptime") or 0) - 1  # it may be rounded up
+    recent = f"written > NOW(6) - INTERVAL {uptime} SECOND"
+    try:
+        return bool(cursor.execute(f"SELECT 1 FROM {DATABASE}.{TABLE} WHERE {recent} LIMIT 1"))
+    except pymysql.MySQLError as error:
+        if error.args[0] not in (UNKNOWN_DATABASE, UNKNOWN_TABLE):
+            raise
+        return False
+
+
 def connect() -> Any:
     problems = []
     for host in HOSTS:
         try:
             cursor = open_to(host, MEMBER_PORT if DIRECT else PORT).cursor()
-            if is_writable(cursor):
+            if not is_writable(cursor):
+                problems.append(f"{host} is read-only{' or a replica' * SKIPS_REPLICAS}")
+            elif ACCOMPANIES and not is_in_use(cursor):
+                problems.append(f"no endpoint has led to {host} since it started")
+            else:
                 prepare(cursor)
                 return cursor.connection
-            problems.append(f"{host} is read-only{' or a replica' * SKIPS_REPLICAS}")
+            cursor.connection.close()  # otherwise the server logs a warning each time
         except pymysql.MySQLError as error:
             problems.append(describe(error))
     raise pymysql.OperationalError(0, "; ".join(dict.fromkeys(problems)))

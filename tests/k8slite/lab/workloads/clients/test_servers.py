@@ -226,3 +226,18 @@ def test_mysql_root_commits_no_write_that_waited_for_a_switchover():
         # Discovery tries the next login only after a denial.
         server.run("CREATE USER old@localhost ACCOUNT LOCK")
         assert status_of("mariadb", server.env | {"CLIENT_USER": "old"})["role"] == "denied"
+
+
+def test_a_direct_client_leaves_a_restarted_mysql_alone_until_the_load_reaches_it(tmp_path):
+    port = str(free_port())
+    env = {"CLIENT_PORT": port, "K8SLITE_NAME_SERVER": "1", "K8SLITE_LOAD": "numbers"}
+    with (
+        client("mariadb", "set", env) as routed,
+        client("mariadb", "set", env | {"K8SLITE_DIRECT": "1"}) as direct,
+    ):
+        for _ in ("without the table", "with the rows of before the restart"):
+            with servers.mariadb(tmp_path, port):
+                repeated(lambda: direct("status"))
+                repeated(lambda: direct("add", 1), lambda a: "no endpoint" in a.get("error", ""))
+                repeated(lambda: routed("add", 2) and direct("add", 3))
+                assert set(direct("read-member")["value"]) == {2, 3}
