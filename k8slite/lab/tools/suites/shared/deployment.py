@@ -127,8 +127,10 @@ class Deployment:
         objects = [manifest.obj for manifest in self._applied]
         containers = [container for pod in templates_in(objects) for container in pod.containers]
         custom = [obj.get("spec") for obj in self.custom_resources]
-        settings = [[c.get("env"), c.get("args")] for c in containers] if custom else []
-        return {*(c.get("image", "") for c in containers), *image_names_in([custom, settings])}
+        settings = [[c.get("env"), c.get("args")] for c in containers]
+        settings += [[config.get("data")] for config in of_kind(objects, "ConfigMap")]
+        named = image_names_in([custom, settings]) if custom else ()
+        return {*(c.get("image", "") for c in containers), *named}
 
     @property
     def stages(self) -> list[Manifests]:

@@ -96,6 +96,25 @@ def test_an_image_that_a_custom_resource_names_is_not_called_unused(spec, is_use
         assert bool(list(images.warnings(set(image_names_in(spec))))) != is_used
 
 
+def test_an_operator_may_get_its_default_image_from_a_config_map(monkeypatch):
+    Path("db.yaml").write_text("""
+{apiVersion: v1, kind: ConfigMap, metadata: {name: defaults}, data: {IMAGE: "app:1"}}
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: databases.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {kind: Database, plural: databases}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+---
+{apiVersion: example.com/v1, kind: Database, metadata: {name: db}}
+""")
+    suite = suite_of(monkeypatch, "-f", "db.yaml")
+    assert "app:1" in suite.clusters.deployment.images
+
+
 def test_the_files_are_unpacked_for_a_rootless_cluster_too(home):
     if user_namespace.is_needed() and user_namespace.probe_containers(home):
         pytest.skip("needs user namespaces")
