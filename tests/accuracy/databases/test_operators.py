@@ -32,6 +32,14 @@ RUNS = [
         {"data": "returnedPrimary", "failover/data": "staleService"},
         "none is known",
     ),
+    # mariadb-operator 26.6.0: db-0 gave up semi-synchronous replication after ten seconds. Later,
+    # its replication ended with error 1236.
+    Truth(
+        "mariadb-operator-partition",
+        1487,
+        {"data": "unfencedPrimary", "members/data": "errantTransactions"},
+        "raise `rpl_semi_sync_master_timeout`",
+    ),
     # Redis with Sentinel and fencing, whose Service db-master selects db-0 by name.
     Truth("redis-stale-service", 84, dict.fromkeys(CHECKS[1:4], "staleService"), "role label"),
     # Each of two Redis servers promoted the other in its preStop hook, and went on for 20 seconds.

@@ -54,6 +54,8 @@ FENCE: Final = {
     "postgresql": "set `synchronous_standby_names`, or with Patroni `synchronous_mode: true`",
     "mysql": "enable semi-synchronous replication, with a timeout that outlasts any partition",
 }
+SEMI_SYNCHRONOUS: Final = ("rpl_semi_sync_master", "rpl_semi_sync_source")
+"""The prefixes of its settings, in MariaDB and older MySQL, and in MySQL 8."""
 HAND_OVER: Final = {
     "redis": "in the preStop hook, run `CLIENT PAUSE 30000 WRITE` before the failover",
 }
@@ -136,7 +138,7 @@ def _cause_by_author(loss: Loss) -> Diagnosis | None:
     if loss.by(Author.LINGERING):
         text = f"{loss.name_of(Author.LINGERING)} was demoted only long after the fault had ended"
         return Diagnosis("lateDemotion", text, _fix_of_unfenced(loss.run.first_primary))
-    fix = FENCE[engine]
+    fix = _fix_of_unfenced(loss.run.first_primary)
     if engine == "redis":
         fix = "Redis always replicates asynchronously: have the application call `WAIT`"
     text = "the primary acknowledged writes before a replica had them"
@@ -148,6 +150,9 @@ def _cause_by_author(loss: Loss) -> Diagnosis | None:
 def _fix_of_unfenced(primary: MemberSettings) -> str:
     if is_fencing_unknown(primary.settings):
         return f"{FENCE['redis']} (the present values cannot be read)"
+    for prefix in SEMI_SYNCHRONOUS:
+        if primary.settings.get(f"{prefix}_enabled") == "ON":
+            return f"raise `{prefix}_timeout`, after which the primary stops waiting for a replica"
     is_set = fencing_lag(primary.settings)
     return "lower `min-replicas-max-lag`" if is_set else FENCE[primary.engine]
 
@@ -248,6 +253,11 @@ def member_causes(run: DatabaseRun, read: MemberRead) -> list[Diagnosis]:
         text = f"nothing gave {pod_name(read.pod)} a new copy of the data after its disk was lost"
         fix = "copy the primary's data into an empty data directory before the server starts"
         return [Diagnosis("memberNotRebuilt", text, fix, depends_on_speed=True)]
+    is_former = run.members and read.pod == run.first_primary.pod and read.pod not in leaders
+    if is_former and read.extra and run.first_primary.engine == "mysql":
+        text = f"{pod_name(read.pod)} rejoined with transactions that its successor never received"
+        fix = "replace a former primary's data with a copy of its successor's before it rejoins"
+        return [Diagnosis("errantTransactions", f"{text}, which MySQL cannot undo", fix)]
     line = last_error(run, [read.pod])
     return [Diagnosis("unknownCause", quoting("unknown", line))] if line else []
 
