@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from base64 import b64encode
 from collections import deque
+from collections.abc import Awaitable, Callable
 from functools import cache
 from operator import xor
 from typing import NamedTuple
 
+import trio
 from wsproto.connection import Connection, ConnectionState, ConnectionType
 from wsproto.events import BytesMessage, CloseConnection, Ping, TextMessage
 from wsproto.utilities import LocalProtocolError, RemoteProtocolError
@@ -203,6 +205,26 @@ class WebSocket:
             await self._write(CloseConnection(code=code, reason=reason))
         except HangUp:
             return
+
+    async def serve_one_way(
+        self, send: Callable[[], Awaitable[None]], *, linger_seconds: float = 0.0
+    ) -> None:
+        """Run `send`, and then close. If the peer closes first, `send` is cancelled.
+
+        The peer's messages are ignored, but its pings are answered. It gets `linger_seconds` to
+        answer our close frame. If `send` raises, the error comes in a group, and no frame is sent.
+        """
+
+        async def listen() -> None:
+            while await self.receive() is not None:
+                pass
+            nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(listen)
+            await send()
+            await self.close()
+            nursery.cancel_scope.deadline = trio.current_time() + linger_seconds
 
 
 class Tunnel(ByteStream):

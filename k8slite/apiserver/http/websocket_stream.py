@@ -37,19 +37,8 @@ class WebSocketResponse(StreamResponse):
         """
         writer = MessageWriter(connection, self.to_frame)
         websocket = WebSocket(ByteStream(receive, writer.send_frames))
-
-        async def listen() -> None:
-            """Answer pings and the closing handshake, and ignore the client's messages."""
-            while await websocket.receive() is not None:
-                pass
-            nursery.cancel_scope.cancel()
-
         try:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(listen)
-                await self.run(writer)
-                await websocket.close()
-                nursery.cancel_scope.cancel()
+            await websocket.serve_one_way(lambda: self.run(writer))
         except ExceptionGroup as errors:
             # Before Python 3.11.4, `except*` would wrap the new exception in another group.
             if errors.split(trio.BrokenResourceError)[1] is not None:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import base64
 from collections.abc import Awaitable, Callable, Mapping
 
-import trio
-
 from k8slite.api.status import ApiError
 from k8slite.apiserver.http.message import UpgradeResponse
 from k8slite.apiserver.outbound.connection import Backend
@@ -47,22 +45,10 @@ def log_socket(
         receive: Callable[[], Awaitable[bytes]], send: Callable[[bytes], Awaitable[None]]
     ) -> None:
         websocket = WebSocket(ByteStream(receive, send))
-
-        async def listen() -> None:
-            """Ignore messages from the client, but detect when it disconnects."""
-            while await websocket.receive() is not None:
-                pass
-            nursery.cancel_scope.cancel()
-
         try:
-            async with trio.open_nursery() as nursery:
-                nursery.start_soon(listen)
-                try:
-                    await show(websocket)
-                except (HangUp, *BROKEN):
-                    nursery.cancel_scope.cancel()
-                await websocket.close()
-                nursery.cancel_scope.deadline = trio.current_time() + LINGER_SECONDS
+            await websocket.serve_one_way(lambda: show(websocket), linger_seconds=LINGER_SECONDS)
+        except* (HangUp, *BROKEN):
+            pass  # without a close frame, the client can tell that the log broke off
         finally:
             await backend.aclose()
 
