@@ -35,6 +35,22 @@ with socket.create_server(("127.0.0.1", 0)) as listener:
 START = '"$0" -S -c "$1" "$2"'
 FORWARDS = f"trap 'kill $!; wait $!; exit' TERM; {START} & wait"
 SWALLOWS = f"trap 'exit 1' TERM; {START} & wait"
+TRACES_ITS_CHILD = """
+import ctypes, subprocess
+with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
+    seize, null = 0x4206, ctypes.c_void_p()
+    refused = ctypes.CDLL(None).ptrace(seize, child.pid, null, null)
+    child.kill()
+print("refused" if refused else "allowed")
+"""
+
+
+@pytest.fixture(scope="module")
+def ptrace():
+    """Skip if the host forbids ptrace. The probe shares no code with the tracer under test."""
+    command = [sys.executable, "-ISc", TRACES_ITS_CHILD]
+    if subprocess.check_output(command, text=True) == "refused\n":
+        pytest.skip("the host forbids ptrace")
 
 
 @contextlib.contextmanager
@@ -54,6 +70,7 @@ def announced(first):
 
 
 @pytest.mark.root
+@pytest.mark.usefixtures("ptrace")
 @pytest.mark.parametrize(
     ("script", "behavior", "signalled", "killed"),
     [
@@ -74,8 +91,7 @@ def test_the_fate_of_a_server_below_a_launcher_is_observed(script, behavior, sig
             first.wait()
     assert watch._ended is None or watch._ended.wait(30)  # a busy machine may take long
     seen = watch.result()
-    if not seen["traced"]:
-        pytest.skip("ptrace is not allowed here")
+    assert seen["traced"]
     assert (seen["launchers"], seen["signalled"], seen["killed"]) == ("sh", signalled, killed)
 
 
@@ -106,6 +122,7 @@ def test_a_container_that_does_not_listen_has_no_server():
 
 @pytest.mark.machine
 @pytest.mark.root
+@pytest.mark.usefixtures("ptrace")
 @pytest.mark.tool("runc")
 @pytest.mark.parametrize(("trap", "signalled"), [("exit 1", False), ("kill $!; wait $!", True)])
 async def test_the_kubelet_reports_the_server_of_a_deleted_pod(trap, signalled, root):  # noqa: F811
@@ -124,8 +141,7 @@ async def test_the_kubelet_reports_the_server_of_a_deleted_pod(trap, signalled, 
     finally:
         LISTENERS.remove(reports.__setitem__)
     seen = reports["serverStopped"]
-    if not seen["traced"]:
-        pytest.skip("ptrace is not allowed here")
+    assert seen["traced"]
     assert (seen["launchers"], seen["signalled"], seen["killed"]) == (
         "sh",
         signalled,
