@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from operator import itemgetter
 from typing import Final
 
 from k8slite.lab.checkers.crashes import STOP_SIGNALS, log_of
 from k8slite.lab.checkers.diagnosis.restarts import PROBE_KILL
 from k8slite.lab.checkers.fatal_errors import fatal_lines
+from k8slite.lab.checkers.log_abridging import gap_line
 from k8slite.lab.journal import Journal, LogLine, PodEvent
-from k8slite.lab.journal.cluster_records import ContainerExit
+from k8slite.lab.journal.cluster_records import ContainerExit, LogGap
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Subject
 
@@ -30,7 +31,7 @@ def log_excerpt(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
     """The log lines that best explain a violation at `t`.
 
     If a program of the application has crashed, these are its last lines. Otherwise they are the
-    lines nearest to that time.
+    lines nearest to that time. A further line marks each gap between two lines of a container.
     """
     died = _crashes(journal) if subject is Subject.APPLICATION else []
     crash = next(
@@ -42,7 +43,35 @@ def log_excerpt(journal: Journal, t: float, subject: Subject) -> list[LogLine]:
     # A crash long before may be unrelated, so the lines of the violation's time fill the rest.
     is_near = crash is not None and crash.t >= t - SECONDS_BEFORE
     others = [] if is_near else [line for line in _lines(journal, t, subject) if line not in words]
-    return sorted([*words, *_nearest(others, t, LINES - len(words))], key=itemgetter(0))
+    chosen = sorted([*words, *_nearest(others, t, LINES - len(words))], key=itemgetter(0))
+    return sorted(_with_gaps(journal, chosen), key=itemgetter(0))
+
+
+def _with_gaps(journal: Journal, chosen: Sequence[LogLine]) -> Iterator[LogLine]:
+    """Yield the lines, and mark what the excerpt or the journal lacks of a container's log."""
+    previous: dict[str, LogLine] = {}
+    for line in chosen:
+        if "/" in line.source and line.source in previous:
+            yield from map(gap_line, _gap_between(journal, previous[line.source], line))
+        previous[line.source] = line
+        yield line
+
+
+def _gap_between(journal: Journal, first: LogLine, second: LogLine) -> Iterator[LogGap]:
+    """Merge whatever a container logged between two of its lines into at most one gap."""
+    source = first.source
+    log = [line for line in journal.of(LogLine) if line.source == source and line.text.strip()]
+    if first not in log or second not in log:  # a pod's Events are not in its log
+        return
+    between = log[log.index(first) + 1 : log.index(second)]
+    gaps = [LogGap(line.t, line.t, source, 1) for line in between]
+    recorded = (gap for gap in journal.of(LogGap) if gap.source == source)
+    gaps += [gap for gap in recorded if first.t <= gap.t < second.t]
+    if gaps:
+        counts = [gap.lines for gap in gaps]
+        start = min(gap.t for gap in gaps)
+        end = max(gap.end for gap in gaps)
+        yield LogGap(start, end, source, sum(counts) if all(counts) else 0)
 
 
 def _probe_kills(journal: Journal, t: float) -> list[LogLine]:

@@ -17,6 +17,7 @@ from k8slite.lab.journal import (
     Unsent,
     WorkloadState,
 )
+from k8slite.lab.journal.cluster_records import LogGap
 from k8slite.lab.journal.records import ContainerExit
 from tests.k8slite.lab.checkers.test_starved_runs import starved
 from tests.k8slite.lab.journals import judged, troubles
@@ -129,7 +130,26 @@ def test_the_log_excerpt_shows_why_the_program_died(trace, crash):
     texts = [line.text for line in logs]
     assert "panic: cannot replay segment 42" in texts
     assert "the container c exited with code 2 (Error)" in texts
-    assert len(texts) <= 16
+    assert sum(not text.startswith("[...") for text in texts) <= 16
+
+
+@pytest.mark.parametrize(
+    ("recorded", "marker"),
+    [
+        ([], "[... 22 lines are left out from here to 12.522s ...]"),
+        ([LogGap(12.5101, 12.5109, f"{A}/c", 100)], "[... 122 lines are left out from here to"),
+        ([LogGap(12.5101, 12.5109, f"{A}/c")], "[... lines may be missing from here to"),
+        ([LogGap(12.5101, 12.5109, f"{B}/c", 100)], "[... 22 lines are left out from here to"),
+    ],
+)
+def test_the_log_excerpt_marks_its_gaps(recorded, marker):
+    died = life(12.5, ["panic: cannot replay segment 42", *BANNER], 2)
+    down = [Readiness(0, "pod", A, "ready"), WorkloadState(15, "pod/db-0", "unready", "x", "")]
+    verdict = judged(*fault(1, "kill", 1.0, 1.1), *died, *recorded, *down)
+    panic, gap, *last, _exit = (line.text for line in verdict.check("appReady").violation.logs)
+    assert panic == "panic: cannot replay segment 42"
+    assert gap.startswith(marker)
+    assert last == BANNER[-8:]
 
 
 @pytest.mark.parametrize(("sent", "is_remark", "is_caveat"), [(90, 0, 0), (60, 1, 0), (30, 1, 1)])
