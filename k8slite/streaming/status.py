@@ -17,10 +17,12 @@ def exit_status(code: int) -> Status:
     """Return the status for a command with this exit code."""
     if code == 0:
         return success_status()
+    # Kubernetes repeats itself like this, because it wraps one error in another.
+    error = f"command terminated with exit code {code}"
     return {
         "metadata": {},
         "status": "Failure",
-        "message": f"command terminated with non-zero exit code: exit status {code}",
+        "message": f"command terminated with non-zero exit code: {error}",
         "reason": "NonZeroExitCode",
         "details": {"causes": [{"reason": "ExitCode", "message": str(code)}]},
     }

@@ -86,8 +86,9 @@ async def test_a_command_over_websocket(protocol: str, autojump_clock: object) -
         await client.send(STDIN, b"lo\n")
         output = await client.receive_all()
         assert output[STDOUT] == b"HELLO\n"
-        message = "command terminated with non-zero exit code: exit status 3"
+        message = "command terminated with non-zero exit code: command terminated with exit code 3"
         if protocol.startswith(("v4", "v5")):
+            assert client.status()["message"] == message
             assert client.status()["reason"] == "NonZeroExitCode"
             assert client.status()["details"]["causes"] == [{"reason": "ExitCode", "message": "3"}]
         else:
@@ -108,7 +109,7 @@ async def test_a_command_over_spdy(protocol: str, autojump_clock: object) -> Non
         if protocol.startswith("v4"):
             assert json.loads(client.output[error])["details"]["causes"][0]["message"] == "3"
         else:
-            assert b"exit status 3" in client.output[error]
+            assert b"exit code 3" in client.output[error]
 
 
 async def test_success_and_failure_to_start(autojump_clock: object) -> None:
