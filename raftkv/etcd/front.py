@@ -65,12 +65,15 @@ async def open_front(
     metrics_addresses: Sequence[tuple[Address, bool]] = (),
     gateway: bool = True,
     listener: Listener | None = None,
+    on_demand: bool = False,
 ) -> AsyncIterator[Address]:
     """Serve etcd's v3 API for a running member during the block. Yields the actual address.
 
     `tls`: as for the member's own clients. `peers_secure`: whether members use TLS among
     themselves. `metrics_addresses`: where only health and metrics are served, each with whether
     it has TLS. `listener`: one that already listens at `address`; it is closed with the others.
+    `on_demand`: the member may have run for long, and may since have lost its quorum. If it has
+    had a leader, it then answers local calls all the same.
     Raises OSError if the address is in use or not available.
     """
     if tls is not None:
@@ -90,6 +93,8 @@ async def open_front(
         ):
             client.shared = shared
             member = Member(local, client, net, host.rng, cluster, election_seconds)
+            had_leader = on_demand and local.status()["leader_changes"] > 0
+            nursery.start_soon(member.recall_revision, not had_leader)
             nursery.start_soon(member.submitted.run)
             nursery.start_soon(member.leader_streams.run)
             methods = {

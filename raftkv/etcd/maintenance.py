@@ -126,7 +126,7 @@ class Maintenance:
         """
         member = self._member
         await member.require_root()
-        # Only the leader knows what this member acknowledged before it was restarted.
+        # A backup should also include the writes that other members have acknowledged.
         (committed,) = await member.read_while_led("revision") or (0,)
         await member.caught_up(committed)
         version = member.local.status()["version"]

@@ -215,7 +215,8 @@ class Sessions:
 
     def attach(self, stream: trio.abc.Stream, first: bytes = b"") -> None:
         """Serve a connection from elsewhere, of which `first` has been read. Raises OSError."""
-        assert self._nursery is not None  # `serve` has set it.
+        if self._nursery is None or self._stopped:
+            raise OSError(errno.ECONNREFUSED, "this member is not running")
         if self._count >= SESSIONS_MAX:
             raise OSError(errno.EMFILE, f"{SESSIONS_MAX} connections are open already")
         self._count += 1

@@ -50,15 +50,16 @@ def play(seed, *, without=(), trace_to=None):
         return run(seed, story.tell, links=links, trace_to=trace_to)
 
 
-def open_etcd_api(server, host):
+def open_etcd_api(server, host, port=ETCD_PORT, **options):
     return open_front(
         server,
-        Address(host.name, ETCD_PORT),
+        Address(host.name, port),
         host,
         tls=None,
         peers_secure=False,
         cluster=server.config.cluster,
         election_seconds=server.config.election_seconds,
+        **options,
     )
 
 

@@ -204,7 +204,7 @@ FOUND_BY: dict[str, tuple[int, str]] = {
     "progress is told too early": (0, "WatchViolation"),
     "a wiped member is listened to": (8, "AssertionError"),
     "damage is cut off as a torn tail is": (50, "AssertionError"),
-    "a renewal ignores a proposed checkpoint": (5, "LeaseViolation"),
+    "a renewal ignores a proposed checkpoint": (3, "LeaseViolation"),
     "a new leader uses an outdated checkpoint": (23, "LeaseViolation"),
     "progress rewinds a watch": (0, "WatchViolation"),
 }

@@ -44,6 +44,7 @@ async def serve_etcd(server: Server, host: Host) -> None:
                 cluster=config.cluster,
                 election_seconds=config.election_seconds,
                 listener=TcpListener(trio.socket.from_stdlib_socket(sock.dup())),
+                on_demand=True,
             ):
                 await trio.sleep_forever()
     except OSError as error:

@@ -12,6 +12,7 @@ from raftkv.base.grpc.etcd_messages import MESSAGES
 from raftkv.base.grpc.protocol import GrpcError, Method
 from raftkv.base.host import Address
 from raftkv.errors import MemberRemoved
+from raftkv.server import Server
 from tests.raftkv.etcd.client import REQUESTS, RESPONSES
 from tests.sim.aging import ETCD_PORT, open_etcd_api
 from tests.sim.members import cluster
@@ -60,6 +61,19 @@ class Store:
             patch.setattr(type(server.replica.node), "tick", _tick_unless(server.replica.node))
             yield
         receive(held)
+
+    async def restart_behind(self, name, patch):
+        """Restart a member, which gets heartbeats but no log entries until the patch ends."""
+        receive, id_ = Server.receive, self.members.running[name].id
+
+        def without_entries(server, messages):
+            kept = [message for message in messages if not getattr(message, "entries", None)]
+            receive(server, kept if server.id == id_ else messages)
+
+        patch.setattr(Server, "receive", without_entries)
+        self.world.crash(name, power=False)
+        self.world.restart_nowait(name)
+        await trio.sleep(3)
 
     async def lose_quorum(self):
         """Leave only m3, and wait until it has noticed."""

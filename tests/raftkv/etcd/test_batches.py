@@ -333,7 +333,10 @@ async def test_the_log_has_only_commands_that_release_1_6_knows(store):
 @simulated
 async def test_a_leader_that_offers_no_batches_gets_single_requests(store):
     store.patch.setattr(main, "FEATURES", (WATCH_LEADER,))
-    client = await store.connect()
+    store.world.crash("m2", power=False)  # It learned the leader's features when it started.
+    store.world.restart_nowait("m2")
+    await trio.sleep(1)
+    client = await store.connect("m2")
     await client.ask(*(put(key, key) for key in KEYS))
     assert [call.value for call in await client.ask(*map(get, KEYS))] == KEYS
     assert not store.batches

@@ -1,11 +1,15 @@
 """What a member answers from its own state: while it lags behind, and without a quorum."""
 
+from functools import partial
+
 import pytest
 import trio
 
+from raftkv.base.grpc.channel import open_channel, tcp
 from raftkv.base.grpc.protocol import GrpcError
 from raftkv.errors import InvalidRequest
 from tests.raftkv.etcd.simulated import simulate
+from tests.sim.aging import open_etcd_api
 
 TIMED_OUT = "etcdserver: request timed out"
 NO_LEADER = "etcdserver: no leader"
@@ -30,6 +34,40 @@ def test_a_lagging_member_refuses_to_answer_without_a_write_that_it_has_acknowle
                 assert await store.refusal("m3", path, **fields) == TIMED_OUT, path
             assert store.members.running["m3"].revision < written
         assert (await store.call("m3", "KV/Range", **READ)).kvs[0].mod_revision == written
+
+    simulate(story)
+
+
+@pytest.mark.parametrize("has_quorum", [True, False])
+def test_a_restarted_member_refuses_to_answer_without_a_write_that_it_had_acknowledged(has_quorum):
+    async def story(store):
+        store.members.running["m3"].receive = lambda messages: None
+        written = (await store.call("m3", "KV/Put", key=b"k")).header.revision
+        if not has_quorum:
+            await store.lose_quorum()
+        with pytest.MonkeyPatch.context() as patch:
+            await store.restart_behind("m3", patch)
+            for path in ("KV/Range", "KV/Txn", "Maintenance/Snapshot", "Watch/Watch"):
+                assert await store.refusal("m3", path, **LOCAL_CALLS[path]) == TIMED_OUT, path
+            assert store.members.running["m3"].revision < written
+        if not has_quorum:
+            store.world.restart_nowait("m1")
+        await trio.sleep(5)
+        assert (await store.call("m3", "KV/Range", **READ)).kvs[0].mod_revision == written
+
+    simulate(story)
+
+
+def test_an_api_that_is_opened_on_demand_serves_local_reads_after_the_quorum_is_lost():
+    async def story(store):
+        await store.kv.put(b"k", b"v")
+        await trio.sleep(1)
+        await store.lose_quorum()
+        host, server = store.world.host("m3"), store.members.running["m3"]
+        address = await host.enter(partial(open_etcd_api, server, host, 2400, on_demand=True))
+        async with open_channel(tcp(store.world.host("client").net, address)) as channel:
+            store.channels["m3"] = channel
+            assert (await store.call("m3", "KV/Range", **READ)).kvs[0].value == b"v"
 
     simulate(story)
 
