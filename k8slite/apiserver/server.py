@@ -71,9 +71,15 @@ class Apiserver:
     """A running server."""
 
     def __init__(
-        self, core: Core, shutdown: Shutdown, interceptor: Interceptor | None = None
+        self,
+        core: Core,
+        shutdown: Shutdown,
+        interceptor: Interceptor | None = None,
+        store: Store | None = None,
     ) -> None:
         self.core = core
+        self.store = store
+        """The store itself, without the encryption that `core` may add."""
         self.interceptor = interceptor
         self._shutdown = shutdown
 
@@ -178,7 +184,7 @@ async def serve_api(
                 nursery.start_soon(keep_objects, core)
             core.ready["bootstrap"] = True
             shutdown = Shutdown(core, listeners, membership)
-            yield Apiserver(core, shutdown, interceptor)
+            yield Apiserver(core, shutdown, interceptor, store)
             await shutdown.leave(config.shutdown_delay_seconds, config.drain_seconds)
             nursery.cancel_scope.cancel()
 

@@ -38,7 +38,8 @@ async def probe(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
     """Probe an API server and, through its cache, the nodes.
 
     In the result, `reads` says whether a linearizable read succeeded, and `nodes` has the names of
-    nodes by their problem. `dns_add_on` is the result of `dns.add_on_state`.
+    nodes by their problem. `dns_add_on` is the result of `dns.add_on_state`. `alarms` has those of
+    an external etcd, whose members the supervisor cannot see.
     """
     if server.core.leaving:
         return {"reads": False, "leaving": True}
@@ -47,7 +48,14 @@ async def probe(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
     entries = server.core.watch_cache.cache(NODES).select("")
     found = {entry.name: entry for entry in entries}
     nodes = node_problems(lambda name: found[name].peek() if name in found else None, spec)
-    return {"reads": True, "nodes": nodes, "dns_add_on": _dns_add_on(server, spec)}
+    result = {"reads": True, "nodes": nodes, "dns_add_on": _dns_add_on(server, spec)}
+    return result | ({"alarms": await _alarms(server)} if spec.store == "etcd" else {})
+
+
+async def _alarms(server: Apiserver) -> list[str]:
+    from k8slite.apiserver.store.etcd.store import EtcdStore  # with gRPC, which few clusters need
+
+    return await server.store.alarms() if isinstance(server.store, EtcdStore) else []
 
 
 def node_problems(find: Callable[[str], Obj | None], spec: ClusterSpec) -> dict[str, list[str]]:

@@ -55,6 +55,7 @@ def judge(status: Mapping[str, Any]) -> Health:
     if members:
         store = judge_store(status["name"], members, status["faults"])
     outage = store.outage or _api_outage(servers, status["spec"])
+    outage = outage or _alarm_outage(servers, status["spec"])
 
     reasons = [outage] if outage else []
     if status.get("stopping"):
@@ -97,6 +98,18 @@ def _api_outage(servers: Mapping[str, Row], spec: Mapping[str, Any]) -> str:
         store = f"etcd at {spec['etcd_servers']}" if spec.get("etcd_servers") else "the store"
         return f"no API server gets an answer from {store}"
     return ""
+
+
+def _alarm_outage(servers: Mapping[str, Row], spec: Mapping[str, Any]) -> str:
+    """Report an alarm of an external etcd, under which it still serves reads."""
+    alarms = {alarm for row in servers.values() for alarm in row.get("probe", {}).get("alarms", ())}
+    if not alarms:
+        return ""
+    advice = "see `etcdctl alarm list`"
+    if alarms == {"NOSPACE"}:
+        advice = "delete objects, compact and defragment it, then run `etcdctl alarm disarm`"
+    names = " and ".join(sorted(alarms))
+    return f"etcd at {spec['etcd_servers']} refuses writes because of the alarm {names}: {advice}"
 
 
 def _server_problem(row: Row) -> str:

@@ -208,3 +208,13 @@ def test_what_keeps_pods_from_a_node():
 
 def test_long_lists_of_names_are_cut():
     assert listed([f"n{number}" for number in range(500)]) == "n0, n1, n2, n3, n4 and 495 more"
+
+
+@pytest.mark.parametrize(("alarm", "advice"), [("NOSPACE", "disarm"), ("CORRUPT", "alarm list")])
+def test_an_alarm_of_an_external_etcd_makes_the_cluster_unavailable(alarm, advice):
+    status = observed(store="etcd", etcd_servers="http://127.0.0.1:2379", control_planes=2)
+    status["components"]["apiserver-2"]["probe"]["alarms"] = [alarm]
+    found = judge(status)
+    assert found.health == "unavailable"
+    assert alarm in found.reasons[0]
+    assert advice in found.reasons[0]

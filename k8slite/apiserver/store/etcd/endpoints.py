@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import logging
 import random
+import re
 import ssl
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -171,6 +172,13 @@ class Endpoints:
             status = await channel.unary(STATUS, MESSAGES["StatusRequest"]())
             return bool(status.leader == status.header.member_id)
         return False
+
+    async def alarms(self) -> list[str]:
+        """List the active alarms, such as NOSPACE. A member that does not answer reports none."""
+        with trio.move_on_after(STATUS_SECONDS), suppress(GrpcError):
+            status = await self.channel.unary(STATUS, MESSAGES["StatusRequest"]())
+            return sorted(set(re.findall(r"alarm:(\w+)", " ".join(status.errors))))
+        return []
 
     async def read(self, method: Method, request: Any) -> Any:
         """Send a read until a member answers. Raises KvError."""

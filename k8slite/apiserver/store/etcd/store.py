@@ -56,6 +56,10 @@ class EtcdStore:
     def _item(self, kv: Any) -> Item:
         return Item(self._here(kv.key), kv.value, kv.mod_revision)
 
+    async def alarms(self) -> list[str]:
+        """List etcd's active alarms. Under any of them, it refuses writes."""
+        return await self._endpoints.alarms()
+
     async def current_revision(self) -> int:
         request = MESSAGES["RangeRequest"](key=self._prefix + b"/", count_only=True)
         return int((await self._endpoints.read(RANGE, request)).header.revision)
