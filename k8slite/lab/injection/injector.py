@@ -116,7 +116,7 @@ class Active(Generic[C]):
 
     def record_release(self, hosts: Collection[str], *, is_last: bool) -> None:
         """Record that hosts leave the fault although nobody has healed it, so a verdict says so."""
-        if not self.timer.cancel_called and trio.current_time() < self.until:
+        if self.has_begun and trio.current_time() < self.until:
             release = Release(time.time(), tuple(sorted(hosts)), is_last)
             self.update(releases=(*self.injection.releases, release))
 

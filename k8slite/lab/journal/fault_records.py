@@ -68,6 +68,24 @@ class TaskFailed(NamedTuple):
     error: str
 
 
+class TaskWorked(NamedTuple):
+    """The maintenance task with this id was seen in its critical step from `t` to `end`."""
+
+    t: float
+    end: float
+    id: int
+
+
+class FaultReleased(NamedTuple):
+    """Hosts have left the fault with this id early, because a command removed or restarted them."""
+
+    t: float
+    id: int
+    hosts: Sequence[str] = ()
+    is_last: bool = False
+    """Whether that has ended the fault."""
+
+
 class InjectorFailed(NamedTuple):
     """k8slite's own injector failed during the fault with this id, and may have left pods down."""
 
@@ -98,6 +116,8 @@ FaultRecord = (
     | EmptyDirLost
     | NeverServed
     | TaskFailed
+    | TaskWorked
+    | FaultReleased
     | InjectorFailed
     | CommandTimedOut
     | StepStarted

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import tempfile
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from pathlib import Path
 from typing import Any, Final
 
 import attrs
@@ -13,12 +15,15 @@ import trio
 from k8slite.cluster.store.members import number_of
 from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.targets import tasks
-from k8slite.lab.targets.notation import Named, Role, Target, parts_of
+from k8slite.lab.targets.apps import AppPods
+from k8slite.lab.targets.notation import CONTROL_ROLES, Named, Role, Target, parse_target, parts_of
 from k8slite.lab.world import CannotInject, World
+from raftkv.base.nursery import open_background
 from raftkv.base.starvation import stretched
 from raftkv.recovery import BUMP_MIN
 
 RETRY_SECONDS: Final = 1.0
+WATCH_SECONDS: Final = 0.01
 LEADER_SECONDS: Final = 30.0
 """How long a task waits for a store leader, whose status shows the members."""
 CONTROL_PLANES: Final = range(3, 6)
@@ -38,15 +43,18 @@ class ClusterTasks:
     _world: World
     _nemesis: Nemesis
     _k8slite: Callable[..., Awaitable[None]]
+    _record_work: Callable[[float, float], None] = lambda start, end: None
+    """Records a critical step that the cluster does not report. The times are on trio's clock."""
 
     async def perform(self, name: str, target: Target | None) -> str:
         """Run a task, and describe what it was seen to change. Raises TaskError, CannotInject."""
         if name == tasks.BACKUP:
-            with tempfile.TemporaryDirectory() as directory:
-                await self._k8slite("backup", f"{directory}/backup")
+            await self._back_up()
             return ""
+        if target is not None:
+            target = by_name(target, self._nemesis.components_hit)
         if name == tasks.FORCE_QUORUM:
-            return await self._force_quorum()
+            return await self._force_quorum(target)
         if target is not None and name in (tasks.REMOVE, tasks.REPLACE):
             return await self._change_named(name, target)
         status = await self._world.status()
@@ -54,10 +62,33 @@ class ClusterTasks:
             await self._repeat(self._has_fault_begun, "scale", "--control-planes", str(size))
         return ""
 
-    async def _force_quorum(self) -> str:
-        before = _statuses(await self._world.status()).values()
+    async def _back_up(self) -> None:
+        """Take a backup. The command creates its file, reads the store, and only then writes."""
+        reading: list[float] = []
+
+        async def watch(directory: Path) -> None:
+            while True:
+                if _has_empty_file(directory):
+                    reading.append(trio.current_time())
+                await trio.sleep(WATCH_SECONDS)
+
+        with tempfile.TemporaryDirectory() as directory:
+            try:
+                async with open_background() as nursery:
+                    nursery.start_soon(watch, Path(directory))
+                    await self._k8slite("backup", f"{directory}/backup")
+            finally:
+                reading = reading or [trio.current_time()]
+                self._record_work(reading[0], reading[-1])
+
+    async def _force_quorum(self, survivor: Target | None) -> str:
+        status = await self._world.status()
+        flags = [f"--survivor=raftkv-{_number(part, status)}" for part in parts_of(survivor)]
+        if len(flags) > 1:
+            raise CannotInject(f"the survivor must be one control plane, not {survivor}")
+        before = _statuses(status).values()
         revision = max((member.get("revision", 0) for member in before), default=0)
-        await self._k8slite("repair", "--force-new-quorum")
+        await self._k8slite("repair", "--force-new-quorum", *flags)
         after = await self._led_status()
         # Whatever else happens, a forced quorum makes the revision jump.
         if _leader(after)["revision"] - revision < BUMP_MIN:
@@ -113,10 +144,27 @@ class ClusterTasks:
         raise TaskError("the store has no leader")
 
 
+def by_name(target: Target, hit: Mapping[str, Sequence[str]]) -> Target:
+    """Replace `hit:NAME` with the control planes that the step NAME has hit, if it has hit any."""
+    parts: list[Target] = []
+    for part in parts_of(target):
+        names = hit.get(part.app, ()) if isinstance(part, AppPods) else ()
+        components = (name.rpartition("-") for name in names)
+        numbers = sorted({int(number) for role, _, number in components if role in CONTROL_ROLES})
+        parts += [Named("control-plane", number) for number in numbers] or [part]
+    return parse_target(parts)
+
+
 async def has_fault_begun(nemesis: Nemesis) -> bool:
     if not nemesis.has_struck:
         await nemesis.update()  # a command may have injected one since the last poll
     return nemesis.has_struck
+
+
+def _has_empty_file(directory: Path) -> bool:
+    with contextlib.suppress(FileNotFoundError):  # a finished file is renamed
+        return any(file.stat().st_size == 0 for file in directory.iterdir())
+    return False
 
 
 def _statuses(status: Status) -> dict[str, Status]:
@@ -143,6 +191,8 @@ def _number(target: Target, status: Status) -> int:
         numbers = [number for number in numbers if (number == leads) == (target.which == "leader")]
     elif isinstance(target, Named):
         numbers = [number for number in numbers if number == target.number]
+    else:
+        raise CannotInject(f"{target} stands for no control plane")
     if not numbers:
         raise CannotInject(f"there is no {target}")
     return max(numbers)

@@ -17,7 +17,7 @@ from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, LogLine
-from k8slite.lab.journal.fault_records import MAINTENANCE, EmptyDirLost, TaskFailed
+from k8slite.lab.journal.fault_records import MAINTENANCE, EmptyDirLost, TaskFailed, TaskWorked
 from k8slite.lab.journal.service_records import RolloutSharedNode
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.journal.verdict import Cause
@@ -27,7 +27,7 @@ from k8slite.lab.objects.propagation import delayed_propagation
 from k8slite.lab.objects.replacement import NotReplaceable, Replacer, delete_pods
 from k8slite.lab.objects.shared_claims import claim_shared_by_luck
 from k8slite.lab.objects.stalls import Stalled
-from k8slite.lab.runner.cluster_tasks import ClusterTasks, TaskError, has_fault_begun
+from k8slite.lab.runner.cluster_tasks import ClusterTasks, TaskError, by_name, has_fault_begun
 from k8slite.lab.runner.nemesis import Nemesis
 from k8slite.lab.scenario.steps import MAINTENANCE_STEP, Maintenance
 from k8slite.lab.targets import tasks
@@ -89,7 +89,7 @@ class Maintainer:
             written = {MAINTENANCE: MAINTENANCE_STEP.write(step)}
             hosts = sorted({pod.node for pod in pods if is_drain})
             if is_of_cluster and step.target:
-                hosts = [str(step.target)]
+                hosts = [str(by_name(step.target, self._nemesis.components_hit))]
             text = f"{MAINTENANCE} {step.task} {', '.join(hosts)}".rstrip()
             traits = Trait.MAY_END_CONTAINERS if task else Trait.NONE
             journal.write(FaultTraits.of(journal.now(), id_, traits))
@@ -102,8 +102,7 @@ class Maintainer:
                     async with delayed_propagation(client, step.propagation_delay, until):
                         with trio.fail_after(seconds):
                             if is_of_cluster:
-                                cluster = ClusterTasks(self._world, self._nemesis, self._k8slite)
-                                seen = await cluster.perform(step.task, step.target)
+                                seen = await self._cluster(id_).perform(step.task, step.target)
                             else:
                                 await self._carry_out(step, id_, app, pods, client)
             except (NotReplaceable, CannotInject) as refusal:
@@ -140,6 +139,13 @@ class Maintainer:
             return error, cause
         journal.write(TaskFailed(journal.now(), id_, error))
         return "", ""
+
+    def _cluster(self, id_: int) -> ClusterTasks:
+        def record_work(start: float, end: float) -> None:
+            origin = trio.current_time() - self._journal.now()
+            self._journal.write(TaskWorked(start - origin, end - origin, id_))
+
+        return ClusterTasks(self._world, self._nemesis, self._k8slite, record_work)
 
     async def _pods_to_delete(self, step: Maintenance, client: Client) -> list[PodInfo]:
         assert step.target is not None

@@ -27,7 +27,7 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.faults.vocabulary import command_of, write_step
 from k8slite.lab.faults.world import FaultWorld, InjectorError
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, Note
-from k8slite.lab.journal.fault_records import CallsTraced, FaultArmed, InjectorFailed
+from k8slite.lab.journal.fault_records import CallsTraced, FaultArmed, FaultReleased, InjectorFailed
 from k8slite.lab.journal.traits import FaultTraits
 from k8slite.lab.runner.aiming import Aimed, aimed, questions
 from k8slite.lab.runner.scripts import Script
@@ -144,6 +144,8 @@ class Nemesis:
         self._order_rng = random.Random(f"pods {seed}")
         self._hit: dict[str, tuple[str, ...]] = {}
         """By the name of a step, the pods that it has hit last."""
+        self.components_hit: dict[str, tuple[str, ...]] = {}
+        """By the name of a step, the components that it has hit last."""
         self._spare_ids = itertools.count(-1, -1)
         self._opened = self._updated = world.host.now()
         self._starting = 0
@@ -214,6 +216,7 @@ class Nemesis:
             return await self.begin(fault, name)
         except CannotInject as error:
             self._hit.pop(name, None)
+            self.components_hit.pop(name, None)
             id_ = next(self._spare_ids)
             journal.write(FaultTraits.of(asked, id_, fault.traits))
             journal.write(started_record(asked, id_, Injection(id=0, fault=fault), name))
@@ -362,6 +365,9 @@ class Nemesis:
         started = started_record(running.start, running.id, injection, running.name)
         self._journal.write(FaultTraits.of(started.t, started.id, fault.traits))
         self._journal.write(started._replace(command=command_of(running.sent)))
+        choices = latest.choices
+        side = choices.get("minority") or choices.get("bridge") or latest.components
+        self.components_hit[running.name] = side
         running.started.set()
 
     def _record_calls(self, running: RunningFault) -> None:
@@ -434,6 +440,11 @@ class Nemesis:
         if running.is_armed:
             self._announce(running, running.injection)
             running.in_force, running.end = (running.start, running.start), journal.now()
+        for release in running.injection.releases:
+            at = max(running.start, self._time_of(release.time))
+            journal.write(FaultReleased(at, running.id, release.hosts, release.is_last))
+            if release.is_last:
+                running.end = min(running.end, at)
         t = journal.now() if script else min(journal.now(), running.end)
         journal.write(evidence_record(t, running.id, running.injection))
         if running.injection.evidence.injector_failed:

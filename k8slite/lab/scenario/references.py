@@ -30,7 +30,7 @@ from k8slite.lab.scenario.steps import (
 )
 from k8slite.lab.scenario.values import Scenario
 from k8slite.lab.targets.apps import OF_LEADER, RESERVED, AppPods
-from k8slite.lab.targets.notation import Named, Pods, Role, parts_of
+from k8slite.lab.targets.notation import Named, Pods, Role, Several, Target, parts_of
 from k8slite.lab.targets.resolution import NoTarget, NotNow, Snapshot, resolve_target
 from k8slite.lab.targets.tasks import CLUSTER_TASKS, FORCE_QUORUM, REMOVE, REPLACE
 from k8slite.lab.workloads.application.load import ApplicationLoad
@@ -105,7 +105,8 @@ def _check_apps(scenario: Scenario) -> None:
             targets = list(parts_of(step.target))
             with at(*path, "maintenance"):
                 if step.app_among(scenario.apps) is None and step.task in CLUSTER_TASKS:
-                    _check_control_planes(step)
+                    _check_control_planes(step, earlier)
+                    targets = [part for part in targets if not _is_hit(part)]
         for target in targets:
             if isinstance(target, AppPods):
                 with at(*path):
@@ -127,11 +128,18 @@ def _check_apps(scenario: Scenario) -> None:
                 check(entry.of, True)
 
 
-def _check_control_planes(step: Maintenance) -> None:
+def _is_hit(target: Target) -> bool:
+    return isinstance(target, AppPods) and target.which == "hit"
+
+
+def _check_control_planes(step: Maintenance, earlier: Mapping[str, Inject]) -> None:
     """Check the target of a task that changes k8slite's own control plane."""
-    if step.target and step.task == FORCE_QUORUM:
-        raise Invalid(f"{step.task} takes no target", "target")
-    if step.task not in (REMOVE, REPLACE):
+    is_forced = step.task == FORCE_QUORUM
+    if is_forced and isinstance(step.target, Role | Several):
+        raise Invalid(
+            "must be a control plane by its name: the survivor, such as raftkv-1", "target"
+        )
+    if step.task not in (REMOVE, REPLACE, FORCE_QUORUM):
         return  # released scenarios may give the other tasks a target, which has no effect
     for part in parts_of(step.target):
         match part:
@@ -139,22 +147,35 @@ def _check_control_planes(step: Maintenance) -> None:
                 pass
             case Role(role="control-plane" | "raftkv", which="leader" | "follower"):
                 pass
+            case AppPods(which="hit", app=name):
+                _check_hit(name, earlier, are_pods=False)
             case _:
                 examples = "control-plane-1, raft-leader or raft-follower"
                 raise Invalid(f"must be a control plane, such as {examples}", "target")
 
 
-def _check_hit(name: str, earlier: Mapping[str, Inject]) -> None:
+def _check_hit(name: str, earlier: Mapping[str, Inject], *, are_pods: bool = True) -> None:
     """Check the target `hit:NAME` against the named faults above it."""
     if name not in earlier:
         hint = f" Give an earlier fault `name: {name}`."
         raise Invalid(unknown("earlier step", name, earlier) + hint)
-    if not earlier[name].fault.aims_at_pods:
+    if not are_pods and all(isinstance(part, Pods) for part in earlier[name].fault.targets()):
+        raise Invalid(f"must be a control plane, but the step {name} is not aimed at any", "target")
+    if are_pods and not earlier[name].fault.aims_at_pods:
         raise Invalid(f"hit:{name} stands for pods, but the step {name} is not aimed at any")
 
 
 def check_targets(scenario: Scenario, snapshot: Snapshot) -> None:
     """Raise Invalid for a fault that a cluster with these components can never have."""
+    count = len({process.control_plane for process in snapshot.processes} - {""})
+    if count and count < scenario.min_control_planes:
+        least = scenario.min_control_planes
+        raise Invalid(
+            f"this scenario needs at least {least} control planes, but the cluster has {count}. "
+            f"To add some to a running cluster, use `k8slite scale --control-planes {least}`",
+            "spec",
+            "minControlPlanes",
+        )
     for path, step in walk(scenario.steps, "spec", "steps"):
         if isinstance(step, Inject):
             try:

@@ -66,6 +66,9 @@ class Scenario:
         list_of(TEXT), "Python files with your own faults, workloads and checkers", ()
     )
     cluster: WantedCluster = option(record(WantedCluster), "not used with --name", WantedCluster())
+    min_control_planes: int = option(
+        integer(1, 9), "refuse to run on a cluster with fewer control planes (default: 1)", 1
+    )
     setup: tuple[Manifests | Run | WaitUntil, ...] = option(
         None, "manifests, `run: COMMAND` or `wait: {until: ...}`; the steps wait for all", ()
     )

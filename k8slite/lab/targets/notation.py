@@ -25,7 +25,7 @@ CONTROL_ROLES: Final = ("raftkv", "apiserver", "scheduler", "controller-manager"
 _ELECTED: Final = ("raftkv", "scheduler", "controller-manager", "control-plane")
 _ROLES: Final = (*CONTROL_ROLES, "control-plane", "node", "kubelet", "proxy", "fleet")
 _BY_ELECTION: Final = ("leader", "follower", "followers")
-_BY_NUMBER: Final = ("any", "all", "minority", "majority")
+_BY_NUMBER: Final = ("any", "all", "minority", "majority", "running")
 
 TARGET_FORMS: Final = {
     "raftkv": {
@@ -65,7 +65,8 @@ def describe_targets(forms: Sequence[str]) -> str:
         lines += [f"  {text:<35}{meaning}" for text, meaning in TARGET_FORMS[form].items()]
     if any(form in _ROLES for form in forms):
         lines.append(
-            "Instead of a number, write -any for one at random, -all, -minority or -majority."
+            "Instead of a number, write -any for one at random, -all, -running, -minority or "
+            "-majority."
         )
     return "\n".join(lines) + "\n"
 
@@ -96,8 +97,9 @@ class Named:
 class Role:
     """Members of a role that are chosen when the fault begins: `raft-leader`, `node-any`.
 
-    `which` is leader, follower, followers, any, all, minority or majority. A minority includes the
-    leader, and a majority leaves it out. A control plane leads if its store member does.
+    `which` is leader, follower, followers, any, all, running, minority or majority. A minority
+    includes the leader, and a majority leaves it out. A control plane leads if its store member
+    does, and runs if that member runs.
     """
 
     role: str

@@ -233,6 +233,10 @@ class Resolver:
             chosen = [unit for unit in units if unit in chosen]
         elif target.which in ("any", "follower"):
             chosen = self._draw(target, free if target.which == "any" else followers)
+        elif target.which == "running":
+            chosen = [unit for unit in free if _is_running(unit)]
+            if free and not chosen:
+                raise NotNow(f"there is no {target} now: none is running")
         elif target.which == "all":  # If `besides` has them all, they are each other's peers.
             chosen = free or units
         else:
@@ -319,6 +323,11 @@ def _ring(ends: list[tuple[str, ...]]) -> list[Flow]:
         Flow(near, _joined(ends[(at + step) % count] for step in range(reach + 1, count - reach)))
         for at, near in enumerate(ends)
     ]
+
+
+def _is_running(unit: Hit) -> bool:
+    members = [process for process in unit.processes if process.role == "raftkv"]
+    return any(process.running for process in members or unit.processes)
 
 
 def _leader(units: Iterable[Hit], role: str) -> Hit | None:

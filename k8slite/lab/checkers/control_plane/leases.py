@@ -8,7 +8,7 @@ from typing import Final
 
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.control_plane.programs import foreign_programs
-from k8slite.lab.journal import Journal, LeaseHeld, LeaseWrite
+from k8slite.lab.journal import Journal, LeaseHeld, LeaseWrite, Readiness
 from k8slite.lab.journal.forced_quorums import epoch_at, is_discarded
 from k8slite.lab.journal.leadership.work import work_of
 from k8slite.lab.journal.traits import Trait
@@ -37,6 +37,8 @@ class Leases(Checker):
         ]
         if foreign_programs(journal) and not found:
             return self.skip("not run: kube-apiserver does not report which Lease holder wrote")
+        if not holders and _has_no_candidates(journal):
+            return self.skip("the cluster has no scheduler or controller manager")
         measured = [
             Measurement("holders", sum(bool(held.holder) for held in journal.of(LeaseHeld))),
             Measurement("overlaps", len(found), limit=0),
@@ -45,6 +47,13 @@ class Leases(Checker):
         return self.conclude(
             "no two holders of a control plane Lease acted at once", found, measured, doubt
         )
+
+
+def _has_no_candidates(journal: Journal) -> bool:
+    """Whether the cluster's components were seen, and none of them competes for a Lease."""
+    names = {each.name for each in journal.of(Readiness) if each.kind == "component"}
+    roles = {name.rpartition("-")[0] for name in names}
+    return "apiserver" in roles and roles.isdisjoint(("scheduler", "controller-manager"))
 
 
 def _late_writes(journal: Journal, holders: dict[str, list[LeaseHeld]]) -> Iterator[Violation]:

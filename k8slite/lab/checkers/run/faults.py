@@ -1,13 +1,19 @@
-"""Checks that each fault has evidence that it took effect."""
+"""Checks that each fault has evidence that it took effect, and notes those that ended early."""
 
 from __future__ import annotations
 
+from typing import Final
+
 from attrs import evolve
 
+from k8slite.cluster.health.reasons import listed
 from k8slite.lab.checkers.checker import Checker
-from k8slite.lab.journal import Journal
+from k8slite.lab.journal import Journal, Step
 from k8slite.lab.journal.causes import injector_failures
+from k8slite.lab.journal.fault_records import FaultReleased
 from k8slite.lab.journal.verdict import Cause, Check, Measurement, Result, Subject
+
+NOTES_MAX: Final = 3
 
 
 class FaultsTookEffect(Checker):
@@ -29,7 +35,35 @@ class FaultsTookEffect(Checker):
         )
         if trouble := _injector_trouble(journal):
             return self.conclude("", (), [shown], trouble, cause=Cause.INJECTOR)
-        return self.conclude("each fault took effect", (), [shown], doubt, cause=Cause.UNTESTED)
+        check = self.conclude("each fault took effect", (), [shown], doubt, cause=Cause.UNTESTED)
+        return evolve(check, notes=_early_ends(journal))
+
+
+def _early_ends(journal: Journal) -> list[str]:
+    """Describe the faults that ended, for some hosts or for all, although nobody healed them."""
+    notes = []
+    for span in journal.faults:
+        own = [each for each in journal.of(FaultReleased) if each.id == span.fault.id]
+        if not own:
+            continue
+        hosts = listed(sorted({host for release in own for host in release.hosts}))
+        scope = "" if any(release.is_last for release in own) else " for some hosts"
+        notes.append(
+            f"`{span.fault.text}` ended early{scope}, at {own[-1].t:.2f}s: "
+            f"{_command_at(journal, own[-1].t)} removed or restarted {hosts}"
+        )
+    if len(notes) > NOTES_MAX:
+        notes[NOTES_MAX - 1 :] = [f"{len(notes) - NOTES_MAX + 1} more faults ended early"]
+    return notes
+
+
+def _command_at(journal: Journal, t: float) -> str:
+    tasks = (span for span in journal.faults if span.fault.is_maintenance)
+    texts = [span.fault.text for span in tasks if span.start <= t <= span.end]
+    texts += [
+        step.text for step in journal.of(Step) if step.kind == "run" and step.t <= t <= step.end
+    ]
+    return f"`{texts[0]}`" if len(texts) == 1 else "a command or another fault"
 
 
 def unless_injector_failed(check: Check, checker: Checker, journal: Journal) -> Check:

@@ -1,28 +1,34 @@
 """Checks that a fault which was meant to interrupt something really did. Pure.
 
 A task may wait for most of its duration, so its span says little. Its work is what the cluster was
-seen to do for it: the store's membership changes, or the replacement of pods.
+seen to do for it: the store's membership changes, or the replacement of pods. A kill or a pause
+interrupts that work only if it begins during it. Afterwards, its target is merely down.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import Any, ClassVar, Final, NamedTuple
 
 from attrs import evolve
 
+from k8slite.cluster.health.reasons import listed
+from k8slite.cluster.store.members import number_of
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.windows import Interval
 from k8slite.lab.journal import FaultSpan, Journal, Readiness, Step
+from k8slite.lab.journal.cluster_records import QuorumForced
 from k8slite.lab.journal.component_records import MembershipProposed, MomentEnded, MomentHeld
-from k8slite.lab.journal.fault_records import StepStarted
+from k8slite.lab.journal.fault_records import FaultReleased, StepStarted, TaskWorked
 from k8slite.lab.journal.traits import Trait
-from k8slite.lab.journal.verdict import Cause, Check, Measurement, Subject
-from k8slite.lab.targets.notation import Named, parse_target, parts_of
+from k8slite.lab.journal.verdict import Cause, Check, Measurement, Subject, seconds
+from k8slite.lab.targets.notation import CONTROL_ROLES, Named, parse_target, parts_of
 from k8slite.lab.targets.tasks import (
     ADD,
     DELETE_PODS,
     DRAIN,
+    FORCE_QUORUM,
     KUBERNETES_TASKS,
     REMOVE,
     REPLACE,
@@ -31,6 +37,8 @@ from k8slite.lab.targets.tasks import (
 MEMBERSHIP_TASKS: Final = (ADD, REMOVE, REPLACE)
 POD_TASKS: Final = (*KUBERNETES_TASKS, DRAIN, DELETE_PODS)
 NOTES_MAX: Final = 3
+SUDDEN: Final = Trait.STOPS | Trait.SHUTS_DOWN | Trait.CRASHES | Trait.ENDS_CONTAINERS
+"""The faults whose onset is the test, as opposed to conditions such as a slow network."""
 
 
 class Task(NamedTuple):
@@ -39,13 +47,15 @@ class Task(NamedTuple):
     text: str
     start: float
     end: float
-    work: Interval | None
-    """From its first to its last observed work, or None if it did none."""
+    work: tuple[Interval, ...]
+    """The periods in which it was seen to work, in order."""
     is_background: bool = False
     is_command: bool = False
     must_overlap: bool = False
-    members: frozenset[str] = frozenset()
-    """The store members that it was told to remove or replace."""
+    built_in: str = ""
+    """Its name, if it is one of k8slite's own tasks."""
+    subjects: frozenset[str] = frozenset()
+    """The components and pods that it was told to remove or replace."""
 
 
 class Encounter(NamedTuple):
@@ -57,15 +67,24 @@ class Encounter(NamedTuple):
 
     @property
     def text(self) -> str:
-        fault, task = f"`{self.fault.fault.text}`", f"`{self.task.text}`"
+        span, work = self.fault, self.task.work
+        fault, task = f"`{span.fault.text}`", f"`{self.task.text}`"
         if self.overlaps:
-            return f"{fault} interrupted {task}"
-        if self.task.work is None:
+            return (
+                f"{fault} interrupted {task}" if span.has(SUDDEN) else f"{task} ran under {fault}"
+            )
+        if not work:
             why = "the task changed no member of the store"
-        elif self.fault.end < self.task.work[0]:
+        elif span.start > work[-1].stop:
+            why = "the task's work was done before the fault began"
+        elif met := next((part for part in work if _meets(span, part)), None):
+            down = listed(span.fault.targets or ["its target"])
+            early = seconds(met.start - span.start)
+            why = f"the task only ran with {down} down, as the fault began {early} before its work"
+        elif span.end < work[0].start:
             why = "the task's work began only after the fault had ended"
         else:
-            why = "the task's work was done before the fault began"
+            why = "the fault came between two membership changes"
         return f"{fault} did not interrupt {task}: {why}"
 
 
@@ -90,6 +109,9 @@ class Overlap(Checker):
         ]
         for task in required:
             own = [each for each in found if each.task == task]
+            if any(each.fault.has(SUDDEN) for each in own):
+                # A condition that was there before the task cannot stand in for a kill that missed.
+                own = [e for e in own if e.fault.has(SUDDEN) or e.fault.start > task.start]
             if not any(each.overlaps for each in own):
                 doubts.append(own[0].text if own else f"no fault interrupted `{task.text}`")
         hits = [each.text for each in found if each.overlaps]
@@ -111,7 +133,7 @@ def encounters(journal: Journal) -> list[Encounter]:
     found = []
     for task in tasks:
         active = (fault for fault in faults if fault.start <= task.end and fault.end >= task.start)
-        meant = [fault for fault in active if not _is_reason_for(task, fault)]
+        meant = [fault for fault in active if not _is_reason_for(journal, task, fault)]
         if task.is_background and all(fault.start < task.start for fault in meant):
             later = [fault for fault in faults if fault.start > task.end][:1]
             meant += [fault for fault in later if _follows_directly(journal, tasks, task, fault)]
@@ -119,9 +141,16 @@ def encounters(journal: Journal) -> list[Encounter]:
     return found
 
 
-def _is_reason_for(task: Task, fault: FaultSpan) -> bool:
-    """Whether a task inspects or repairs what an earlier fault has done."""
-    return fault.start < task.start and (task.is_command or bool(task.members & fault.fault.aims))
+def _is_reason_for(journal: Journal, task: Task, fault: FaultSpan) -> bool:
+    """Whether a task inspects or repairs what an earlier fault has done, and all of it."""
+    if fault.start >= task.start:
+        return False
+    if task.is_command or task.built_in == FORCE_QUORUM:
+        return True
+    releases = (each for each in journal.of(FaultReleased) if each.id == fault.fault.id)
+    has_ended_it = any(each.is_last and task.start <= each.t <= task.end for each in releases)
+    targets = fault.fault.targets
+    return has_ended_it or (bool(targets) and task.subjects.issuperset(targets))
 
 
 def _misses(found: list[Encounter]) -> Iterator[str]:
@@ -139,12 +168,17 @@ def _follows_directly(journal: Journal, tasks: list[Task], task: Task, fault: Fa
 
 
 def _overlaps(journal: Journal, fault: FaultSpan, task: Task) -> bool:
-    if task.work is None:
-        return False
-    first, last = task.work
-    if _moment_of(fault) and _hold_during(journal, fault):
-        last = task.end  # The hold has kept the last membership change from completing.
-    return fault.start <= last and first <= fault.end
+    if not fault.has(SUDDEN):
+        return any(_meets(fault, part) for part in task.work)
+    held = _hold_during(journal, fault) if _moment_of(fault) else None
+    if held and task.work and (task.is_command or task.built_in in MEMBERSHIP_TASKS):
+        # The hold has kept the change from completing, however long ago it was proposed.
+        return task.start <= held.t and fault.start <= task.end
+    return any(part.start <= fault.start <= part.stop for part in task.work)
+
+
+def _meets(fault: FaultSpan, work: Interval) -> bool:
+    return fault.start <= work.stop and work.start <= fault.end
 
 
 def _faults(journal: Journal) -> list[FaultSpan]:
@@ -178,43 +212,64 @@ def _tasks(journal: Journal) -> list[Task]:
     tasks = [_maintenance(journal, span) for span in spans]
     background = {each.t for each in journal.of(StepStarted) if each.background}
     for step in (step for step in journal.of(Step) if step.kind == "run"):
-        changes = _membership_changes(journal, step.t, step.end)
-        own = [t for t in changes if not any(span.start <= t <= span.end for span in spans)]
+        changes = _proposals(journal, step.t, step.end)
+        own = [c for c in changes if not any(span.start <= c.t <= span.end for span in spans)]
         if own or step.t in background:
-            work = Interval(own[0], own[-1]) if own else Interval(step.t, step.end)
+            work = _membership_changes(own) or (Interval(step.t, step.end),)
             tasks.append(Task(step.text, step.t, step.end, work, step.t in background, True))
     return tasks
 
 
 def _maintenance(journal: Journal, span: FaultSpan) -> Task:
-    work: Interval | None = Interval(span.start, span.end)
     built_in = "" if span.has(Trait.MAY_END_CONTAINERS) else span.fault.task
-    if built_in in MEMBERSHIP_TASKS:
-        changes = _membership_changes(journal, span.start, span.end)
-        work = Interval(changes[0], changes[-1]) if changes else None
-    elif built_in in POD_TASKS:
-        work = Interval(next(_pod_replacements(journal, span), span.start), span.end)
     options = _options_of(span)
-    target = options.get("target") if built_in in MEMBERSHIP_TASKS else None
+    subjects = span.fault.targets if built_in == DELETE_PODS else ()
+    if built_in in MEMBERSHIP_TASKS:
+        subjects = tuple(_components_in(options.get("target")))
     return Task(
         span.fault.text,
         span.start,
         span.end,
-        work,
+        _work_of(journal, span, built_in),
         is_background=bool(options.get("background")),
         must_overlap=bool(options.get("mustOverlap")),
-        members=frozenset(_members_in(target)),
+        built_in=built_in,
+        subjects=frozenset(subjects),
     )
 
 
-def _members_in(target: object) -> Iterator[str]:
+def _work_of(journal: Journal, span: FaultSpan, built_in: str) -> tuple[Interval, ...]:
+    if built_in in MEMBERSHIP_TASKS:
+        return _membership_changes(_proposals(journal, span.start, span.end))
+    if built_in in POD_TASKS:
+        return (Interval(next(_pod_replacements(journal, span), span.start), span.end),)
+    if built_in == FORCE_QUORUM:
+        forced = (each.t for each in journal.of(QuorumForced) if span.start <= each.t <= span.end)
+        return tuple(Interval(t, span.end) for t in forced)
+    worked = (Interval(w.t, w.end) for w in journal.of(TaskWorked) if w.id == span.fault.id)
+    return tuple(worked) or (Interval(span.start, span.end),)
+
+
+def _components_in(target: object) -> Iterator[str]:
     for part in parts_of(parse_target(target) if target else None):
         if isinstance(part, Named) and part.role in ("raftkv", "control-plane"):
-            yield f"raftkv-{part.number}"
+            yield from (f"{role}-{part.number}" for role in CONTROL_ROLES)
 
 
-def _membership_changes(journal: Journal, start: float, end: float) -> list[float]:
-    return [each.t for each in journal.of(MembershipProposed) if start <= each.t <= end]
+def _proposals(journal: Journal, start: float, end: float) -> list[MembershipProposed]:
+    return [each for each in journal.of(MembershipProposed) if start <= each.t <= end]
+
+
+def _membership_changes(proposals: Sequence[MembershipProposed]) -> tuple[Interval, ...]:
+    """Group proposals into additions, removals and replacements of one member each."""
+    changes = [Interval(first.t, first.t) for first in proposals[:1]]
+    for last, proposal in pairwise(proposals):
+        is_complete = last.change == "promote" and proposal.change != "promote"
+        if is_complete or number_of(last.id) != number_of(proposal.id):
+            changes.append(Interval(proposal.t, proposal.t))
+        else:
+            changes[-1] = Interval(changes[-1].start, proposal.t)
+    return tuple(changes)
 
 
 def _pod_replacements(journal: Journal, span: FaultSpan) -> Iterator[float]:

@@ -6,6 +6,7 @@ spec:
   parameters:
     timeout: 90s   # for each change of the control plane
   cluster: {controlPlanes: 3, nodes: 0}
+  minControlPlanes: 3
   load:
   - api: {rate: 20}
   steps:

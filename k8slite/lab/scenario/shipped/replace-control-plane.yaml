@@ -2,17 +2,18 @@ apiVersion: k8slite.io/v1
 kind: Scenario
 metadata: {name: replace-control-plane}
 spec:
-  description: A control plane dies for good and is replaced. The cluster then survives another loss.
+  description: A minority of the control planes dies for good and is replaced. The cluster then survives another loss.
   cluster: {controlPlanes: 3, nodes: 0, fast: true}
+  minControlPlanes: 3
   load:
   - api: {rate: 30}
   steps:
   - wait: 1s
-  - kill: {target: control-plane-1, for: inf}
-  - wait: 1s
-  - maintenance: {task: replace-control-plane, target: control-plane-1}
-  # Without the new member's vote, the store would now have no majority.
-  - kill: {target: raftkv-2, for: inf, name: second}
+  - kill: {target: control-plane-minority, for: inf, name: dead}   # one of three, or two of five
+  - wait: {until: {failover: raft}}
+  - maintenance: {task: replace-control-plane, target: "hit:dead"}
+  # This includes the leader, which is an old member. So the rest needs a new member's vote.
+  - kill: {target: raft-minority, for: inf, name: second}
   - apply:
       apiVersion: v1
       kind: ConfigMap

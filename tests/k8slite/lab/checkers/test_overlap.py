@@ -3,8 +3,10 @@
 import pytest
 
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, Readiness, Run, Step
+from k8slite.lab.journal.cluster_records import QuorumForced
 from k8slite.lab.journal.component_records import MembershipProposed, MomentEnded, MomentHeld
-from k8slite.lab.journal.fault_records import StepStarted
+from k8slite.lab.journal.fault_records import FaultReleased, StepStarted, TaskWorked
+from k8slite.lab.journal.traits import FaultTraits
 from tests.k8slite.lab.journals import judged
 
 SAMPLE_FAULTS = (FaultStarted, FaultEvidence, FaultEnded)
@@ -19,9 +21,14 @@ def kill(start, end, id_=101, **options):
     return span(id_, "kill", "kill it", start, end, options, ["raftkv-1"])
 
 
+def delay(start, end, *targets):
+    return span(103, "delay", "delay it", start, end, {}, targets or ["raftkv-1", "raftkv-2"])
+
+
 def task(start, end, name="add-control-plane", id_=-101, **options):
     options = {"task": name, "background": True, **options}
-    return span(id_, "maintenance", name, start, end, options, ["default/old"])
+    records = span(id_, "maintenance", name, start, end, options, ["default/old"])
+    return [FaultTraits(start, id_), *records]
 
 
 def changes(*times):
@@ -46,7 +53,27 @@ def outcome(records, checkers=("overlap",)):
 
 OLD = Readiness(0.0, "pod", "default/old", "ready")
 TOO_EARLY, TOO_LATE = "began only after the fault had ended", "done before the fault began"
+WAS_DOWN = "only ran with raftkv-1 down"
 MISSES = {
+    "the member is down by then": ([*task(2, 9), *kill(3, 8), *changes(5, 6)], WAS_DOWN),
+    "the member is down all along": ([*kill(1, 9), *task(2, 8), *changes(5, 6)], WAS_DOWN),
+    "one change is complete, and the next has not begun": (
+        [
+            *task(2, 9),
+            *kill(5, 6),
+            MembershipProposed(4, "raftkv-2", "promote", 4),
+            MembershipProposed(7, "raftkv-2", "remove", 4),
+        ],
+        "between two membership changes",
+    ),
+    "a backup has not read yet": (
+        [*task(2, 9, "backup"), *kill(3, 8), TaskWorked(4, 5, -101)],
+        WAS_DOWN,
+    ),
+    "a quorum is not forced yet": (
+        [*task(2, 9, "force-new-quorum"), *kill(3, 8), QuorumForced(4, "raftkv-2", 1, 1, 2)],
+        WAS_DOWN,
+    ),
     "the task waits for the fault": ([*task(2, 9), *kill(3, 6), *changes(7, 8)], TOO_EARLY),
     "the fault came first": ([*kill(1, 6), *task(2, 9, background=False), *changes(7)], TOO_EARLY),
     "the task only waits by then": ([*task(2, 9), *changes(3, 4), *kill(5, 6)], TOO_LATE),
@@ -75,10 +102,12 @@ def test_a_miss_is_noted_except_in_journals_of_earlier_releases(records, why):
 @pytest.mark.parametrize(
     "records",
     [
-        [*task(2, 9), *kill(3, 8), *changes(5, 6)],
+        [*task(2, 9), *delay(3, 8), *changes(5, 6)],
+        [*delay(1, 9), *task(2, 8, "replace-control-plane", target="raftkv-1"), *changes(5)],
+        [*task(2, 9, "backup"), *kill(4.5, 8), TaskWorked(4, 5, -101)],
         [*task(2, 9), *kill(5, 5), *changes(4, 6)],
         [*task(2, 9, "backup"), *kill(3, 4)],
-        [OLD, *task(2, 9, "drain"), *kill(3, 6), OLD._replace(t=4, reason="Terminating")],
+        [OLD, *task(2, 9, "drain"), *kill(5, 6), OLD._replace(t=4, reason="Terminating")],
         [*command(2, 9), *kill(3, 4)],
     ],
 )
@@ -94,6 +123,13 @@ def test_a_fault_during_the_work_passes_without_a_note(records):
         [*kill(1, 2), *task(3, 5), *changes(4)],
         [*kill(1, 4), *task(2, 6, "replace-control-plane", target="control-plane-1"), *changes(5)],
         [*kill(1, 4), *command(2, 6, background=False), *changes(5)],
+        [
+            *kill(1, 5),
+            *task(2, 6, "remove-control-plane"),
+            *changes(4),
+            FaultReleased(5, 101, (), True),
+        ],
+        [*kill(1, 9), *task(2, 6, "force-new-quorum"), QuorumForced(4, "raftkv-2", 1, 1, 2)],
     ],
 )
 def test_faults_and_tasks_that_are_meant_to_follow_each_other_are_not_judged(records):
@@ -102,10 +138,21 @@ def test_faults_and_tasks_that_are_meant_to_follow_each_other_are_not_judged(rec
 
 @pytest.mark.parametrize(
     ("records", "result"),
-    [(kill(3, 8), "pass"), (kill(3, 6), "inconclusive"), ([], "inconclusive")],
+    [
+        (kill(7.5, 9), "pass"),
+        (span(101, "pause", "pause it", 7.5, 9, {}), "pass"),
+        (delay(1, 9), "pass"),
+        ([*kill(1, 9), *delay(7.5, 9)], "pass"),
+        (kill(3, 6), "inconclusive"),
+        (kill(3, 9), "inconclusive"),
+        (span(101, "pause", "pause it", 3, 9, {}), "inconclusive"),
+        (span(101, "power-loss", "power-loss", 1, 9, {}), "inconclusive"),
+        ([*delay(1, 9), *kill(3, 9)], "inconclusive"),
+        ([], "inconclusive"),
+    ],
 )
 def test_a_task_that_must_overlap_makes_a_miss_inconclusive(records, result):
-    assert outcome([*task(2, 9, mustOverlap=True), *changes(7), *records])[0] == result
+    assert outcome([*task(2, 9, mustOverlap=True), *changes(7, 8), *records])[0] == result
 
 
 HELD = MomentHeld(4.5, "raftkv-1", 101, "it was uncommitted")
@@ -125,3 +172,14 @@ def test_the_leader_must_report_that_it_held_the_moment_at_the_fault(reports, re
     aimed = kill(5, 6, at={"moment": "membership-proposed"})
     records = [*task(2, 9, "remove-control-plane", mustOverlap=True), *changes(4), *aimed]
     assert outcome([*records, *reports])[0] == result
+
+
+@pytest.mark.parametrize(("is_last", "scope"), [(True, ""), (False, " for some hosts")])
+def test_the_verdict_names_a_fault_that_a_task_ended_early(is_last, scope):
+    released = FaultReleased(5, 103, ["raftkv-2"], is_last)
+    records = [*delay(1, 9), *task(2, 8, "replace-control-plane"), released]
+    verdict = judged(*records, drop=lambda each: isinstance(each, SAMPLE_FAULTS))
+    assert (
+        f"`delay it` ended early{scope}, at 5.00s: `replace-control-plane` removed or restarted "
+        "raftkv-2"
+    ) in verdict.caveats

@@ -51,13 +51,14 @@ def test_only_the_leaders_voters_count_and_a_removed_member_has_not_crashed():
         ("remove-control-plane", "node-1"),
         ("replace-control-plane", "raft-all"),
         ("replace-control-plane", "pod:default/a"),
-        ("force-new-quorum", "raftkv-1"),
+        ("force-new-quorum", "raft-leader"),
+        ("force-new-quorum", "raftkv-1,raftkv-2"),
     ],
 )
 def test_a_target_that_a_task_would_ignore_is_refused(task, target):
     steps = [{"maintenance": {"task": task, "target": target}}]
     header = {"apiVersion": "k8slite.io/v1", "kind": "Scenario", "metadata": {"name": "drill"}}
-    with pytest.raises(Invalid, match=r"must be a control plane|takes no target"):
+    with pytest.raises(Invalid, match="must be a control plane"):
         scenario_from({**header, "spec": {"steps": steps}})
 
 

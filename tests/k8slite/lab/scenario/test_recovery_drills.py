@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -48,16 +49,19 @@ def check(verdict, name):
 def test_a_dead_control_plane_is_replaced(tmp_path):
     code, verdict = run(tmp_path, "replace-control-plane")
     assert code == 0, verdict["reason"]
-    assert "replaced control-plane-1, whose member was killed" in evidence(tmp_path)
-    assert "raftkv-1 (id 11)" in evidence(tmp_path)
+    number = re.search(r"replaced control-plane-(.), whose member was killed", evidence(tmp_path))[
+        1
+    ]
+    assert f"raftkv-{number} (id 1{number})" in evidence(tmp_path)
 
 
 @pytest.mark.long
 def test_a_lost_quorum_is_recovered_at_a_counted_cost(tmp_path):
     code, verdict = run(tmp_path, "recover-quorum")
     assert code == 0, verdict["reason"]
-    assert "from raftkv-3" in check(verdict, "lostWrites")["text"]
-    assert "raftkv-1 (id 21), raftkv-2 (id 22), raftkv-3 (id 3)" in evidence(tmp_path)
+    survivor = re.search(r"from raftkv-(.)", check(verdict, "lostWrites")["text"])[1]
+    voters = (f"raftkv-{n} (id {'' if n == survivor else 2}{n})" for n in "123")
+    assert ", ".join(voters) in evidence(tmp_path)
 
 
 @pytest.mark.campaign
@@ -81,15 +85,15 @@ def test_a_forced_quorum_that_reports_more_than_it_has_fails(tmp_path):
 
 @pytest.mark.campaign
 def test_a_forced_quorum_that_reads_dead_disks_fails(tmp_path):
-    bug = (
-        "cluster/store/recovery.py",
-        "found = survey(layout, spec, down)",
-        "found = survey(layout, spec)",
+    reads = (
+        "cluster/supervision/changes.py",
+        "ForceQuorumWithout(unread)",
+        "ForceQuorumWithout(())",
     )
     starts = (
         "cluster/supervision/changes.py",
         "        renewed = [",
-        "        await supervisor.faults.heal([child.name for child in store])\n        renewed = [",
+        "        await supervisor.faults.heal([m.name for m in store])\n        renewed = [",
     )
-    code, verdict = run(tmp_path, "recover-quorum", bug, starts)
+    code, verdict = run(tmp_path, "recover-quorum", reads, starts)
     assert (code, check(verdict, "object")["result"]) == (1, "fail"), verdict["reason"]
