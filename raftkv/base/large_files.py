@@ -43,6 +43,16 @@ def large_files(disk: Disk) -> LargeFiles:
     return disk if isinstance(disk, LargeFiles) else _WholeFiles(disk)
 
 
+def read_part(disk: Disk, name: str, offset: int, size: int) -> bytes:
+    """Read `size` bytes of a file, or fewer at its end. Raises OSError."""
+    own: Callable[[str, int, int], bytes] | None = getattr(disk, "read_part", None)
+    if own is not None:
+        return own(name, offset, size)
+    with large_files(disk).open_reading(name) as file:
+        file.seek(offset)
+        return file.read(size)
+
+
 async def replace_in_pieces(
     disk: Disk, name: str, pieces: AsyncIterable[bytes], beginning: Callable[[], bytes]
 ) -> None:

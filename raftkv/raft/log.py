@@ -18,13 +18,26 @@ from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import pairwise
 from operator import attrgetter
+from typing import cast
 
 from raftkv.raft.config import Restored
-from raftkv.raft.messages import Entry, Snapshot, SnapshotMeta
+from raftkv.raft.messages import NORMAL, Entry, Snapshot, SnapshotMeta
 
 __all__ = ["RaftLog"]
 
 _term_of = attrgetter("term")
+
+
+class _Evicted:
+    """Stands for the data of an entry. It is not bytes, so that it cannot be sent by mistake."""
+
+    __slots__ = ("_size",)
+
+    def __init__(self, size: int) -> None:
+        self._size = size
+
+    def __len__(self) -> int:
+        return self._size
 
 
 class RaftLog:
@@ -33,6 +46,7 @@ class RaftLog:
         "applying",
         "commit",
         "entries",
+        "evicted",
         "handed",
         "last_index",
         "last_term",
@@ -53,6 +67,7 @@ class RaftLog:
         self.applied = self.applying = restored.applied
         self.stable = self.handed = self.last_index
         self.pending_snapshot: Snapshot | None = None
+        self.evicted = 0
         assert self.commit <= self.last_index, (
             f"the log ends at {self.last_index} but {self.commit} was committed: entries were "
             "lost from this disk; remove this member and add it again with a new id"
@@ -191,6 +206,15 @@ class RaftLog:
         del self.entries[: offset - self.offset]
         self.offset = offset
         self.offset_term = term
+
+    def evict(self, until: int) -> None:
+        """Keep only the size of the commands up to `until` that are applied and on this disk."""
+        until = min(until, self.applied, self.stable)
+        for place in range(max(self.evicted - self.offset, 0), until - self.offset):
+            index, term, kind, data = self.entries[place]
+            if kind == NORMAL and data:
+                self.entries[place] = Entry(index, term, kind, cast("bytes", _Evicted(len(data))))
+        self.evicted = max(self.evicted, until)
 
     # -- the caller's progress ----------------------------------------------------------------
 

@@ -330,10 +330,19 @@ class RaftNode:
         core.log.compact(meta, keep_behind)
         core.history.compact(meta.index)
 
+    def evict(self, until: int) -> int:
+        """Free the data of applied, durable entries up to `until`. Returns the last such index.
+
+        From now on, entries up to that index may have only the length of their data. The caller
+        must replace it by the data from its disk before it sends an AppendEntries.
+        """
+        self._core.log.evict(until)
+        return self._core.log.evicted
+
     # -- looking in ---------------------------------------------------------------------------
 
     def log_bytes(self, until: int) -> int:
-        """The size of the entries in memory, up to this index."""
+        """The size of the entries that are not compacted, up to this index."""
         log = self._core.log
         return sum(len(entry.data) for entry in log.entries[: max(0, until - log.offset)])
 

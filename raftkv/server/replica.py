@@ -49,6 +49,7 @@ from raftkv.server.arrivals import Arrival
 from raftkv.server.batching import Batching, CommitNotifier
 from raftkv.server.catch_up import CatchUp
 from raftkv.server.clock import Clock
+from raftkv.server.cold_log import ColdLog
 from raftkv.server.corruption import CorruptionChecker
 from raftkv.server.handovers import Handovers
 from raftkv.server.inbox import Inbox, Proposal, Read
@@ -122,6 +123,7 @@ class Replica:
         )
         self.long_reads = LongReads("long reads")
         self._wal = wal
+        self._cold_log = ColdLog(node, wal)
         self._snapshots = snapshots
         self._roster = roster
         self._flusher = flusher
@@ -264,7 +266,7 @@ class Replica:
             self._snapshots.grown(effects.entries)
         self._roster.appended(effects.entries)
         self._roster.refresh(node.configuration, self.machine.members, node.leader)
-        self._send(effects.messages_before_sync)
+        self._send(self._cold_log.completed(effects.messages_before_sync))
         at_once = self.is_leader or not effects.must_sync
         if at_once:
             if effects.must_sync:
@@ -430,6 +432,7 @@ class Replica:
     def _ticked(self) -> None:
         now = trio.current_time()
         self.pending.expire(now)
+        self._cold_log.evict()
         self.watches.tick()
         self.applier.tick(now)
         since = self._leaderless_since

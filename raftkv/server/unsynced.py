@@ -9,6 +9,7 @@ import attrs
 import trio
 
 from raftkv.base.host import Disk, File
+from raftkv.base.large_files import read_part
 
 __all__ = ["UnsyncedDisk"]
 
@@ -50,6 +51,9 @@ class UnsyncedDisk:
 
     def read(self, name: str) -> bytes:
         return self.disk.read(name)
+
+    def read_part(self, name: str, offset: int, size: int) -> bytes:
+        return read_part(self.disk, name, offset, size)
 
     def open_append(self, name: str) -> File:
         return UnsyncedFile(self.disk.open_append(name))

@@ -32,7 +32,8 @@ from raftkv.base.host import Disk
 from raftkv.errors import SnapshotDamaged, WalDamaged
 from raftkv.raft.messages import Entry, HardState, SnapshotMeta
 from raftkv.storage import snapshots
-from raftkv.storage.records import ADVICE, CHAIN_START, Record, Tail, scan
+from raftkv.storage.places import Places
+from raftkv.storage.records import ADVICE, CHAIN_START, HEADER_BYTES, Record, Tail, scan
 
 __all__ = [
     "ANYBODY",
@@ -108,6 +109,7 @@ class Recovered:
     skipped: list[str] = attrs.Factory(list)
     """Files that are not needed and should be deleted."""
     warnings: list[str] = attrs.Factory(list)
+    places: Places = attrs.field(factory=Places, eq=False, repr=False)
 
 
 def segment_name(sequence: int) -> str:
@@ -255,6 +257,8 @@ class _Reader:
             del found.entries[index - self.first_index :]
             found.entries += [Entry(*entry) for entry in entries]
             found.last_index = entries[-1][0]
+            end = item.offset + HEADER_BYTES + len(item.payload)
+            found.places.add(found.segments[-1].sequence, end, found.entries[-len(entries) :], meta)
         if meta is not None:
             self._snapshot(SnapshotMeta(*meta))
 

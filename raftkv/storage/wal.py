@@ -23,10 +23,12 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from raftkv.base.host import Disk, File
+from raftkv.base.large_files import read_part
 from raftkv.errors import StorageFailed, WrongCluster
 from raftkv.raft.messages import Entry, HardState, Snapshot, SnapshotMeta
 from raftkv.storage import snapshots
-from raftkv.storage.records import ALIGNMENT, CHAIN_START, encode
+from raftkv.storage.places import DamagedEntry
+from raftkv.storage.records import ADVICE, ALIGNMENT, CHAIN_START, HEADER_BYTES, encode
 from raftkv.storage.replay import (
     ANYBODY,
     BATCH,
@@ -64,6 +66,8 @@ class Wal:
         self._terms = _Terms(recovered.last_index - len(recovered.entries))
         if recovered.entries:
             self._terms.replace(recovered.entries)
+        self._places = recovered.places
+        self._payload_end = 0  # of the last record that was written
         self._pending_state: HardState | None = None
         self._pending: list[Entry] = []
         self._failure: str | None = None
@@ -235,7 +239,9 @@ class Wal:
         assert self._flight is None, "a log has one writer"
         self._flight = self._pending_state, self._pending, meta
         self._pending_state, self._pending = None, []
-        record, self._chain = encode(pack((BATCH, *self._flight)), self._chain)
+        payload = pack((BATCH, *self._flight))
+        self._payload_end = self._file.size + HEADER_BYTES + len(payload)
+        record, self._chain = encode(payload, self._chain)
         try:
             self._file.append(record)
         except OSError as error:
@@ -255,6 +261,7 @@ class Wal:
             self.hard_state = state
         if entries:
             self._terms.replace(entries)
+            self._places.add(self._segments[-1].sequence, self._payload_end, entries, meta)
         if meta is not None:
             self._snapshots = [*self._snapshots, meta]
             if not self._terms.holds(meta.index, meta.term):
@@ -290,6 +297,29 @@ class Wal:
         self._segments += now.segments
         self._chain = now.tail.chain
 
+    # --- reading --------------------------------------------------------------------------------
+
+    def last_before(self, size: int) -> int:
+        """The index of the last entry after which at least `size` bytes are durable, or 0."""
+        return self._places.last_before(size)
+
+    def read(self, entries: Sequence[Entry]) -> list[Entry]:
+        """Read the data of consecutive durable entries, which need to have only its length.
+
+        Raises StorageFailed: the process must end.
+        """
+        self._check()
+        try:
+            return list(self._places.read(entries, self._read_part))
+        except OSError as error:
+            raise self._failed("the log can't be read", error) from error
+        except DamagedEntry as error:
+            self._failure = f"{segment_name(error.sequence)} is damaged at byte {error.offset}"
+            raise StorageFailed(f"{self._failure}; {ADVICE}") from None
+
+    def _read_part(self, sequence: int, offset: int, size: int) -> bytes:
+        return read_part(self._disk, segment_name(sequence), offset, size)
+
     # --- deleting -------------------------------------------------------------------------------
 
     async def release(self, index: int) -> None:
@@ -300,6 +330,7 @@ class Wal:
         """
         self._check()
         bound = min(index, self._snapshots[-1].index if self._snapshots else 0)
+        self._places.release(bound)
         gone = 0
         while gone + 1 < len(self._segments) and self._segments[gone + 1].last_index <= bound:
             self._disk.delete(segment_name(self._segments[gone].sequence))

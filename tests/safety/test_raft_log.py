@@ -315,3 +315,15 @@ def test_neither_a_truncation_nor_a_snapshot_makes_unsynced_entries_count_as_syn
     log.commit_to(8)
     log.install(m.Snapshot(meta(12, 6), b""))
     assert log.stable == 6
+
+
+@pytest.mark.parametrize(("until", "applied", "stable"), list(product((0, 7, 10), (5, 8), (6, 10))))
+def test_only_the_data_of_applied_and_durable_commands_is_evicted(until, applied, stable):
+    log = log_of(commit=9, applied=applied)
+    log.entries[1] = log.entries[1]._replace(kind=m.MEMBERSHIP)
+    log.stable = stable
+    log.evict(until)
+    evicted = [entry.index for entry in log.entries if not isinstance(entry.data, bytes)]
+    assert evicted == [index for index in (6, 8) if index <= min(until, applied, stable)]
+    assert log.evicted == min(until, applied, stable)
+    assert (known_terms(log), len(log.slice(6, 10, 7))) == (TERMS, 3)

@@ -74,6 +74,12 @@ class Thresholds:
     """For a lease with more keys than this, the result of a permission check is kept."""
     batch_bytes: int = MIB
     """Size of the values that a batch of gets returns, and of watch responses sent together."""
+    hot_log_bytes: int = MIB // 2
+    """Size of the newest log entries, whose data stays in memory after they are applied."""
+    shared_pairs: int = 100
+    """Pairs of a range that are encoded together, and reused while none of them changes."""
+    shared_pair_bytes: int = 4 * MIB
+    """Size of the encoded pairs that a member keeps for later ranges."""
 
 
 current = Thresholds()

@@ -50,16 +50,20 @@ class OsFile:
     """A `File` of the operating system. `size`: its initial size plus everything appended."""
 
     def __init__(self, path: Path) -> None:
-        self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        self._fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         _lock(self._fd, fcntl.lockf)  # Releases up to 1.1 know only this lock.
         self._size = self._filled = os.fstat(self._fd).st_size
         self._syncer: Syncer | None = None  # created at the first sync
         self._begun_at: float | None = None
         self._quick = False
+        self.is_closed = False
 
     @property
     def size(self) -> int:
         return self._size
+
+    def read(self, offset: int, size: int) -> bytes:
+        return os.pread(self._fd, size, offset)
 
     def append(self, data: bytes | bytearray | memoryview) -> None:
         rest = memoryview(data)
@@ -103,6 +107,7 @@ class OsFile:
         self._size = self._filled = size
 
     def close(self) -> None:
+        self.is_closed = True
         if self._syncer is not None:
             self._syncer.close()
         try:

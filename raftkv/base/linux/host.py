@@ -133,6 +133,15 @@ class OsDisk:
         file = self._open.get(name)
         return data if file is None else data[: file.size]  # without reserved space
 
+    def read_part(self, name: str, offset: int, size: int) -> bytes:
+        """Read `size` bytes of a file, or fewer at its end. Raises OSError."""
+        file = self._open.get(name)
+        if file is not None and not file.is_closed:
+            return file.read(offset, size)  # Closing a second descriptor would release its lock.
+        with self.open_reading(name) as reader:
+            reader.seek(offset)
+            return reader.read(size)
+
     def open_append(self, name: str) -> File:
         file = self._open[name] = OsFile(self._directory / name)
         return file
