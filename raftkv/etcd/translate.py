@@ -138,21 +138,20 @@ def add_pairs(response: Any, pairs: Iterable[Kv], keys_only: bool) -> None:
 
 def to_put(request: Any) -> Put:
     """Convert a PutRequest. Raises KvError, GrpcError."""
-    if not request.key:
+    key, value, lease = request.key, request.value, request.lease
+    if not key:
         raise EmptyKey
-    if request.ignore_value and request.value:
-        raise value_provided()
-    if request.ignore_lease and request.lease:
-        raise lease_provided()
-    if request.lease < 0:
+    if request.ignore_value:
+        if value:
+            raise value_provided()
+        value = None
+    if request.ignore_lease:
+        if lease:
+            raise lease_provided()
+        lease = None
+    elif lease < 0:
         raise LeaseNotFound
-    return (
-        "put",
-        request.key,
-        None if request.ignore_value else request.value,
-        None if request.ignore_lease else request.lease,
-        request.prev_kv,
-    )
+    return "put", key, value, lease, request.prev_kv
 
 
 def put_response(result: PutResult, header: Any) -> Any:
@@ -181,13 +180,15 @@ def delete_response(result: DeleteResult, header: Any) -> Any:
 
 def to_txn(request: Any) -> Txn:
     """Convert a TxnRequest. Raises KvError, GrpcError."""
-    if max(len(request.compare), len(request.success), len(request.failure)) > OPS_MAX:
+    compares, success, failure = request.compare, request.success, request.failure
+    if max(len(compares), len(success), len(failure)) > OPS_MAX:
         raise TooManyOps
+    # A repeated field has no iterator, so a loop over it would end with a costly IndexError.
     return (
         "txn",
-        [_compare(each) for each in request.compare],
-        [_operation(each) for each in request.success],
-        [_operation(each) for each in request.failure],
+        list(map(_compare, compares[:])),
+        list(map(_operation, success[:])),
+        list(map(_operation, failure[:])),
     )
 
 

@@ -25,6 +25,7 @@ from raftkv.base.kv import thresholds
 from raftkv.base.kv.results import CREATE_REVISION, KEY, MOD_REVISION, VERSION, revision_of
 from raftkv.errors import Compacted, FutureRevision
 from raftkv.mvcc.commands import FROM_KEY, Event, Kv, RangeResult
+from raftkv.mvcc.event_log import EventLog
 from raftkv.mvcc.keyindex import KeyIndex
 from raftkv.mvcc.paging import CountCache, Pins
 from raftkv.mvcc.steps import LargeRevision, Steps, finish, slices
@@ -61,7 +62,7 @@ class Store:
         self.index = KeyIndex()
         self.digest = 0
         """Checksum over all events since the first revision; equal on all replicas."""
-        self._log: list[Sequence[Event]] = []
+        self._log = EventLog()
         self._log_first = REVISION_AT_START + 1
         self._swept = 0
         self._swept_events = 0  # of a large revision after `_swept`
@@ -103,10 +104,25 @@ class Store:
         else:
             pair = (before[KEY], value, before[CREATE_REVISION], revision, before[VERSION] + 1, 0)
         self.index.put(pair, before)
-        event: Event = ("put", pair, before)
-        self._log.append((event,))
+        self._log.append_put(pair, before)
         self.digest = crc32(value, crc32(key, self.digest))
-        return [event]
+        return [("put", pair, before)]
+
+    def put_together(self, puts: dict[bytes, tuple[bytes, Kv | None]]) -> list[Event]:
+        """Do `put_alone` for a few keys, each with its value and live pair, in one revision."""
+        revision = self.revision + 1
+        digest, events, add = self.digest, self._pending, self.index.put
+        for key, (value, before) in puts.items():
+            if before is None:
+                pair: Kv = (key, value, revision, revision, 1, 0)
+            else:
+                shared_key, _, created, _, version, _ = before
+                pair = (shared_key, value, created, revision, version + 1, 0)
+            add(pair, before)
+            events.append(("put", pair, before))
+            digest = crc32(value, crc32(key, digest))
+        self._add_revision(tuple(events), digest)
+        return events
 
     def put_each(self, puts: Iterable[tuple[bytes, bytes]]) -> list[Event]:
         """Do `put_alone` for each key and value. None of the keys may have a lease."""
@@ -347,7 +363,7 @@ class Store:
         self.compact_revision = self.revision
         for key in list(self.index.old):
             self.index.prune(key, self.revision)
-        self._log = []
+        self._log = EventLog()
         self._log_first = self.revision + 1
         self._swept, self._swept_events = self.revision, 0
 

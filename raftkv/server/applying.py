@@ -23,6 +23,7 @@ from raftkv.mvcc.auth import CHANGES
 from raftkv.mvcc.commands import Command, Event, unwrapped
 from raftkv.mvcc.machine import IN_STEPS, Machine
 from raftkv.mvcc.put_runs import apply_run, find_run
+from raftkv.mvcc.put_txns import apply_put_txn
 from raftkv.mvcc.sizes import has_pairs
 from raftkv.mvcc.steps import LargeRevision, Steps
 from raftkv.raft.messages import NORMAL, Entry
@@ -184,7 +185,10 @@ class Applier:
                 applied, searched = self._apply_run(commands, proposals, place)
             if place < applied:
                 continue
-            if unwrapped(command)[0] in SPECIAL:
+            kind = unwrapped(command)[0]
+            if kind == "txn" and (plain := self._apply_put_txn(command)):
+                result = plain
+            elif kind in SPECIAL:
                 result = yield from self._apply_special(command, index)
             else:
                 result, events = execute(command)
@@ -218,6 +222,16 @@ class Applier:
             ):
                 session.reply(request_id, (revision, None))
         return stop, stop
+
+    def _apply_put_txn(self, command: Command) -> Result | None:
+        """Apply a txn that only puts, unless it is time to let Raft have a turn."""
+        if command[0] != "once" or len(self._news) > thresholds.current.apply_events:
+            return None
+        if (applied := apply_put_txn(self.machine, command)) is None:
+            return None
+        result, events = applied
+        self._news += events
+        return result
 
     def _apply_special(self, command: Command, index: int) -> Steps[Result]:
         """Apply a command that may be long, or that other parts have to know of."""
