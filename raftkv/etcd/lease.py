@@ -43,6 +43,7 @@ def lease_methods(member: Member) -> dict[str, Method]:
         MESSAGES["LeaseKeepAliveRequest"],
         member.led(service.keep_alive, streams=True),
         streams=True,
+        start=service.start_keep_alive,
     )
     return methods
 
@@ -106,6 +107,21 @@ class Leases:
         if (lease in ids) != exists and trio.current_time() < until:
             raise no_leader()
         return revision, ids
+
+    def start_keep_alive(self, call: Call, request: Any) -> bool:
+        """Begin a stream's first renewal without a task. Many clients open a stream for each."""
+        member, lease_id = self._member, request.ID
+        if lease_id <= 0:
+            return False
+
+        def respond(result: Any) -> Any:
+            if isinstance(result, LeaseNotFound):
+                result = max(member.local.revision, member.revision), 0
+            revision, ttl = result
+            return LeaseKeepAliveResponse(header=member.header(revision), ID=lease_id, TTL=ttl)
+
+        renewal = "lease_keep_alive", lease_id
+        return member.submit(call, renewal, respond, write=False, expected=(LeaseNotFound,))
 
     async def keep_alive(self, call: Call) -> None:
         """Handle renewals one by one. For a lease that does not exist, the response has TTL 0."""

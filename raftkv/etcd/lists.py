@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable
-from itertools import takewhile
+from itertools import islice, takewhile
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
@@ -18,6 +18,7 @@ from raftkv.errors import Compacted
 from raftkv.etcd import translate
 from raftkv.etcd.member import Member
 from raftkv.etcd.ranges import Arrangement
+from raftkv.etcd.shared_pairs import PairEncoder
 
 __all__ = ["Lists"]
 
@@ -49,6 +50,7 @@ class Lists:
 
     def __init__(self, member: Member) -> None:
         self._member = member
+        self._encoder = PairEncoder()
         self._large: WeakValueDictionary[int, _Response] = WeakValueDictionary()
 
     async def answer(self, request: Any, *, is_json: bool = False) -> Parts:
@@ -91,10 +93,11 @@ class Lists:
         return response
 
     async def _add(self, response: _Response, pairs: Iterable[Kv], request: Any) -> None:
-        for part in translate.pair_parts(pairs, request.keys_only):
+        rest = iter(pairs)
+        while part := list(islice(rest, thresholds.current.step_keys)):
             if response:
                 await trio.lowlevel.checkpoint()
-            response.append(part.SerializeToString())
+            response.append(self._encoder.encode(part, request.keys_only))
             await self._wait_for_memory(response, request)
 
     async def _wait_for_memory(self, response: _Response, request: Any) -> None:

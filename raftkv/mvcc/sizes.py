@@ -9,6 +9,7 @@ request.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from operator import itemgetter
 from typing import Final, cast
 
 from raftkv.base.kv.commands import Operation
@@ -30,6 +31,9 @@ PAIR_BYTES: Final = 64
 def fitting(pairs: Sequence[Kv]) -> int:
     """How many of these pairs fit into one response; at least one, if there are any."""
     left = ANSWER_BYTES_MAX
+    size = sum(sum(map(len, map(itemgetter(field), pairs))) for field in (KEY, VALUE))
+    if size + PAIR_BYTES * len(pairs) <= left:  # This usual case needs no loop in Python.
+        return len(pairs)
     for number, pair in enumerate(pairs):
         left -= len(pair[KEY]) + len(pair[VALUE]) + PAIR_BYTES
         if left < 0:

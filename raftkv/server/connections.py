@@ -44,6 +44,7 @@ from raftkv.server.batch_requests import proposals_of, read_of
 from raftkv.server.client_sessions import DirectSession, Session
 from raftkv.server.effort import Effort
 from raftkv.server.inbox import Inbox, Proposal, Read
+from raftkv.server.known_pages import KnownPage
 from raftkv.server.reading import SHAPES, SWAMPED, check_arguments
 from raftkv.server.request_metrics import RequestMetrics, RequestTimer
 from raftkv.wire.framing import FrameReader, ProtocolError, pack
@@ -57,6 +58,7 @@ from raftkv.wire.protocol import (
     MEMBER_ID,
     ONCE,
     PUTS,
+    RANGE_IF_CHANGED,
     SERIALIZABLE,
     VERSION,
     WATCH_LEADER,
@@ -77,7 +79,7 @@ FAREWELL_SECONDS = 1.0
 ACCOUNTS = ("authenticate", *CHANGES)
 MEMBER_CHANGES = ("member_add", "member_remove", "member_promote", "member_update")
 CHECKED_LATER = frozenset(
-    {"range", "watch", "members", "session_open", PUTS, GETS, LOCAL_READ}
+    {"range", "watch", "members", "session_open", PUTS, GETS, LOCAL_READ, RANGE_IF_CHANGED}
 ).union(SHAPES, ACCOUNTS, MEMBER_CHANGES)
 """The operations whose permission is not checked on arrival; see `access`."""
 
@@ -152,6 +154,7 @@ class Sessions:
         self._nursery: trio.Nursery | None = None
         self._handlers: dict[str, Callable[[Session, int, list[Any]], None]] = {
             "range": self._range,
+            RANGE_IF_CHANGED: self._range_if_changed,
             PUTS: self._puts,
             GETS: self._gets,
             **dict.fromkeys(SHAPES, self._read),
@@ -402,6 +405,13 @@ class Sessions:
         inbox.wake()
 
     def _range(self, session: Session, request_id: int, message: list[Any]) -> None:
+        self._range_for(session.caller, request_id, message)
+
+    def _range_if_changed(self, session: Session, request_id: int, message: list[Any]) -> None:
+        caller = KnownPage(session.caller, message[-1])
+        self._range_for(caller, request_id, [request_id, "range", *message[2:-1]])
+
+    def _range_for(self, caller: Caller, request_id: int, message: list[Any]) -> None:
         if len(message) != 7:
             raise InvalidRequest(RANGE_ARGUMENTS)
         _, _, key, end, limit, revision, options = message
@@ -409,21 +419,21 @@ class Sessions:
         if not are_integers or limit < 0 or revision < 0 or options < 0:
             raise InvalidRequest(RANGE_ARGUMENTS)
         validate(["delete", key, end, False])  # its checks of key and end
+        read = Read(caller, request_id, "range", [key, end, limit, revision, options])
         if options & SERIALIZABLE:
-            self._service.access.check_local_read(session.caller, message[1:])
-            if session.backlogged:
+            self._service.access.check_local_read(caller, message[1:])
+            if caller.backlogged:
                 raise TooManyRequests(SWAMPED)
-            read = Read(session, request_id, "range", [key, end, limit, revision, options])
             if not (self._effort and self._effort.queue_if_long(read)):
-                session.reply_packed(request_id, self._service.range_now(read.arguments))
+                caller.reply_packed(request_id, self._service.range_now(read.arguments))
         else:
-            self._read(session, request_id, message)
+            self._require_leadership()
+            self._queue_read(read)
 
     def _read(self, session: Session, request_id: int, message: list[Any]) -> None:
         self._require_leadership()
         _, operation, *arguments = message
-        if operation != "range":
-            check_arguments(operation, arguments)
+        check_arguments(operation, arguments)
         self._queue_read(Read(session.caller, request_id, operation, arguments))
 
     def _move_leader(self, session: Session, request_id: int, message: list[Any]) -> None:

@@ -8,7 +8,8 @@ from typing import Any
 import trio
 
 from raftkv.base.host import Address, Host
-from raftkv.base.kv.commands import MemberChange
+from raftkv.base.kv.commands import MemberChange, Range
+from raftkv.base.kv.results import Kv
 from raftkv.base.memory import release_memory
 from raftkv.base.polling import Poller
 from raftkv.base.prometheus import Series
@@ -39,6 +40,7 @@ from raftkv.server.identities import Identities
 from raftkv.server.inbox import Inbox
 from raftkv.server.incarnations import Incarnations
 from raftkv.server.integrity import Integrity
+from raftkv.server.known_pages import own_page
 from raftkv.server.local_requests import LocalRequests
 from raftkv.server.metrics import MemberMetrics
 from raftkv.server.peers import Peers, Self
@@ -254,6 +256,10 @@ class Server:
     def attach(self, stream: trio.abc.Stream, first: bytes) -> None:
         """Take over a client's connection, of which `first` has been read. Raises OSError."""
         self.sessions.attach(stream, first)
+
+    def own_page(self, operation: Range) -> list[Kv]:
+        """Read pairs for `range_if_changed`. They may be stale, and nobody's access is checked."""
+        return [] if self.integrity.data_lost else own_page(self.replica.machine.store, operation)
 
     def status(self) -> dict[str, Any]:
         return status(self)

@@ -16,7 +16,15 @@ from raftkv.base.prometheus import DEFAULT_BUCKETS, Metrics, Series
 from raftkv.errors import LeaderChanged, NotApplied, NotLeader
 from raftkv.server.batch_requests import Failures
 from raftkv.wire.grpc_errors import rpc_error
-from raftkv.wire.protocol import BATCH_ITEMS_MAX, GETS, ONCE, PUTS, WRITES, error_of
+from raftkv.wire.protocol import (
+    BATCH_ITEMS_MAX,
+    GETS,
+    ONCE,
+    PUTS,
+    RANGE_IF_CHANGED,
+    WRITES,
+    error_of,
+)
 
 METHODS: Final = {
     "range": ("Range", "KV"),
@@ -56,6 +64,7 @@ class RequestMetrics:
             labels = (method, f"etcdserverpb.{service}", "unary")
             self.methods[operation] = _Method(labels, operation in WRITES, seconds.series(*labels))
         self.methods["revision"] = self.methods["range"]  # etcd's clients read a key for that
+        self.methods[RANGE_IF_CHANGED] = self.methods["range"]
         self.batches = {PUTS: self.methods["put"], GETS: self.methods["range"]}
         metrics.gauge("grpc_server_started_total", LABELS, self._started)
         metrics.gauge("grpc_server_handled_total", ("grpc_code", *LABELS), self._handled)

@@ -23,6 +23,7 @@ class Carrier(Protocol):
 
     def acknowledge(self, call: Call) -> None: ...
     def respond(self, call: Call, message: bytes) -> None: ...
+    def respond_first(self, call: Call, message: bytes) -> None: ...
     def serve(self, call: Call, request: Any) -> None: ...
     def finish(self, call: Call, status: Status, message: str) -> None: ...
     async def send(self, call: Call, framed: bytes) -> None: ...
@@ -77,8 +78,8 @@ class Call:
         self.scope: trio.CancelScope | None = None  # only with a task
         if method.streams:
             self.requests: deque[Any] = deque()
-            self.news = trio.Event()
-            self.lock = trio.Lock()
+            self.news: trio.Event | None = None  # These two are made only when they are needed.
+            self.lock: trio.Lock | None = None
 
     async def receive(self) -> Any | None:
         """The next request of a streaming call; None after the last one."""
@@ -104,6 +105,7 @@ class Call:
         """Send several encoded responses at once, which costs little more than sending one."""
         data = b"".join(map(frame_bytes, responses))
         self.budget.add(len(data))
+        self.lock = self.lock or trio.Lock()
         try:
             async with self.lock:
                 await self.connection.send(self, data)
@@ -117,8 +119,11 @@ class Call:
             self.charged = size
 
     def respond(self, message: bytes) -> None:
-        """End a unary call with its encoded response, unless it has ended already."""
-        self.connection.respond(self, message)
+        """Send the encoded response for `start`, which ends a unary call, unless it has ended."""
+        if self.method.streams:
+            self.connection.respond_first(self, message)
+        else:
+            self.connection.respond(self, message)
 
     def fail(self, error: GrpcError) -> None:
         self.connection.finish(self, error.status, error.message)

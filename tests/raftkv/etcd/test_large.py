@@ -288,7 +288,8 @@ async def test_a_waiting_list_reads_no_further_pages_and_keeps_its_revision(
         found.extend(each.key for each in lists.RangeResponse.FromString(response).kvs)
 
     shrink(monkeypatch, large_response_bytes=0, response_memory_bytes=100)
-    service = lists.Lists(Direct(None, None, None, None, "", 1.0))
+    local = SimpleNamespace(own_page=lambda operation: [])
+    service = lists.Lists(Direct(local, None, None, None, "", 1.0))
     request = MESSAGES["RangeRequest"](**ALL, revision=machine.revision, sort_order=sort_order)
     unread = await service.answer(request)
     pages.clear()
