@@ -30,7 +30,7 @@ RUNS = [
         "redis-operator-node",
         255,
         {"data": "returnedPrimary", "failover/data": "staleService"},
-        "none is known",
+        "ask Sentinel",
     ),
     # mariadb-operator 26.6.0: db-0 gave up semi-synchronous replication after ten seconds. Later,
     # its replication ended with error 1236.
@@ -40,6 +40,15 @@ RUNS = [
         {"data": "unfencedPrimary", "members/data": "errantTransactions"},
         "raise `rpl_semi_sync_master_timeout`",
     ),
+    # The same, but db-0 had also lost its last unsynced writes. The other members kept those.
+    Truth(
+        "redis-operator-power-loss",
+        210,
+        {"data": "returnedPrimary", "failover/data": "staleService"},
+        "min-replicas-to-write 1",
+    ),
+    # CloudNativePG with synchronous replication, cut off until pg-rw led to a successor.
+    Truth("cloudnativepg-synchronous", 0, {}),
     # Redis with Sentinel and fencing, whose Service db-master selects db-0 by name.
     Truth("redis-stale-service", 84, dict.fromkeys(CHECKS[1:4], "staleService"), "role label"),
     # Each of two Redis servers promoted the other in its preStop hook, and went on for 20 seconds.
@@ -47,11 +56,22 @@ RUNS = [
 ]
 
 
+def lines_of(name):
+    with lzma.open(Path(__file__).with_name("recorded") / f"{name}.jsonl.xz") as file:
+        return list(file)
+
+
+def test_each_way_in_which_one_run_lost_writes_gets_its_cause():
+    """The evicted db-2 went on beside its successor. Then the operator chose the stale db-0."""
+    check = judge(read_journal(lines_of("redis-operator-replace"))).check("data")
+    causes = [diagnosis.cause for diagnosis in check.violation.diagnoses]
+    assert causes == ["reversedFailover", "lossyHandover"]
+
+
 @pytest.mark.parametrize("truth", RUNS, ids=lambda truth: truth.name)
 @pytest.mark.parametrize("names_servers", [True, False])
 def test_a_real_run_gets_its_true_verdict_even_if_no_server_names_itself(truth, names_servers):
-    with lzma.open(Path(__file__).with_name("recorded") / f"{truth.name}.jsonl.xz") as file:
-        lines = [line for line in file if names_servers or b'"servedBy"' not in line]
+    lines = [line for line in lines_of(truth.name) if names_servers or b'"servedBy"' not in line]
     verdict = judge(read_journal(lines))
     checks = [check for check in verdict.checks if check.name in CHECKS]
     failed = {check.name: check.violation for check in checks if check.result != "pass"}

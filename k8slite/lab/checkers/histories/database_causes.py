@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Iterator
 from typing import Final
 
 from attrs import evolve
@@ -68,15 +69,23 @@ def with_loss_cause(check: Check, loss: Loss) -> Check:
     if not (violation and check.cause is Cause.LOST and run.members and run.faults):
         return check
     line = first_line(run, DISCARDED) or first_line(run, PROMOTED)
-    diagnosis = _cause_of(loss)
-    if diagnosis is None:
+    causes = _causes_of(loss)
+    if not causes:
         return evolve(check, notes=[*check.notes, *([quote(line)] if line else [])])
+    diagnosis, *others = causes
     if diagnosis.cause == "reversedFailover":
         successor = loss.authors.member_of(loss.by(Author.SUCCESSOR)[0])
         line = first_line(run, DEMOTED, [successor]) or line
     diagnosis = evolve(diagnosis, text=quoting(diagnosis.text, line))
     t = line.t if line else violation.t  # the report shows the logs of this moment
-    return evolve(check, violation=evolve(violation, t=t, diagnoses=[diagnosis]))
+    return evolve(check, violation=evolve(violation, t=t, diagnoses=[diagnosis, *others]))
+
+
+def _causes_of(loss: Loss) -> list[Diagnosis]:
+    """One test can lose writes in several ways, and each of them needs its own fix."""
+    first = _cause_of(loss)
+    others = (found for found in _former_primary_causes(loss) if found != first)
+    return [*filter(None, [first]), *others]
 
 
 def _cause_of(loss: Loss) -> Diagnosis | None:
@@ -87,7 +96,8 @@ def _cause_of(loss: Loss) -> Diagnosis | None:
     copied = " and its replicas copied it" if _have_copied(run) else ""
     if earlier and earlier <= loss.lines:
         return _cause_of_rollback(run, f"empty{copied}")
-    if loss.rolled_back and not loss.replicated:
+    # A primary that returns after the failover loses its new writes, whatever it has kept.
+    if loss.rolled_back and not (loss.replicated or loss.by(Author.RETURNED)):
         return _cause_of_rollback(run, "without its data, which only the other members kept")
     if found := split_brain(run) or _reversal(loss):
         return found
@@ -121,20 +131,26 @@ def _reversal(loss: Loss) -> Diagnosis | None:
     return Diagnosis("reversedFailover", text)
 
 
-def _cause_by_author(loss: Loss) -> Diagnosis | None:
-    engine = loss.run.first_primary.engine
-    if loss.by(Author.SUCCESSOR) or loss.by(Author.UNHARMED):
-        return None
+def _former_primary_causes(loss: Loss) -> Iterator[Diagnosis]:
+    """Name the ways in which a primary that had been replaced took the application's writes."""
     if loss.by(Author.RETURNED):
         name = loss.name_of(Author.RETURNED)
         text = f"{name} came back as a primary after the failover, and an endpoint led to it"
         fix = "have a starting member ask for the current primary, and start as its replica"
-        return Diagnosis("returnedPrimary", text, fix)
+        yield Diagnosis("returnedPrimary", text, fix)
     if loss.by(Author.HANDING_OVER):
         name = loss.name_of(Author.HANDING_OVER)
         text = f"{name} kept taking the application's writes after a successor had begun"
-        fix = HAND_OVER.get(engine, "make the primary read-only before its successor is promoted")
-        return Diagnosis("lossyHandover", text, fix)
+        fix = "make the primary read-only before its successor is promoted"
+        yield Diagnosis("lossyHandover", text, HAND_OVER.get(loss.run.first_primary.engine, fix))
+
+
+def _cause_by_author(loss: Loss) -> Diagnosis | None:
+    engine = loss.run.first_primary.engine
+    if loss.by(Author.SUCCESSOR) or loss.by(Author.UNHARMED):
+        return None
+    if found := next(_former_primary_causes(loss), None):
+        return found
     if loss.by(Author.LINGERING):
         text = f"{loss.name_of(Author.LINGERING)} was demoted only long after the fault had ended"
         return Diagnosis("lateDemotion", text, _fix_of_unfenced(loss.run.first_primary))

@@ -15,6 +15,16 @@ from k8slite.lab.journal.verdict import Check
 
 NO_FIX: Final = "none is known"
 SYNCHRONOUS: Final = "set `spec.postgresql.synchronous: {method: any, number: 1}` in the Cluster"
+RECREATE: Final = f"{NO_FIX}; to repair the member, delete its claim and its pod"
+THROUGH_SENTINEL: Final = (
+    "have the application ask Sentinel for the primary, and test that with `--service NAME-s-hl`; "
+    "this operator moves the `-master` Service only while it runs and all pods are ready"
+)
+FENCED: Final = (
+    "set `spec.redisConfig.additionalRedisConfig` to a ConfigMap whose `redis-additional.conf` has "
+    "`min-replicas-to-write 1`, `min-replicas-max-lag 5`, `repl-ping-replica-period 1` and "
+    "`repl-timeout 5`"
+)
 FIXES: Final = {
     "postgresql.cnpg.io": {
         "asynchronousReplication": SYNCHRONOUS,
@@ -23,9 +33,16 @@ FIXES: Final = {
             "`spec.smartShutdownTimeout: 0`"
         ),
         "refusedConnections": "set `spec.smartShutdownTimeout: 0` in the Cluster",
-        "memberNotRebuilt": f"{NO_FIX}; to repair the member, delete its claim and its pod",
+        "memberNotRebuilt": RECREATE,
+        "divergedTimeline": RECREATE,
     },
-    "redis.redis.opstreelabs.in": {},
+    "redis.redis.opstreelabs.in": {
+        "staleService": THROUGH_SENTINEL,
+        "managerDown": THROUGH_SENTINEL,
+        "unfencedPrimary": FENCED,
+        "returnedPrimary": FENCED,
+        "lossyHandover": FENCED,
+    },
 }
 """By the API group of the custom resource, the fix for each cause."""
 OUTSIDE_THE_RESOURCE: Final = ("managerDown", "replicasInService")

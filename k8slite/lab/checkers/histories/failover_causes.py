@@ -9,7 +9,7 @@ from typing import Final
 from k8slite.lab.checkers.histories.circumstances import pod_name
 from k8slite.lab.checkers.histories.database_logs import last_error, lines_of, quoting, refusal_of
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
-from k8slite.lab.checkers.histories.database_settings import is_galera, is_unknown
+from k8slite.lab.checkers.histories.database_settings import fencing_lag, is_galera, is_unknown
 from k8slite.lab.journal import AppState, FaultSpan
 from k8slite.lab.journal.application_records import WriteEndpoint
 from k8slite.lab.journal.diagnosis import Diagnosis
@@ -58,6 +58,14 @@ def no_failover(run: DatabaseRun, span: FaultSpan) -> list[Diagnosis]:
     lacks_config = is_unknown("appendfsync", run.first_primary.settings) and "timeout" in line.text
     fix = "do not disable `CONFIG`, which Sentinel sends with each promotion" * lacks_config
     return [Diagnosis("noFailover", quoting("Sentinel gave up the failover", line), fix)]
+
+
+def unusable_successor(run: DatabaseRun, name: str) -> Diagnosis:
+    """Explain a promoted member that acknowledged nothing, although another member was up."""
+    text = f"{name} was promoted, but the failover was not completed"
+    if run.promise or fencing_lag(run.first_primary.settings):
+        text += ": its settings let it acknowledge writes only once a replica follows it"
+    return Diagnosis("unusableSuccessor", text, depends_on_speed=True)
 
 
 def _pods_behind(run: DatabaseRun, endpoint: WriteEndpoint, t: float) -> set[str] | None:

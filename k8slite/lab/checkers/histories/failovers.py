@@ -19,6 +19,7 @@ from k8slite.lab.checkers.histories.failover_causes import (
     endpoint_causes,
     manager_down,
     no_failover,
+    unusable_successor,
 )
 from k8slite.lab.journal import AppState, Call, FaultSpan
 from k8slite.lab.journal.application_records import EndpointFailed, WriteEndpoint
@@ -119,7 +120,11 @@ def check_failover(run: DatabaseRun, manager: str) -> Check:
         tried = (call for pod in state.leaders for call in run.direct_adds.get(pod, ()))
         if any(call.outcome == "ok" and span.start < call.end < span.end for call in tried):
             violations += [_stale(run, endpoint, state, span) for endpoint in stale]
-        elif stale:
+        elif stale and len(run.members) > len(away) + 1:
+            waited = seconds(span.end - state.t)
+            text = f"{successor} acknowledged no write within {waited} of its promotion"
+            violations.append(_late(state.t, span.end, text, [unusable_successor(run, successor)]))
+        elif stale:  # a lone survivor is right to refuse writes, if its settings ask for a replica
             notes.append(f"{successor} took over, but took no write until the fault had ended")
     check = conclude(name, "a replica took over while the primary was away", violations)
     return evolve(check, timed=True, notes=notes)

@@ -24,6 +24,7 @@ NAMES_SERVER = "K8SLITE_NAME_SERVER" in ENV  # an add then returns the server th
 HOSTS = [ENV["K8SLITE_POD_IP"]] if DIRECT else ENV.get("CLIENT_HOST", ",".join(PODS)).split(",")
 SENTINEL = ENV.get("CLIENT_SENTINEL", "1" if "--sentinel" in sys.argv else "0") == "1"
 TLS = ENV.get("CLIENT_TLS") == "1"
+OWN_POD = ("0.0.0.0", "::", "127.0.0.1", "::1", "localhost")
 PORT = ENV.get("CLIENT_PORT", "26379" if SENTINEL else "6379")
 MEMBER_PORT = ENV.get("CLIENT_MEMBER_PORT", "6379" if SENTINEL else PORT)
 LOGIN = {"username": ENV.get("CLIENT_USER"), "password": ENV.get("CLIENT_PASSWORD")}
@@ -74,9 +75,13 @@ def ask_sentinel(host: str) -> Any:
     name = ENV.get("CLIENT_MASTER", "mymaster")
     password = ENV.get("CLIENT_SENTINEL_PASSWORD")
     sentinel = open_to(host, PORT, username=ENV.get("CLIENT_SENTINEL_USER"), password=password)
-    if address := call(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name):
-        return address
-    raise redis.RedisError(f"the Sentinel at {host} knows no {name!r}: set CLIENT_MASTER")
+    address = call(sentinel, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)
+    if not address:
+        raise redis.RedisError(f"the Sentinel at {host} knows no {name!r}: set CLIENT_MASTER")
+    # A new Sentinel may monitor a placeholder. Only this client has a server at that address.
+    if address[0] in OWN_POD and address[0] not in (host, *PODS):
+        raise redis.RedisError(f"the Sentinel at {host} names {address[0]} as the primary")
+    return address
 
 
 def role_of(connection: Any) -> Any:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
+from itertools import groupby
+from operator import attrgetter
 from typing import Any, Final
 
 import attrs
@@ -88,8 +90,8 @@ class DatabaseRow(Row):
     @property
     def details(self) -> list[str]:
         lines = [f"also: {text}" for text in self.further_failures]
-        for diagnosis in self.diagnoses:
-            lines += [f"cause: {diagnosis.text}", f"fix: {diagnosis.fix}"]
+        for fix, diagnoses in groupby(self.diagnoses, attrgetter("fix")):
+            lines += [*(f"cause: {diagnosis.text}" for diagnosis in diagnoses), f"fix: {fix}"]
         if self.result is Result.FAIL and not self.diagnoses:
             lines.append(f"fix: {NO_FIX}")
         return [*lines, *(f"note: {note}" for note in self._caveats)]

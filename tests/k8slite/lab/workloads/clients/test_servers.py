@@ -123,6 +123,18 @@ def test_a_sentinel_may_have_users(tmp_path):
             repeated(lambda: ask("add", 1))
 
 
+def test_a_sentinels_placeholder_does_not_lead_to_the_server_beside_the_client(tmp_path):
+    port = str(free_port())
+    with servers.sentinel(tmp_path, port, f"sentinel monitor new 0.0.0.0 {port} 1\n") as server:
+        env = server.env | {"CLIENT_SENTINEL": "1"}
+        with client("redis", "set", env) as ask:
+            repeated(lambda: ask("add", 1))
+        with client("redis", "set", env | {"CLIENT_MASTER": "new"}) as ask:
+            answer = ask("add", 2)
+        assert answer["type"] == "fail"
+        assert "names 0.0.0.0" in answer["error"]
+
+
 def test_only_a_client_that_connects_anew_notices_a_server_that_refuses_connections(tmp_path):
     with servers.redis(tmp_path, str(free_port())) as server:
         env = server.env | {"K8SLITE_NAME_SERVER": "1"}
