@@ -4,7 +4,7 @@ What readers can rely on: the copy lags behind the API server, but never goes ba
 server is asked. A deletion followed by a re-creation may appear as one update, so compare uids.
 Handlers are called for each change in order, after the copy has it. They must not block, and must
 not modify the objects. A lost watch resumes from the last resourceVersion, or lists again if that
-is too old.
+is too old. Handlers get a long list in steps, between which other tasks run.
 
 Errors of the API server are logged and retried forever, with increasing pauses. Never writes.
 """
@@ -12,17 +12,20 @@ Errors of the API server are logged and retried forever, with increasing pauses.
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
+from functools import partial
 
 import trio
 
 from k8slite.api.kinds import Kind
-from k8slite.api.meta import Obj, resource_version
+from k8slite.api.meta import Obj, key, resource_version
+from k8slite.api.selectors import LabelSelector
 from k8slite.api.status import NOT_FOUND, ApiError
 from k8slite.client.api import Api
-from k8slite.client.cache import Change, Index, ObjectCache
+from k8slite.client.cache import Among, Change, Index, ObjectCache, SelectorOf, any_object
 from k8slite.client.errors import ClientError
+from k8slite.client.handler_errors import HandlerErrors
 from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
 
@@ -50,6 +53,8 @@ OWNERSHIP_FIELDS = (
 )
 Handler = Callable[[Obj | None, Obj | None], None]
 PAGE_ITEMS = 500
+STEP_ITEMS = 100
+"""The most objects that are handled before other tasks run, such as the renewal of a Lease."""
 WATCH_SECONDS_MIN = 300
 """The server ends a watch after one to two times this, so that watches are distributed over the API
 servers.
@@ -75,15 +80,19 @@ class Informer:
         fields: str = "",
         indexes: Mapping[str, Index] | None = None,
         trim: Trim | None = None,
+        errors: HandlerErrors | None = None,
     ) -> None:
+        """Without `errors`, an exception in a handler or an index ends `run`."""
         self.kind = kind
+        self._errors = errors
         self._api = api
         self._host = host
         self._namespace = namespace
         self._labels = labels
         self._fields = fields
         self._trim = trim or without_managed_fields
-        self._cache = ObjectCache(indexes)
+        on_error = None if errors is None else partial(errors.report, kind.resource)
+        self._cache = ObjectCache(indexes, on_error)
         self._handlers: list[Handler] = []
         self._synced = trio.Event()
         self._version = ""
@@ -121,6 +130,24 @@ class Informer:
         """Return the objects for which the index function returned this value."""
         return self._cache.by_index(index, value)
 
+    def select(
+        self, namespace: str, selector: LabelSelector, among: Among = any_object
+    ) -> Sequence[Obj]:
+        """Return the objects of a namespace that match a label selector, without scanning it.
+
+        `among` limits the search to some objects. The first call with each function builds an
+        index that is kept up to date, so pass the same function every time.
+        """
+        return self._cache.select(namespace, selector, among)
+
+    def selecting(self, selector_of: SelectorOf, selected: Obj) -> Sequence[Obj]:
+        """Return the objects whose selector matches `selected`, in its namespace.
+
+        `selector_of` returns an object's selector. As with `select`, pass the same function every
+        time.
+        """
+        return self._cache.selecting(selector_of, selected)
+
     def add_index(self, index: str, function: Index) -> None:
         """Find objects by the values that `function` returns for them, with `by_index`."""
         self._cache.add_index(index, function)
@@ -130,12 +157,27 @@ class Informer:
         objects."""
         self._handlers.append(handler)
         for obj in self._cache.list():
-            handler(None, obj)
+            self._call(handler, None, obj)
+
+    async def add_handler_stepwise(self, handler: Handler) -> None:
+        """Like `add_handler`, but other tasks run while the existing objects are handled."""
+        waiting = dict.fromkeys(map(key, self._cache.list()))
+
+        def unless_waiting(old: Obj | None, new: Obj | None) -> None:
+            if not waiting or key(new or old or {}) not in waiting:
+                handler(old, new)
+
+        self._handlers.append(unless_waiting)
+        for count, object_key in enumerate([*waiting], 1):
+            del waiting[object_key]
+            if (obj := self._cache.get(object_key)) is not None:
+                self._call(handler, None, obj)
+            await _pace(count)
 
     def keep_all(self) -> None:
         """Keep whole objects instead of trimmed ones. Call this before the first list has
         arrived."""
-        assert self._trim is without_managed_fields or not self.synced
+        assert self._trim is without_managed_fields or not (self.synced or len(self))
         self._trim = without_managed_fields
 
     async def wait_synced(self) -> None:
@@ -159,7 +201,7 @@ class Informer:
                 if error.code == GONE:
                     self._listed = False
                 elif error.code == NOT_FOUND:  # not served (yet), so there are no objects
-                    self._tell(self._cache.replace(()))
+                    await self._replace(())
                     self._listed = False
                     self._synced.set()
                     backoff = BACKOFF_SECONDS_MAX
@@ -186,7 +228,7 @@ class Informer:
             continue_ = page.continue_
             if not continue_:
                 break
-        self._tell(self._cache.replace(map(self._trim, items)))
+        await self._replace(map(self._trim, items))
         self._version = page.resource_version
         self._listed = True
         self._synced.set()
@@ -206,13 +248,37 @@ class Informer:
                 if event_type != "BOOKMARK":
                     change = self._cache.apply(event_type, self._trim(obj))
                     if change is not None:
-                        self._tell((change,))
+                        self._tell(change)
                 self._version = resource_version(obj)
 
-    def _tell(self, changes: Sequence[Change]) -> None:
-        for old, new in changes:
-            for handler in self._handlers:
-                handler(old, new)
+    async def _replace(self, objects: Iterable[Obj]) -> None:
+        """Replace the copy at once, since half a list is a state that never existed."""
+        handlers = [*self._handlers]  # a later one starts with the new copy
+        for count, change in enumerate(self._cache.replace(objects), 1):
+            for handler in handlers:
+                self._call(handler, *change)
+            await _pace(count)
+
+    def _tell(self, change: Change) -> None:
+        for handler in self._handlers:
+            self._call(handler, *change)
+
+    def _call(self, handler: Handler, old: Obj | None, new: Obj | None) -> None:
+        try:
+            handler(old, new)
+        except Exception as error:
+            obj = new or old
+            if self._errors is None or obj is None:
+                raise
+            resource = self.kind.resource
+            self._errors.report(resource, obj, error)
+            again = partial(handler, old, new)
+            self._errors.retry(resource, obj, again, lambda: self.get(key(obj)) is new)
+
+
+async def _pace(count: int) -> None:
+    if count % STEP_ITEMS == 0:
+        await trio.lowlevel.checkpoint()
 
 
 class SharedInformers:
@@ -223,6 +289,8 @@ class SharedInformers:
         self._host = host
         self._nursery = nursery
         self._informers: dict[Kind, Informer] = {}
+        self.errors: HandlerErrors | None = None
+        """If set before the first informer, an exception in a handler fails only that object."""
 
     def of(
         self, kind: Kind, indexes: Mapping[str, Index] | None = None, *, trim: Trim | None = None
@@ -236,7 +304,8 @@ class SharedInformers:
         if informer is not None and trim is None:
             informer.keep_all()
         if informer is None:
-            informer = self._informers[kind] = Informer(self._api, kind, self._host, trim=trim)
+            informer = Informer(self._api, kind, self._host, trim=trim, errors=self.errors)
+            self._informers[kind] = informer
             self._nursery.start_soon(informer.run, name=f"informer {kind.resource}")
         for index, function in (indexes or {}).items():
             informer.add_index(index, function)

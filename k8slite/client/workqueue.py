@@ -10,7 +10,7 @@ number of distinct keys limits it.
 from __future__ import annotations
 
 import heapq
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Hashable
 from typing import Generic, Protocol, TypeVar
 
@@ -21,8 +21,6 @@ __all__ = ["DelayedKeys", "DirtyQueue", "Observer", "RateLimiter", "WorkQueue"]
 K = TypeVar("K", bound=Hashable)
 BACKOFF_SECONDS_MIN = 0.005
 BACKOFF_SECONDS_MAX = 30.0
-SPACED_KEYS_MAX = 1000
-"""The maximum number of remembered times; expired ones are removed when it is reached."""
 DELAY_SECONDS_MIN = 0.001
 """Smaller delays could be lost in floating-point rounding, so that the clock does not advance."""
 
@@ -153,7 +151,8 @@ class WorkQueue(Generic[K]):
         self, limiter: RateLimiter[K] | None = None, *, spacing_seconds: float = 0.0
     ) -> None:
         self._spacing = spacing_seconds
-        self._free_at: dict[K, float] = {}
+        self._free_at: OrderedDict[K, float] = OrderedDict()
+        """When each key may be handled again, earliest first."""
         self._queue: DirtyQueue[K] = DirtyQueue()
         self._delayed: DelayedKeys[K] = DelayedKeys()
         self._limiter = limiter or RateLimiter()
@@ -246,9 +245,10 @@ class WorkQueue(Generic[K]):
         if not self._spacing:
             return
         now = trio.current_time()
-        if len(self._free_at) >= SPACED_KEYS_MAX:
-            self._free_at = {k: at for k, at in self._free_at.items() if at > now}
+        while self._free_at and next(iter(self._free_at.values())) <= now:
+            self._free_at.popitem(last=False)
         self._free_at[key] = now + self._spacing
+        self._free_at.move_to_end(key)
 
     def done(self, key: K) -> None:
         """Mark a key as processed. If it was added again in the meantime, it is requeued."""

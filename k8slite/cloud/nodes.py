@@ -22,6 +22,7 @@ from k8slite.client.api import Api
 from k8slite.client.errors import ClientError
 from k8slite.client.events import EventRecorder
 from k8slite.client.informer import Informer
+from k8slite.client.item_errors import ItemErrors, uncontained
 from k8slite.cloud.machines import MachineProvider, NodeAddresses, RouteProvider, VirtualMachine
 from raftkv.base.alarm import until_beat
 from raftkv.base.host import Host
@@ -42,6 +43,7 @@ MARKS: Final = "k8slite.io/described"
 """The annotation with the labels and taints that a node was last given. They are given only once,
 so that users can change them.
 """
+NAME: Final = "cloud-node-controller"
 LOOK_SECONDS: Final = 2.0
 """The interval between checks of the cloud when no Node changes."""
 PAUSE_SECONDS_PER_NODE: Final = 0.001
@@ -145,7 +147,9 @@ class NodeController:
         routes: RouteProvider | None,
         nodes: Informer,
         events: EventRecorder,
+        errors: ItemErrors | None = None,
     ) -> None:
+        self._contained = errors.contained if errors else uncontained
         self._api = api
         self._host = host
         self._machines = machines
@@ -167,7 +171,8 @@ class NodeController:
         await self._nodes.wait_synced()
         while True:
             self._dirty = trio.Event()
-            await self._look()
+            with self._contained(NAME, None):
+                await self._look()
             await trio.sleep(len(self._nodes.list()) * PAUSE_SECONDS_PER_NODE)
             with trio.move_on_after(until_beat(self._host.now(), LOOK_SECONDS)):
                 await self._dirty.wait()
@@ -185,10 +190,12 @@ class NodeController:
             ):
                 here[name] = node
             elif self._machines.is_ours(provider_id):
-                await self._delete(node)
+                with self._contained(NAME, node):
+                    await self._delete(node)
         routed = await self._route(here)
         for name, node in here.items():
-            await self._tell(node, machines[name], routed=name in routed)
+            with self._contained(NAME, node):
+                await self._tell(node, machines[name], routed=name in routed)
 
     async def _delete(self, node: Obj) -> None:
         name, uid = node["metadata"]["name"], node["metadata"]["uid"]

@@ -1,6 +1,6 @@
 """The service controller of the cloud controller manager: load balancers for Services.
 
-After a change of any Service all addresses are computed again, and Services with another status or
+After a change of a Service all addresses are computed again, and Services with another status or
 finalizer are updated. Addresses are stored only in the Services' status, so a restart changes
 nothing. Updates contain the resourceVersion. One replica is the leader; the Lease is
 `cloud-controller-manager`.
@@ -24,7 +24,9 @@ from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.errors import ClientError
 from k8slite.client.events import EventRecorder, open_event_recorder
 from k8slite.client.informer import Informer, open_informer
+from k8slite.client.item_errors import ItemErrors, uncontained
 from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
+from k8slite.client.metrics import Metrics
 from k8slite.cloud.machines import MachineProvider, RouteProvider
 from k8slite.cloud.nodes import NodeController
 from k8slite.cloud.provider import BalancerProvider, addresses_of, is_balanced
@@ -44,6 +46,7 @@ __all__ = [
 log = logging.getLogger(__name__)
 
 FINALIZER: Final = "service.kubernetes.io/load-balancer-cleanup"
+NAME: Final = "service-controller"
 RETRY_SECONDS: Final = 5.0
 LEASE: Final = "cloud-controller-manager"
 
@@ -88,17 +91,29 @@ def planned(service: Obj, address: str | None) -> tuple[Obj | None, Obj | None]:
     }
 
 
+def _balanced_index(service: Obj) -> list[str]:
+    """Index the Services that need a load balancer, or still have a trace of one."""
+    return [""] if is_balanced(service) or any(planned(service, None)) else []
+
+
 class ServiceController:
     """Assigns load balancer addresses to Services."""
 
     def __init__(
-        self, api: Api, provider: BalancerProvider, services: Informer, events: EventRecorder
+        self,
+        api: Api,
+        provider: BalancerProvider,
+        services: Informer,
+        events: EventRecorder,
+        errors: ItemErrors | None = None,
     ) -> None:
+        self._contained = errors.contained if errors else uncontained
         self._api = api
         self._provider = provider
         self._services = services
         self._events = events
         self._dirty = trio.Event()
+        services.add_index("balanced", _balanced_index)
         services.add_handler(self._changed)
 
     def _changed(self, old: Obj | None, new: Obj | None) -> None:
@@ -109,7 +124,10 @@ class ServiceController:
         await self._services.wait_synced()
         while True:
             self._dirty = trio.Event()
-            if await self._look():
+            is_done = False
+            with self._contained(NAME, None):
+                is_done = await self._look()
+            if is_done:
                 await self._dirty.wait()
             else:
                 with trio.move_on_after(RETRY_SECONDS):
@@ -117,16 +135,16 @@ class ServiceController:
 
     async def _look(self) -> bool:
         """Reconcile the load balancers of all Services, and return whether all succeeded."""
-        services = sorted(self._services.list(), key=key)
+        services = sorted(self._services.by_index("balanced", ""), key=key)
         placed = self._provider.place(services)
-        done = True
+        done = 0
         for service in services:
-            try:
-                done = await self._ensure(service, placed.get(key(service))) and done
-            except (ApiError, ClientError) as error:
-                log.info("retry service=%s error=%s", key(service), error)
-                done = False
-        return done
+            with self._contained(NAME, service):
+                try:
+                    done += await self._ensure(service, placed.get(key(service)))
+                except (ApiError, ClientError) as error:
+                    log.info("retry service=%s error=%s", key(service), error)
+        return done == len(services)
 
     async def _ensure(self, service: Obj, address: str | None) -> bool:
         marked, shown = planned(service, address)
@@ -165,24 +183,34 @@ class Cloud:
 
 
 @asynccontextmanager
-async def open_cloud(config: CloudConfig, host: Host, cloud: Cloud) -> AsyncIterator[LeaderState]:
+async def open_cloud(
+    config: CloudConfig, host: Host, cloud: Cloud, metrics: Metrics | None = None
+) -> AsyncIterator[LeaderState]:
     """Run a replica with leader election."""
     state = LeaderState()
     async with open_client(config.client, host) as client, open_background() as nursery:
-        nursery.start_soon(run_cloud, client, config, host, cloud, state, name="cloud controllers")
+        nursery.start_soon(
+            run_cloud, client, config, host, cloud, state, metrics, name="cloud controllers"
+        )
         yield state
 
 
 async def run_cloud(
-    api: Api, config: CloudConfig, host: Host, cloud: Cloud, state: LeaderState
+    api: Api,
+    config: CloudConfig,
+    host: Host,
+    cloud: Cloud,
+    state: LeaderState,
+    metrics: Metrics | None = None,
 ) -> None:
     """Take part in leader election repeatedly. Runs until cancelled."""
 
     async def lead(fenced: Api) -> None:
         async with trio.open_nursery() as nursery:
+            errors = ItemErrors(fenced, host, nursery, metrics or Metrics())
             if cloud.machines is not None:
-                nursery.start_soon(_run_nodes, fenced, host, cloud.machines, cloud.routes)
-            await _run_services(fenced, host, cloud.balancers)
+                nursery.start_soon(_run_nodes, fenced, host, cloud.machines, cloud.routes, errors)
+            await _run_services(fenced, host, cloud.balancers, errors)
 
     election = LeaderElectionConfig(
         name=LEASE,
@@ -195,19 +223,25 @@ async def run_cloud(
         await run_leader_elected(api, host, election, lead, state)
 
 
-async def _run_services(api: Api, host: Host, balancers: BalancerProvider) -> None:
+async def _run_services(
+    api: Api, host: Host, balancers: BalancerProvider, errors: ItemErrors
+) -> None:
     async with (
         open_informer(api, SERVICES, host) as services,
-        open_event_recorder(api, host, "service-controller") as events,
+        open_event_recorder(api, host, NAME) as events,
     ):
-        await ServiceController(api, balancers, services, events).run()
+        await ServiceController(api, balancers, services, events, errors).run()
 
 
 async def _run_nodes(
-    api: Api, host: Host, machines: MachineProvider, routes: RouteProvider | None
+    api: Api,
+    host: Host,
+    machines: MachineProvider,
+    routes: RouteProvider | None,
+    errors: ItemErrors,
 ) -> None:
     async with (
         open_informer(api, NODES, host) as nodes,
         open_event_recorder(api, host, "cloud-node-controller") as events,
     ):
-        await NodeController(api, host, machines, routes, nodes, events).run()
+        await NodeController(api, host, machines, routes, nodes, events, errors).run()

@@ -289,7 +289,7 @@ async def open_controllers(
         open_controller_manager(
             tuning.controller_manager(config, timings), context.host
         ) as manager,
-        open_cloud(tuning.candidate(cloud, timings), context.host, cloud_provider),
+        open_cloud(tuning.candidate(cloud, timings), context.host, cloud_provider, manager.metrics),
         monitoring.open_secure_port(context, manager.metrics),
     ):
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 import trio
@@ -15,6 +15,7 @@ from k8slite.client.cache import Index
 from k8slite.client.controller import run_workers
 from k8slite.client.events import EventRecorder
 from k8slite.client.informer import Informer, SharedInformers
+from k8slite.client.item_errors import ItemErrors
 from k8slite.client.metrics import Metrics
 from k8slite.client.queue_metrics import watch_queue
 from k8slite.client.workqueue import K, WorkQueue
@@ -91,13 +92,30 @@ class Context:
     zonal_volumes: bool = field(default=False, kw_only=True)
     queues: dict[str, WorkQueue[Any]] = field(factory=dict)
     """All work queues by name, for metrics."""
+    errors: ItemErrors = field(kw_only=True)
+
+    @errors.default
+    def _new_errors(self) -> ItemErrors:
+        return ItemErrors(self.api, self.host, self.nursery, self.metrics)
 
     async def run_workers(
-        self, name: str, queue: WorkQueue[K], reconcile: Callable[[K], Awaitable[float | None]]
+        self,
+        name: str,
+        queue: WorkQueue[K],
+        reconcile: Callable[[K], Awaitable[float | None]],
+        *,
+        object_of: Callable[[K], Obj | None] | None = None,
     ) -> None:
-        """Handle keys with this controller's number of workers until cancelled."""
+        """Handle keys with this controller's number of workers until cancelled.
+
+        `object_of` finds the object of a key, which gets an Event if `reconcile` has a bug.
+        """
+
+        def on_error(failed: K, message: str) -> None:
+            self.errors.show(name, None if object_of is None else object_of(failed), message)
+
         watch_queue(self.metrics, self.queues, UPSTREAM_NAMES.get(name, name), queue)
-        await run_workers(name, queue, reconcile, self.workers)
+        await run_workers(name, queue, reconcile, self.workers, on_error=on_error)
 
     def informer(self, kind: Kind, **indexes: Index) -> Informer:
         return self.informers.of(kind, indexes)
@@ -122,3 +140,8 @@ def enqueue_to(queue: WorkQueue[str]) -> Callable[[Obj | None, Obj | None], None
         queue.add(key(obj))
 
     return handler
+
+
+def object_among(informers: Mapping[str, Informer]) -> Callable[[tuple[str, str]], Obj | None]:
+    """Return the `object_of` for a queue whose keys are an informer's name and an object's key."""
+    return lambda item: informers[item[0]].get(item[1])

@@ -73,7 +73,10 @@ def follow(context: Context, kind: Kind, **indexes: Index) -> tuple[Informer, tr
     It runs until its scope is cancelled because the kind was removed. It may never sync, since a
     conversion webhook may be unavailable.
     """
-    informer = Informer(context.api, kind, context.host, indexes=indexes, trim=metadata_only)
+    errors = context.informers.errors
+    informer = Informer(
+        context.api, kind, context.host, indexes=indexes, trim=metadata_only, errors=errors
+    )
     scope = trio.CancelScope()
 
     async def run() -> None:

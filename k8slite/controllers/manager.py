@@ -15,6 +15,7 @@ from attrs import evolve, field, frozen
 from k8slite.client.api import Api
 from k8slite.client.build_info import export_build_info
 from k8slite.client.client import ClientConfig, open_client
+from k8slite.client.handler_errors import HandlerErrors
 from k8slite.client.informer import open_informers
 from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
 from k8slite.client.metrics import Metrics, open_metrics_server
@@ -148,6 +149,7 @@ async def run_controllers(
             zonal_volumes=config.zonal_volumes,
             metrics=metrics or Metrics(),
         )
+        informers.errors = HandlerErrors(nursery, context.errors.show)
         for name in selected(config.controllers):
             entry = CONTROLLERS[name]
             workers = config.workers.get(name, entry.workers)

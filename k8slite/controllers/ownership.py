@@ -17,7 +17,7 @@ from k8slite.api.meta import (
     owner_references,
     uid,
 )
-from k8slite.api.selectors import LabelSelector
+from k8slite.api.selectors import LabelSelector, from_object
 from k8slite.controllers.actions import Patch, patch_metadata
 
 __all__ = ["Claims", "adoption", "claim", "controller_key", "controller_uid_index", "release"]
@@ -83,7 +83,22 @@ def controller_key(obj: Obj, kind: Kind) -> str | None:
     return make_key(namespace(obj), reference["name"])
 
 
+def is_orphan(obj: Obj) -> bool:
+    return controller_of(obj) is None
+
+
+def controller_name_index(obj: Obj) -> list[str]:
+    """Index objects by their controller's kind and key, which outlast the controller."""
+    reference = controller_of(obj)
+    return [f"{reference['kind']}/{namespace(obj)}/{reference['name']}"] if reference else []
+
+
 def controller_uid_index(obj: Obj) -> list[str]:
     """Index objects by their controller's uid; orphans by their namespace, as "orphan/NS"."""
     reference = controller_of(obj)
     return [reference["uid"]] if reference else [f"orphan/{namespace(obj)}"]
+
+
+def spec_selector(obj: Obj) -> LabelSelector:
+    """Return the label selector in an object's spec, as a Deployment has it."""
+    return from_object(obj["spec"].get("selector"))

@@ -19,6 +19,7 @@ from k8slite.client.errors import REQUEST_ERRORS, ClientError
 from k8slite.scheduler.bind.permit import WaitingPod
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
+from k8slite.scheduler.guard import PluginFailed
 from k8slite.scheduler.plugin_api import Services
 from k8slite.scheduler.profile import Profile
 from k8slite.scheduler.results import BindFailed, Rejection, Wait
@@ -50,7 +51,9 @@ class Binder:
         tell: Outcome,
         record_failure: Callable[[PodInfo, Exception], Awaitable[None]],
         on_pod: Callable[[Obj, Obj], None],
+        on_plugin_error: Callable[[PodInfo, PluginFailed], object] = lambda pod, error: None,
     ) -> None:
+        self._on_plugin_error = on_plugin_error
         self._api = api
         self._host = host
         self._snapshot = snapshot
@@ -70,7 +73,16 @@ class Binder:
     def reserve(self, pod: PodInfo, profile: Profile) -> tuple[Rejection, str] | WaitingPod | None:
         """Run Reserve and Permit for an assumed pod. After a rejection (returned with the plugin's
         name), nothing stays reserved. A WaitingPod must be passed to `run`.
+
+        Raises PluginFailed, after which nothing stays reserved either.
         """
+        try:
+            return self._reserve(pod, profile)
+        except PluginFailed:
+            self.release(pod, profile)
+            raise
+
+    def _reserve(self, pod: PodInfo, profile: Profile) -> tuple[Rejection, str] | WaitingPod | None:
         node = self._snapshot.node(pod.node)
         assert node is not None
         for plugin in profile.reserves:
@@ -104,7 +116,9 @@ class Binder:
                 await self._nominate(pod)
                 await self._prepare(pod, profile, waiting)
             await self._bind(pod, profile)
-        except (BindFailed, *REQUEST_ERRORS) as error:
+        except (BindFailed, PluginFailed, *REQUEST_ERRORS) as error:
+            if isinstance(error, PluginFailed):
+                self._on_plugin_error(pod, error)
             self.release(pod, profile)
             await self._resolve(pod, node, error)
         else:
@@ -161,7 +175,7 @@ class Binder:
     async def _resolve(self, pod: PodInfo, node: str, error: Exception) -> None:
         """Find out whether a failed binding took effect. The pod keeps its node until then."""
         log.warning("pod=%s node=%s binding failed error=%s", pod.key, node, error)
-        unknown = isinstance(error, ClientError)
+        unknown = isinstance(error, ClientError | PluginFailed)
         if unknown or (isinstance(error, ApiError) and error.code in (CONFLICT, NOT_FOUND)):
             live = await self._look_up(pod)
             if live is not None and uid(live) == pod.uid and live["spec"].get("nodeName"):

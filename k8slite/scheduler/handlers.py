@@ -73,9 +73,9 @@ class Watchers:
         self._volumes.watch(informers, self.on_change)
         await informers.wait_synced()
         for informer, handler in others:
-            informer.add_handler(handler)
-        nodes.add_handler(self.on_node)
-        pods.add_handler(self.on_pod)
+            await informer.add_handler_stepwise(handler)
+        await nodes.add_handler_stepwise(self.on_node)
+        await pods.add_handler_stepwise(self.on_pod)
 
     def on_change(self, change: Change | None) -> None:
         if change is not None and self._queue.on_change(change, trio.current_time()):

@@ -13,6 +13,7 @@ LONG_SECONDS = exponential_buckets(0.01, 20)
 COUNTS = (1.0, 2.0, 4.0, 8.0, 16.0)
 HELP = {
     "scheduler_pending_pods": "Pods waiting in each queue.",
+    "scheduler_plugin_errors_total": "Unexpected errors, each of which failed one pod.",
     "scheduler_plugin_unschedulable_total": "Attempts in which a plugin rejected a pod.",
     "scheduler_pod_scheduling_attempts": "Attempts needed to schedule a pod.",
     "scheduler_pod_scheduling_sli_duration_seconds": "Time to schedule a pod, over all attempts.",
@@ -43,6 +44,9 @@ class Measures:
         self.preemptions = metrics.counter("scheduler_preemption_attempts_total")
         self.unschedulable = metrics.counter(
             "scheduler_plugin_unschedulable_total", ("plugin", "profile")
+        )
+        self.errors = metrics.counter(
+            "scheduler_plugin_errors_total", ("extension_point", "plugin", "profile")
         )
         self.incoming = metrics.counter("scheduler_queue_incoming_pods_total", ("event", "queue"))
 

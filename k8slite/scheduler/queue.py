@@ -11,12 +11,13 @@ by the number of pods.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from attrs import define
 
 from k8slite.scheduler.cache.pod_info import PodInfo
+from k8slite.scheduler.guard import PluginFailed
 from k8slite.scheduler.hints import Change, pod_change
 from k8slite.scheduler.profile import Profile
 
@@ -59,7 +60,10 @@ class SchedulingQueue:
         *,
         backoff_min: float = BACKOFF_SECONDS_MIN,
         backoff_max: float = BACKOFF_SECONDS_MAX,
+        on_error: Callable[[PodInfo, PluginFailed], None] = lambda pod, error: None,
     ) -> None:
+        """`on_error` is told if a PreEnqueue or QueueSort plugin fails. The pod then backs off."""
+        self._on_error = on_error
         self._profiles = profiles
         self._backoff_min = backoff_min
         self._backoff_max = backoff_max
@@ -101,7 +105,7 @@ class SchedulingQueue:
         if waiting is None:
             self._order += 1
             waiting = self._waiting[info.uid] = Waiting(info, self._order, now)
-            self._push_active(waiting)
+            self._push_active(waiting, now)
             return
         before, waiting.info = waiting.info, info
         info.nominated = info.nominated or before.nominated
@@ -162,7 +166,7 @@ class SchedulingQueue:
         waiting.errors = 0
         missed = self._missed(waiting)
         if missed is None or any(self._helps(waiting, change) for change in missed):
-            self._push_backoff(waiting)  # a change during the attempt may help
+            self._push_backoff(waiting, now)  # a change during the attempt may help
         else:
             self._park(waiting, "unschedulable")
         self._forget_changes()
@@ -172,7 +176,7 @@ class SchedulingQueue:
         waiting = self._out_of_hand(pod_uid, now)
         if waiting is not None:
             waiting.errors += 1
-            self._push_backoff(waiting)
+            self._push_backoff(waiting, now)
         self._forget_changes()
 
     def on_change(self, change: Change, now: float) -> bool:
@@ -184,7 +188,7 @@ class SchedulingQueue:
                 del self._changes[: len(self._changes) // 2]
         moved = False
         for rejected_by, group in [*self._parked.items()]:
-            if rejected_by and not self._may_care(rejected_by, change, group):
+            if rejected_by and not self._may_care(rejected_by, change):
                 continue
             for waiting in [*group.values()]:
                 if self._helps(waiting, change):
@@ -207,22 +211,15 @@ class SchedulingQueue:
             for waiting in [*group.values()]:
                 old = now - waiting.failed_at >= UNSCHEDULABLE_SECONDS_MAX
                 if waiting.place == "unschedulable" and old:
-                    self._push_active(waiting)
+                    self._push_active(waiting, now)
 
     # Who cares about what.
 
-    def _may_care(
-        self, rejected_by: tuple[str, ...], change: Change, group: Mapping[str, Waiting]
-    ) -> bool:
-        """Return whether one of the plugins is interested in such changes.
-
-        A group has few profiles, and plugins with the same name have the same interests.
-        """
-        names = dict.fromkeys(waiting.info.scheduler_name for waiting in group.values())
-        for scheduler_name in names:
-            known = self._profiles[scheduler_name].wakes
-            for plugin in rejected_by:
-                wakes = known.get(plugin)
+    def _may_care(self, rejected_by: tuple[str, ...], change: Change) -> bool:
+        """Return whether one of the plugins is interested in such changes, in any profile."""
+        for plugin in rejected_by:
+            known = [p.wakes[plugin] for p in self._profiles.values() if plugin in p.wakes]
+            for wakes in known or [None]:
                 if wakes is None or any(
                     w.resource == change.resource and w.action & change.action for w in wakes
                 ):
@@ -276,9 +273,9 @@ class SchedulingQueue:
 
     def _move(self, waiting: Waiting, now: float) -> None:
         if now >= waiting.failed_at + self._backoff(waiting):
-            self._push_active(waiting)
+            self._push_active(waiting, now)
         else:
-            self._push_backoff(waiting)
+            self._push_backoff(waiting, now)
 
     def _backoff(self, waiting: Waiting) -> float:
         failures = waiting.errors or waiting.refusals
@@ -297,17 +294,32 @@ class SchedulingQueue:
                 return True
         return False
 
-    def _push_active(self, waiting: Waiting) -> None:
-        if self._is_gated(waiting):
+    def _push_active(self, waiting: Waiting, now: float) -> None:
+        try:
+            if self._is_gated(waiting):
+                return
+            key = self._profiles[waiting.info.scheduler_name].sort.sort_key(waiting.info)
+        except PluginFailed as error:
+            self._plugin_failed(waiting, error, now)
             return
         self._leave(waiting)
         waiting.place = "active"
-        key = self._profiles[waiting.info.scheduler_name].sort.sort_key(waiting.info)
         heapq.heappush(self._active, (key, waiting.order, waiting.info.uid))
 
-    def _push_backoff(self, waiting: Waiting) -> None:
-        if self._is_gated(waiting):
-            return
+    def _push_backoff(self, waiting: Waiting, now: float) -> None:
+        try:
+            if not self._is_gated(waiting):
+                self._back_off(waiting)
+        except PluginFailed as error:
+            self._plugin_failed(waiting, error, now)
+
+    def _plugin_failed(self, waiting: Waiting, error: PluginFailed, now: float) -> None:
+        waiting.errors += 1
+        waiting.failed_at = now
+        self._back_off(waiting)
+        self._on_error(waiting.info, error)
+
+    def _back_off(self, waiting: Waiting) -> None:
         self._leave(waiting)
         waiting.place = "backoff"
         due = waiting.failed_at + self._backoff(waiting)
@@ -318,4 +330,4 @@ class SchedulingQueue:
         for heap in (self._backing_off, self._failed):
             while self._due_of(heap) <= now:
                 _, _, pod_uid = heapq.heappop(heap)
-                self._push_active(self._waiting[pod_uid])
+                self._push_active(self._waiting[pod_uid], now)

@@ -2,7 +2,7 @@
 
 `handlers` keeps the snapshot and the queue up to date. `_schedule_one` decides, assumes the pod on
 its node, and starts the binding (`binding`). For pods without a node, status and events are written
-in the background.
+in the background. An error in a plugin fails only that pod (`guard`).
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from k8slite.client.build_info import export_build_info
 from k8slite.client.client import ClientConfig, open_client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.events import EventRecorder, open_event_recorder
+from k8slite.client.handler_errors import HandlerErrors
 from k8slite.client.informer import SharedInformers, open_informers
 from k8slite.client.leader import LeaderElectionConfig, LeaderState, run_leader_elected
 from k8slite.client.metrics import Metrics, open_metrics_server
@@ -30,8 +31,10 @@ from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.snapshot import Snapshot
 from k8slite.scheduler.config import DEFAULT_CONFIGURATION, Configuration, build_profiles
 from k8slite.scheduler.cycle.decide import Feasible, choose, decide, find_feasible
+from k8slite.scheduler.errors import PodErrors
 from k8slite.scheduler.extenders import ExtenderFailed, Extenders
 from k8slite.scheduler.framework import Handle
+from k8slite.scheduler.guard import PluginFailed
 from k8slite.scheduler.handlers import Watchers
 from k8slite.scheduler.hints import ASSIGNED_POD, Action, Change
 from k8slite.scheduler.loader import find_plugin
@@ -180,8 +183,12 @@ class _Term:
         self._scheduler = scheduler
         self._snapshot = Snapshot()
         self._services = Services(api, host, recorder, self._snapshot, nursery, self._activate)
+        self._measures = Measures(scheduler.metrics)
+        self._errors = PodErrors(recorder, self._measures.errors)
         self._profiles = build_profiles(
-            configuration, find_plugin, lambda own: Handle(self._snapshot, own, self._services)
+            configuration,
+            lambda own: self._errors.guard(find_plugin(own)),
+            lambda own: Handle(self._snapshot, own, self._services),
         )
         self._services.use(self._profiles)
         if configuration.extenders:
@@ -190,6 +197,7 @@ class _Term:
             self._profiles,
             backoff_min=configuration.backoff_seconds_min,
             backoff_max=configuration.backoff_seconds_max,
+            on_error=self._not_enqueued,
         )
         self._watchers = Watchers(
             self._snapshot,
@@ -210,12 +218,13 @@ class _Term:
             self._bound,
             self._report_failure,
             self._watchers.on_pod,
+            self._errors.report,
         )
         self._start = 0
-        self._measures = Measures(scheduler.metrics)
         self._measures.watch_queue(self._queue.count, SHOWN)
 
     async def watch(self, informers: SharedInformers) -> None:
+        informers.errors = HandlerErrors(self._nursery, self._errors.show_handler_error)
         await self._watchers.watch(informers)
 
     async def aclose(self) -> None:
@@ -248,17 +257,28 @@ class _Term:
         if self._queue.activate(pod_uid, trio.current_time(), gated_only=gated_only):
             self._wake_up()
 
+    def _not_enqueued(self, info: PodInfo, error: PluginFailed) -> None:
+        self._errors.warn(info, error)
+        self._wake_up()  # to wait for the end of its backoff
+
     # One pod.
 
     async def _schedule_one(self, attempt: _Attempt) -> None:
         """Decide for one pod. Its binding or refusal is written by another task, which takes over
         the slot that the caller has acquired. Waits only for extenders."""
-        info, profile = attempt.info, attempt.profile
         try:
-            decision = await self._decide(info, profile)
-        except ExtenderFailed as error:
+            await self._place(attempt)
+        except AssertionError:  # a broken invariant of the snapshot; a plugin's is a PluginFailed
+            raise
+        except (ExtenderFailed, *REQUEST_ERRORS) as error:
             self._fail(attempt, str(error))
-            return
+        except Exception as error:  # any bug must fail only this pod
+            self._snapshot.forget(attempt.info)
+            self._fail(attempt, self._errors.report(attempt.info, error))
+
+    async def _place(self, attempt: _Attempt) -> None:
+        info, profile = attempt.info, attempt.profile
+        decision = await self._decide(info, profile)
         self._measures.algorithm_seconds.observe(trio.current_time() - attempt.started)
         count = len(self._snapshot.nodes)
         if count:
@@ -328,7 +348,7 @@ class _Term:
         self._nursery.start_soon(self._write_refusal, info, message, result)
 
     def _fail(self, attempt: _Attempt, message: str) -> None:
-        """Requeue a pod with backoff after an extender has failed."""
+        """Requeue a pod with backoff after an extender or a plugin has failed."""
         self._queue.set_failed(attempt.info.uid, trio.current_time())
         self._count(attempt, "error")
         result = PostFilterResult(None)

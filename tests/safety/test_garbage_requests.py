@@ -23,7 +23,10 @@ class Collector:
     """A garbage collector whose events and reconciliations are chosen by the test."""
 
     def __init__(self):
-        self.store, self.informer = FakeApi(), Mock(wait_synced=AsyncMock())
+        self.store, self.informer = (
+            FakeApi(),
+            Mock(wait_synced=AsyncMock(), add_handler_stepwise=AsyncMock()),
+        )
         self.api = Mock(wraps=self.store)
         self.context = Mock(api=self.api, timings=ControllerTimings(), run_workers=AsyncMock())
         self.context.informers.of = lambda *_, **__: self.informer
@@ -31,7 +34,7 @@ class Collector:
     async def start(self):
         await garbage_collector.run_garbage_collector(self.context)
         _, self.queue, self._reconcile = self.context.run_workers.call_args.args
-        (self.tell,) = self.informer.add_handler.call_args.args
+        (self.tell,) = self.informer.add_handler_stepwise.call_args.args
 
     def add(self, kind, name, *owners, is_seen=True, **metadata):
         metadata |= {"name": name, "ownerReferences": [*owners]}

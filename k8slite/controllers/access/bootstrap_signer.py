@@ -75,4 +75,4 @@ async def run_bootstrap_signer(context: Context) -> None:
     for informer in (secrets, config_maps):
         informer.add_handler(on_change)
         await informer.wait_synced()
-    await context.run_workers("bootstrap-signer", queue, reconcile)
+    await context.run_workers("bootstrap-signer", queue, reconcile, object_of=config_maps.get)

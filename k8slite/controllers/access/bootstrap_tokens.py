@@ -54,4 +54,4 @@ async def run_token_cleaner(context: Context) -> None:
 
     secrets.add_handler(on_secret)
     await secrets.wait_synced()
-    await context.run_workers("token-cleaner", queue, reconcile)
+    await context.run_workers("token-cleaner", queue, reconcile, object_of=secrets.get)

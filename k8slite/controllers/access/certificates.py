@@ -359,4 +359,4 @@ async def _run(context: Context, own: str, reconcile: _Reconcile) -> None:
 
     requests.add_handler(enqueue_to(queue))
     await requests.wait_synced()
-    await context.run_workers(own, queue, one)
+    await context.run_workers(own, queue, one, object_of=requests.get)

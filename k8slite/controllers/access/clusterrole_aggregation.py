@@ -35,12 +35,13 @@ async def run_clusterrole_aggregation_controller(context: Context) -> None:
     """Keep the rules of aggregated ClusterRoles up to date, until cancelled."""
     queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
     recorder = context.recorder("clusterrole-aggregation-controller")
-    roles = context.informer(CLUSTER_ROLES)
+    roles = context.informer(
+        CLUSTER_ROLES, aggregated=lambda role: [""] if role.get("aggregationRule") else []
+    )
 
     def on_role(old: Obj | None, new: Obj | None) -> None:
-        for each in roles.list():
-            if each.get("aggregationRule"):
-                queue.add(name(each))
+        for role in roles.by_index("aggregated", ""):
+            queue.add(name(role))
 
     async def reconcile(where: str) -> None:
         role = roles.get(where)
@@ -50,4 +51,4 @@ async def run_clusterrole_aggregation_controller(context: Context) -> None:
     await roles.wait_synced()
     on_role(None, None)
     roles.add_handler(on_role)
-    await context.run_workers("clusterrole-aggregation", queue, reconcile)
+    await context.run_workers("clusterrole-aggregation", queue, reconcile, object_of=roles.get)

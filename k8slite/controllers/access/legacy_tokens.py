@@ -83,7 +83,7 @@ async def run_legacy_token_cleaner(context: Context) -> None:
     recorder = context.recorder("legacy-service-account-token-cleaner")
     secrets = context.informers.of(SECRETS, trim=without_data)
     accounts = context.informer(SERVICE_ACCOUNTS)
-    pods = context.informer(PODS)
+    pods = context.informer(PODS, secrets=lambda pod: [*mounted_secrets([pod])])
     period = context.timings.legacy_token_period
 
     def on_secret(old: Obj | None, new: Obj | None) -> None:
@@ -106,7 +106,7 @@ async def run_legacy_token_cleaner(context: Context) -> None:
         if since is None:
             return again
         own = make_key(namespace(secret), meta.annotations(secret).get(ACCOUNT, ""))
-        mounted = where in mounted_secrets(pods.list())
+        mounted = bool(pods.by_index("secrets", where))
         actions = plan(secret, accounts.get(own), mounted, since, context.host.now(), period)
         await carry_out(context.api, recorder, actions)
         return again
@@ -114,4 +114,4 @@ async def run_legacy_token_cleaner(context: Context) -> None:
     secrets.add_handler(on_secret)
     for informer in (secrets, accounts, pods):
         await informer.wait_synced()
-    await context.run_workers("legacy_token_cleaner", queue, reconcile)
+    await context.run_workers("legacy_token_cleaner", queue, reconcile, object_of=secrets.get)

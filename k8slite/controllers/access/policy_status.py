@@ -49,4 +49,6 @@ async def run_policy_status_controller(context: Context) -> None:
     policies.add_handler(enqueue_to(queue))
     await policies.wait_synced()
     await definitions.wait_synced()
-    await context.run_workers("validatingadmissionpolicy-status", queue, reconcile)
+    await context.run_workers(
+        "validatingadmissionpolicy-status", queue, reconcile, object_of=policies.get
+    )

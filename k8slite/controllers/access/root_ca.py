@@ -58,4 +58,4 @@ async def run_root_ca_controller(context: Context) -> None:
     spaces.add_handler(enqueue_to(queue))
     config_maps.add_handler(on_config_map)
     await config_maps.wait_synced()
-    await context.run_workers("root-ca", queue, reconcile)
+    await context.run_workers("root-ca", queue, reconcile, object_of=spaces.get)

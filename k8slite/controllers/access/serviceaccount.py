@@ -57,4 +57,4 @@ async def run_serviceaccount_controller(context: Context) -> None:
     spaces.add_handler(enqueue_to(queue))
     accounts.add_handler(on_account)
     await accounts.wait_synced()
-    await context.run_workers("serviceaccount", queue, reconcile)
+    await context.run_workers("serviceaccount", queue, reconcile, object_of=spaces.get)

@@ -4,8 +4,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from k8slite.api.kinds import HORIZONTAL_POD_AUTOSCALERS, PODS, Kind
 from k8slite.api.meta import (
     Obj,
@@ -17,12 +15,14 @@ from k8slite.api.meta import (
     set_condition,
     split_key,
 )
-from k8slite.api.selectors import LabelSelector, SelectorError, from_object, parse_labels
+from k8slite.api.selectors import SelectorError, from_object, parse_labels
 from k8slite.api.status import NOT_FOUND, ApiError
 from k8slite.api.values import quantity
 from k8slite.api.values.duration import parse_duration
 from k8slite.client.api import ObjList
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.client.informer import Informer
+from k8slite.client.selector_index import SelectorIndex
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Note, Update
 from k8slite.controllers.autoscaling.autoscale_behavior import Memory
@@ -32,7 +32,6 @@ from k8slite.controllers.autoscaling.autoscale_words import NO_SELECTOR, ambiguo
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.custom_kinds import CustomKinds
 from k8slite.controllers.execute import carry_out
-from k8slite.controllers.services.service_pods import namespace_index
 
 __all__ = ["POD_METRICS", "run_autoscale_controller"]
 
@@ -45,16 +44,16 @@ async def run_autoscale_controller(context: Context) -> None:
     queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.autoscaler_period)
     recorder = context.recorder("horizontal-pod-autoscaler")
     autoscalers = context.informer(HORIZONTAL_POD_AUTOSCALERS)
-    pods = context.informer(PODS, namespace=namespace_index)
+    pods = context.informer(PODS)
     kinds = CustomKinds(context)
     memories: dict[str, Memory] = {}
-    selectors: dict[str, LabelSelector] = {}
+    selectors: SelectorIndex[str] = SelectorIndex()
 
     async def reconcile(where: str) -> float | None:
         autoscaler = autoscalers.get(where)
         if autoscaler is None:
             memories.pop(where, None)
-            selectors.pop(where, None)
+            selectors.remove(where)
             return None
         now = context.host.now()
         again = context.timings.autoscaler_period
@@ -76,8 +75,7 @@ async def run_autoscale_controller(context: Context) -> None:
                 ],
             )
             return again
-        near = pods.by_index("namespace", namespace(autoscaler))
-        target = _target(scale, near, where, selectors)
+        target = _target(scale, pods, where, selectors)
         measured = [
             await _measure(context, kinds, autoscaler, metric, scale, target)
             for metric in autoscaler["spec"].get("metrics") or ()
@@ -101,7 +99,9 @@ async def run_autoscale_controller(context: Context) -> None:
     await autoscalers.wait_synced()
     await pods.wait_synced()
     await kinds.definitions.wait_synced()
-    await context.run_workers("horizontal-pod-autoscaler", queue, reconcile)
+    await context.run_workers(
+        "horizontal-pod-autoscaler", queue, reconcile, object_of=autoscalers.get
+    )
 
 
 def _written(autoscaler: Obj, status: Obj) -> list[Update]:
@@ -129,9 +129,7 @@ def _kind_of(kinds: CustomKinds, reference: Obj) -> Kind:
     return kind
 
 
-def _target(
-    scale: Obj, pods: Sequence[Obj], where: str, selectors: dict[str, LabelSelector]
-) -> Target:
+def _target(scale: Obj, pods: Informer, where: str, selectors: SelectorIndex[str]) -> Target:
     """Find the replica counts and the pods of an autoscaler's scale target.
 
     Adds its selector to `selectors`, which covers all autoscalers, under the key `where`.
@@ -144,16 +142,13 @@ def _target(
     if not text:
         return Target(*sizes, [], NO_SELECTOR)
     try:
-        selector = selectors[where] = parse_labels(text)
+        selector = parse_labels(text)
     except SelectorError as error:
         return Target(*sizes, [], unreadable(error))
-    chosen = [pod for pod in pods if selector.matches(labels(pod))]
     space = split_key(where)[0]
-    rivals = [
-        other
-        for other, theirs in selectors.items()
-        if split_key(other)[0] == space and any(theirs.matches(labels(pod)) for pod in chosen)
-    ]
+    selectors.put(where, space, selector)
+    chosen = [*pods.select(space, selector)]
+    rivals = sorted({other for pod in chosen for other in selectors.selecting(space, labels(pod))})
     return Target(*sizes, chosen, ambiguous(text, rivals) if len(rivals) > 1 else None)
 
 

@@ -281,4 +281,4 @@ async def run_cronjob_controller(context: Context) -> None:
     jobs.add_handler(on_job)
     await cron_jobs.wait_synced()
     await jobs.wait_synced()
-    await context.run_workers("cronjob", queue, reconcile)
+    await context.run_workers("cronjob", queue, reconcile, object_of=cron_jobs.get)

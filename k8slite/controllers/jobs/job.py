@@ -16,7 +16,7 @@ from k8slite.controllers.jobs.job_backoff import Backoff
 from k8slite.controllers.jobs.job_counting import TRACKING, is_tracked, release_tracking
 from k8slite.controllers.jobs.job_plan import plan
 from k8slite.controllers.jobs.job_policies import is_ours
-from k8slite.controllers.ownership import controller_key
+from k8slite.controllers.ownership import controller_key, controller_name_index
 from k8slite.controllers.workloads.pod_fleet import PodFleet
 
 __all__ = ["run_job_controller"]
@@ -26,6 +26,7 @@ async def run_job_controller(context: Context) -> None:
     """Reconcile Jobs until cancelled."""
     recorder = context.recorder("job-controller")
     fleet = PodFleet(context, JOBS, recorder, finalizer=TRACKING)
+    fleet.pods.add_index("controller_name", controller_name_index)
     backoffs: dict[str, Backoff] = {}
     uids: dict[str, str] = {}
 
@@ -33,7 +34,8 @@ async def run_job_controller(context: Context) -> None:
         job = fleet.owners.get(where)
         if job is None or deleting(job):
             # Nothing is counted any more, so remove our finalizer from the remaining pods.
-            orphans = [p for p in fleet.pods.list() if controller_key(p, JOBS) == where]
+            named = fleet.pods.by_index("controller_name", f"{JOBS.kind}/{where}")
+            orphans = [pod for pod in named if controller_key(pod, JOBS) == where]
             released = [release_tracking(p) for p in orphans if is_tracked(p)]
             await carry_out(context.api, recorder, released)
         if job is None:
@@ -65,7 +67,7 @@ async def run_job_controller(context: Context) -> None:
     await fleet.wait_synced()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_release_orphans, context, recorder, fleet.pods)
-        await context.run_workers("job", fleet.queue, reconcile)
+        await context.run_workers("job", fleet.queue, reconcile, object_of=fleet.owners.get)
 
 
 async def _release_orphans(context: Context, recorder: EventRecorder, pods: Informer) -> None:
@@ -81,8 +83,8 @@ async def _release_orphans(context: Context, recorder: EventRecorder, pods: Info
         if pod is not None and _is_tracked_orphan(pod):
             await carry_out(context.api, recorder, [release_tracking(pod)])
 
-    pods.add_handler(on_pod)
-    await context.run_workers("job_orphan_pod", queue, release)
+    await pods.add_handler_stepwise(on_pod)
+    await context.run_workers("job_orphan_pod", queue, release, object_of=pods.get)
 
 
 def _is_tracked_orphan(pod: Obj) -> bool:

@@ -48,4 +48,4 @@ async def run_ttl_after_finished_controller(context: Context) -> None:
 
     jobs.add_handler(enqueue_to(queue))
     await jobs.wait_synced()
-    await context.run_workers("ttl-after-finished", queue, reconcile)
+    await context.run_workers("ttl-after-finished", queue, reconcile, object_of=jobs.get)

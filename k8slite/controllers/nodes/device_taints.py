@@ -64,7 +64,7 @@ async def run_device_taint_controller(context: Context) -> None:
     queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
     recorder = context.recorder("device-taint-eviction")
     claims = context.informer(CLAIMS)
-    slices = context.informer(SLICES)
+    slices = context.informer(SLICES, tainted=lambda one: [""] if taints_of([one]) else [])
     pods = context.informer(PODS)
 
     def on_claim(old: Obj | None, new: Obj | None) -> None:
@@ -82,7 +82,7 @@ async def run_device_taint_controller(context: Context) -> None:
         claim = claims.get(where)
         if claim is None:
             return None
-        due = eviction_due(claim, taints_of(slices.list()))
+        due = eviction_due(claim, taints_of(slices.by_index("tainted", "")))
         wait = due - context.host.now()
         if wait > 0:
             return None if due == NEVER else wait
@@ -98,4 +98,4 @@ async def run_device_taint_controller(context: Context) -> None:
     slices.add_handler(on_slice)
     for informer in (claims, slices, pods):
         await informer.wait_synced()
-    await context.run_workers("device-taint-eviction", queue, reconcile)
+    await context.run_workers("device-taint-eviction", queue, reconcile, object_of=claims.get)

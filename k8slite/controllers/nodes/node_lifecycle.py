@@ -10,7 +10,8 @@ evicted, as the control plane is probably cut off.
 from __future__ import annotations
 
 import logging
-from collections.abc import Container, Sequence
+from collections.abc import Callable, Container, Sequence
+from functools import partial
 
 import trio
 
@@ -26,6 +27,7 @@ from k8slite.api.meta import (
     resource_version,
     uid,
 )
+from k8slite.client.concurrency import for_each
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Note, Update
@@ -48,6 +50,9 @@ log = logging.getLogger(__name__)
 
 LEASE_NAMESPACE = "kube-node-lease"
 CATCH_UP_SECONDS = 0.5
+NAME = "node_lifecycle_controller"
+WRITES_MAX = 8
+"""The most concurrent writes for lost nodes, which leaves connections for the leader's Lease."""
 
 
 def plan_pod_not_ready(pod: Obj, now: str) -> list[Action]:
@@ -65,6 +70,16 @@ def plan_pod_not_ready(pod: Obj, now: str) -> list[Action]:
     ]
 
 
+def _plan_node_not_ready(node: Obj, now: str) -> list[Action]:
+    status = silenced_status(node, now)
+    if status is None:
+        return []
+    return [
+        Update(NODES, {**node, "status": status}, "status"),
+        Note(node, "Normal", "NodeNotReady", f"Node {name(node)} status is now: NodeNotReady"),
+    ]
+
+
 async def run_node_lifecycle_controller(context: Context) -> None:
     """Monitor node heartbeats and update conditions and taints, until cancelled."""
     controller = _Controller(context)
@@ -72,9 +87,8 @@ async def run_node_lifecycle_controller(context: Context) -> None:
         await informer.wait_synced()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(controller.monitor)
-        nursery.start_soon(
-            context.run_workers, "node_lifecycle_controller", controller.queue, controller.reconcile
-        )
+        run_workers = partial(context.run_workers, object_of=controller.nodes.get)
+        nursery.start_soon(run_workers, NAME, controller.queue, controller.reconcile)
 
 
 class _Controller:
@@ -120,7 +134,8 @@ class _Controller:
 
     async def monitor(self) -> None:
         while True:
-            await self._look_at_all()
+            with self._context.errors.contained(NAME):
+                await self._look_at_all()
             due = trio.current_time() + stretched(self._timings.node_monitor_period)
             await trio.sleep_until(due)
             if trio.current_time() > due + self._timings.node_monitor_period:
@@ -138,17 +153,17 @@ class _Controller:
             log.info("cannot read the Leases of nodes error=%s", error)
             return
         self._judge_zones(nodes, dict.fromkeys(map(name, silent)))
-        for node in silent:
-            try:
-                await self._silence(node)
-            except REQUEST_ERRORS as error:
-                log.info("node=%s error=%s", name(node), error)
+        await self._silence(silent)
         for node in nodes:
             self.queue.add(name(node))
 
     async def _find_silent(self, nodes: Sequence[Obj]) -> list[Obj]:
         """Return the nodes without a sign of life. Raises REQUEST_ERRORS."""
-        silent = [node for node in nodes if self._is_silent(node)]
+        silent = []
+        for node in nodes:
+            with self._context.errors.contained(NAME, node):
+                if self._is_silent(node):
+                    silent.append(node)
         if any(silenced_status(node, "") is not None for node in silent):
             leases = await self._context.api.list(LEASES, LEASE_NAMESPACE)
             self._listed = {name(lease): lease for lease in leases.items}
@@ -186,26 +201,32 @@ class _Controller:
                     if name(node) not in silent:
                         self._heard[name(node)].at = now
 
-    async def _silence(self, node: Obj) -> None:
-        now = format_time(self._context.host.now())
-        status = silenced_status(node, now)
-        actions: list[Action] = []
-        if status is not None:
-            message = f"Node {name(node)} status is now: NodeNotReady"
-            actions = [
-                Update(NODES, {**node, "status": status}, "status"),
-                Note(node, "Normal", "NodeNotReady", message),
-            ]
-        await carry_out(self._context.api, self._recorder, actions)
-        await self._mark_pods(node, now)
+    async def _silence(self, nodes: Sequence[Obj]) -> None:
+        """Mark lost nodes, and then their pods. A failed write is repeated in the next round."""
+        marked: list[str] = []
 
-    async def _mark_pods(self, node: Obj, now: str) -> None:
-        for pod in self.pods.by_index("node", name(node)):
-            actions = plan_pod_not_ready(pod, now)
+        async def mark_node(node: Obj) -> None:
+            # The node may have come back while it waited for its turn.
+            if self._is_silent(node) and await self._write(node, _plan_node_not_ready):
+                marked.append(name(node))
+
+        async def mark_pod(pod: Obj) -> None:
+            await self._write(pod, plan_pod_not_ready)
+
+        await for_each(nodes, mark_node, WRITES_MAX)
+        pods = [pod for node in marked for pod in self.pods.by_index("node", node)]
+        await for_each(pods, mark_pod, WRITES_MAX)
+
+    async def _write(self, obj: Obj, plan: Callable[[Obj, str], list[Action]]) -> bool:
+        """Carry out the plan for a node or a pod. Returns whether that succeeded."""
+        with self._context.errors.contained(NAME, obj):
             try:
+                actions = plan(obj, format_time(self._context.host.now()))
                 await carry_out(self._context.api, self._recorder, actions)
+                return True
             except REQUEST_ERRORS as error:
-                log.info("pod=%s error=%s", key(pod), error)  # retried in the next round
+                log.info("not marked object=%s error=%s", key(obj), error)
+        return False
 
     async def reconcile(self, key: str) -> float | None:
         """Update the taints of a node to match its conditions."""

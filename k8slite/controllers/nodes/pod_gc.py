@@ -24,6 +24,7 @@ from k8slite.api.meta import (
     set_condition,
 )
 from k8slite.api.status import NOT_FOUND, ApiError
+from k8slite.client.concurrency import for_each
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.controllers.actions import Action, Update, delete
 from k8slite.controllers.context import Context
@@ -35,6 +36,9 @@ __all__ = ["plan", "run_pod_gc_controller"]
 log = logging.getLogger(__name__)
 
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
+NAME = "pod-garbage-collector"
+REQUESTS_MAX = 8
+"""The most concurrent requests, which leaves connections for the leader's Lease."""
 
 
 def plan(
@@ -48,19 +52,30 @@ def plan(
 
     `gone_nodes` holds names of nodes that certainly do not exist.
     """
-    plans: list[list[Action]] = []
+    garbage = _garbage(pods, gone_nodes, out_of_service, terminated_max)
+    return [_remove(pod, why, now) for pod, why in garbage]
+
+
+def _garbage(
+    pods: Sequence[Obj],
+    gone_nodes: Container[str],
+    out_of_service: Container[str],
+    terminated_max: int,
+) -> list[tuple[Obj, str | None]]:
+    """Return the pods to delete, each with the message of its DisruptionTarget condition."""
+    found: list[tuple[Obj, str | None]] = []
     finished = [p for p in pods if is_terminal(p) and not deleting(p)]
     surplus = len(finished) - terminated_max
     if surplus > 0:
         finished.sort(key=_rank)
-        plans += [_remove(pod, None, now) for pod in finished[:surplus]]
+        found += [(pod, None) for pod in finished[:surplus]]
     for pod in pods:
         node = pod["spec"].get("nodeName")
         if node and node in gone_nodes:
-            plans.append(_remove(pod, "PodGC: node no longer exists", now))
+            found.append((pod, "PodGC: node no longer exists"))
         elif deleting(pod) and (not node or node in out_of_service):
-            plans.append(_remove(pod, None, now))
-    return plans
+            found.append((pod, None))
+    return found
 
 
 def _rank(pod: Obj) -> tuple[bool, str, str]:
@@ -84,25 +99,31 @@ def _remove(pod: Obj, why: str | None, now: float) -> list[Action]:
 
 async def run_pod_gc_controller(context: Context) -> None:
     """Garbage-collect pods until cancelled."""
-    recorder = context.recorder("pod-garbage-collector")
+    recorder = context.recorder(NAME)
     nodes = context.informer(NODES)
     pods = context.informer(PODS)
     missing_since: dict[str, float] = {}
+
+    async def collect(garbage: tuple[Obj, str | None]) -> None:
+        pod, why = garbage
+        with context.errors.contained(NAME, pod):
+            try:
+                await carry_out(context.api, recorder, _remove(pod, why, context.host.now()))
+            except REQUEST_ERRORS as error:
+                log.info("pod not collected error=%s", error)  # retried in the next round
+
     await nodes.wait_synced()
     await pods.wait_synced()
     while True:
-        gone = await _gone_nodes(context, missing_since)
-        out = [name(n) for n in nodes.list() if _is_out_of_service(n)]
-        limit = context.timings.terminated_pods_max
-        for actions in plan(pods.list(), gone, out, limit, context.host.now()):
-            try:
-                await carry_out(context.api, recorder, actions)
-            except REQUEST_ERRORS as error:
-                log.info("pod not collected error=%s", error)  # retried in the next round
+        with context.errors.contained(NAME):
+            gone = await _gone_nodes(context, missing_since)
+            out = {name(node) for node in nodes.list() if _is_out_of_service(node)}
+            limit = context.timings.terminated_pods_max
+            await for_each(_garbage(pods.list(), gone, out, limit), collect, REQUESTS_MAX)
         await trio.sleep(context.timings.pod_gc_period)
 
 
-async def _gone_nodes(context: Context, missing_since: dict[str, float]) -> list[str]:
+async def _gone_nodes(context: Context, missing_since: dict[str, float]) -> set[str]:
     """Return the names of nodes that have pods but do not exist, after a waiting period.
 
     A pod may be seen before its node, so the API server is asked before a node counts as deleted.
@@ -114,22 +135,25 @@ async def _gone_nodes(context: Context, missing_since: dict[str, float]) -> list
         for pod in context.informer(PODS).list()
         if pod["spec"].get("nodeName")
     }
-    missing = [node for node in bound if nodes.get(node) is None]
+    missing = {node: None for node in bound if nodes.get(node) is None}
     for node in [*missing_since]:
         if node not in missing:
             del missing_since[node]
-    gone = []
-    for node in missing:
+    gone: set[str] = set()
+
+    async def confirm(node: str) -> None:
         since = missing_since.setdefault(node, now)
         if now - since < context.timings.pod_gc_quarantine:
-            continue
+            return
         try:
             await context.api.get(NODES, node)
         except ApiError as error:
             if error.code == NOT_FOUND:
-                gone.append(node)
+                gone.add(node)
         except REQUEST_ERRORS as error:
             log.info("node=%s error=%s", node, error)
+
+    await for_each([*missing], confirm, REQUESTS_MAX)
     return gone
 
 

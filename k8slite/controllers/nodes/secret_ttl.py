@@ -70,4 +70,4 @@ async def run_secret_ttl_controller(context: Context) -> None:
 
     nodes.add_handler(on_node)
     await nodes.wait_synced()
-    await context.run_workers("ttlcontroller", queue, reconcile)
+    await context.run_workers("ttlcontroller", queue, reconcile, object_of=nodes.get)

@@ -144,4 +144,4 @@ async def run_taint_eviction_controller(context: Context) -> None:
     pods.add_handler(on_pod)
     await nodes.wait_synced()
     await pods.wait_synced()
-    await context.run_workers("taint-eviction", queue, reconcile)
+    await context.run_workers("taint-eviction", queue, reconcile, object_of=pods.get)

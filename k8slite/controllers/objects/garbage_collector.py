@@ -59,11 +59,14 @@ async def run_garbage_collector(context: Context) -> None:
     if context.timings.collector_delay:
         await trio.sleep(context.timings.collector_delay)
     collector = _Collector(context)
+    await collector.watch()
     for informer in collector.informers:
         # Do not wait for custom kinds, as their conversion webhook may be unavailable. Unseen
         # owners are looked up anyway.
         await informer.wait_synced()
-    await context.run_workers("garbage-collector", collector.queue, collector.reconcile)
+    await context.run_workers(
+        "garbage-collector", collector.queue, collector.reconcile, object_of=collector.object_of
+    )
 
 
 class _Collector:
@@ -79,10 +82,21 @@ class _Collector:
         self.informers = [
             context.informers.of(kind, trim=metadata_only) for kind in COLLECTED_KINDS
         ]
-        for informer in self.informers:
-            informer.add_handler(self._on_change)
         self._followed: dict[Kind, tuple[Informer, trio.CancelScope]] = {}
         self._custom = CustomKinds(context, self._follow, self._unfollow)
+
+    async def watch(self) -> None:
+        for informer in self.informers:
+            await informer.add_handler_stepwise(self._on_change)
+
+    def object_of(self, object_uid: str) -> Obj | None:
+        """Return as much of an object as an Event about it needs."""
+        node = self._graph.get(object_uid)
+        if node is None:
+            return None
+        api_version, kind, space, own, _ = node.identity
+        metadata = {"namespace": space, "name": own, "uid": object_uid}
+        return {"apiVersion": api_version, "kind": kind, "metadata": metadata}
 
     def _follow(self, kind: Kind) -> None:
         self._followed[kind] = informer, _ = follow(self._context, kind)

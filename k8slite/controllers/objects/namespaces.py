@@ -147,7 +147,7 @@ async def run_namespace_controller(context: Context) -> None:
     spaces.add_handler(enqueue_to(queue))
     await spaces.wait_synced()
     await custom.definitions.wait_synced()
-    await context.run_workers("namespace", queue, reconcile)
+    await context.run_workers("namespace", queue, reconcile, object_of=spaces.get)
 
 
 async def _delete_contents(

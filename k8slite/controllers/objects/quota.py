@@ -80,7 +80,9 @@ class _Counting:
 
     async def run(self) -> None:
         await self._quotas.wait_synced()
-        await self._context.run_workers("resourcequota", self._queue, self._reconcile)
+        await self._context.run_workers(
+            "resourcequota", self._queue, self._reconcile, object_of=self._quotas.get
+        )
 
     async def _reconcile(self, where: str) -> float | None:
         quota = self._quotas.get(where)

@@ -14,7 +14,7 @@ from k8slite.api.kinds import SERVICES
 from k8slite.api.meta import Obj, key, labels, make_key, name, namespace, parse_time
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Note, delete
-from k8slite.controllers.context import Context
+from k8slite.controllers.context import Context, object_among
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.services.service_cidrs import ADDRESSES, SERVICE_CIDRS, networks
 
@@ -152,9 +152,10 @@ async def run_address_repair_controller(context: Context) -> None:
     await services.wait_synced()
     await ranges.wait_synced()
     await addresses.wait_synced()
-    services.add_handler(on_service)
-    addresses.add_handler(on_address)
-    await context.run_workers("serviceaddresses", queue, reconcile)
+    await services.add_handler_stepwise(on_service)
+    await addresses.add_handler_stepwise(on_address)
+    object_of = object_among({"service": services, "address": addresses})
+    await context.run_workers("serviceaddresses", queue, reconcile, object_of=object_of)
 
 
 def _differ(one: Obj, other: Obj) -> bool:

@@ -146,7 +146,7 @@ async def run_endpoints_controller(context: Context) -> None:
 
     loop.services.add_handler(on_service)
     await loop.wait_synced()
-    await context.run_workers("endpoints", loop.queue, reconcile)
+    await context.run_workers("endpoints", loop.queue, reconcile, object_of=loop.services.get)
 
 
 def _ip(service: Obj, pod: Obj) -> str:

@@ -13,6 +13,7 @@ from types import MappingProxyType
 from k8slite.api import meta
 from k8slite.api.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from k8slite.api.meta import Obj, deleting, format_time, key, name, namespace, owner_reference
+from k8slite.api.selectors import from_map
 from k8slite.controllers.actions import Action, Create, Delete, Update, delete
 from k8slite.controllers.context import Context
 from k8slite.controllers.expectations import Expectations
@@ -37,7 +38,7 @@ from k8slite.controllers.services.topology import (
     processors_by_zone,
     zone_share,
 )
-from k8slite.controllers.workloads.pods import is_ready
+from k8slite.controllers.workloads.pods import is_ready, node_index
 
 __all__ = ["ENDPOINTS_PER_SLICE_MAX", "endpoint_of", "plan", "run_endpointslice_controller"]
 
@@ -284,6 +285,8 @@ async def run_endpointslice_controller(context: Context) -> None:
     recorder = context.recorder("endpoint-slice-controller")
     expectations = Expectations()
     nodes = context.informer(NODES)
+    loop.pods.add_index("node", node_index)
+    loop.services.add_index("hints", lambda service: ["auto"] if is_auto(service) else [])
 
     @cache
     def processors() -> dict[str, int]:
@@ -297,18 +300,17 @@ async def run_endpointslice_controller(context: Context) -> None:
         """Enqueue the Services that a change to a node's zone or capacity affects."""
         if (old and zone_share(old)) != (new and zone_share(new)):
             processors.cache_clear()
-            for service in loop.services.list():
-                if is_auto(service):
-                    loop.queue.add(key(service))
+            # Before the first list is complete, all Services are still waiting in the queue.
+            for service in loop.services.by_index("hints", "auto") if nodes.synced else ():
+                loop.queue.add(key(service))
         zones = [meta.labels(node).get(ZONE, "") for node in (old, new) if node is not None]
         if new is not None and any(zones) and (old is None or zones[0] != zones[1]):
-            for service in loop.services.list():
-                loop.queue.add(key(service))
+            for pod in loop.pods.by_index("node", name(new)):
+                loop.enqueue_services_of(pod)
 
     def ours(service: Obj, where: str) -> list[Obj]:
-        near = loop.results.by_index("namespace", namespace(service))
-        wanted = {SERVICE_NAME: name(service), MANAGED_BY: CONTROLLER}.items()
-        shown = [o for o in near if wanted <= meta.labels(o).items()]
+        wanted = from_map({SERVICE_NAME: name(service), MANAGED_BY: CONTROLLER})
+        shown = loop.results.select(namespace(service), wanted)
         kept = expectations.overlay(where, shown, loop.results.seen)
         return [o for o in kept if not deleting(o)]
 
@@ -337,4 +339,4 @@ async def run_endpointslice_controller(context: Context) -> None:
     nodes.add_handler(on_node)
     await nodes.wait_synced()
     await loop.wait_synced()
-    await context.run_workers("endpointslice", loop.queue, reconcile)
+    await context.run_workers("endpointslice", loop.queue, reconcile, object_of=loop.services.get)

@@ -20,13 +20,13 @@ from k8slite.api.meta import (
     namespace,
     owner_reference,
 )
+from k8slite.api.selectors import from_map
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Delete, Note, Update, delete
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import carry_out
 from k8slite.controllers.expectations import Expectations
 from k8slite.controllers.services.endpointslice import MANAGED_BY, SERVICE_NAME
-from k8slite.controllers.services.service_pods import namespace_index
 
 __all__ = ["plan", "run_endpointslice_mirroring_controller"]
 
@@ -154,7 +154,7 @@ async def run_endpointslice_mirroring_controller(context: Context) -> None:
     recorder = context.recorder("endpointslice-mirroring-controller")
     endpoints = context.informer(ENDPOINTS)
     services = context.informer(SERVICES)
-    slices = context.informer(ENDPOINT_SLICES, namespace=namespace_index)
+    slices = context.informer(ENDPOINT_SLICES)
     expectations = Expectations()
 
     def on_slice(old: Obj | None, new: Obj | None) -> None:
@@ -170,9 +170,7 @@ async def run_endpointslice_mirroring_controller(context: Context) -> None:
                 expectations.deleted(where, action.uid)
 
         space, _, own = where.rpartition("/")
-        wanted = {SERVICE_NAME: own, MANAGED_BY: CONTROLLER}.items()
-        near = slices.by_index("namespace", space)
-        shown = [one for one in near if wanted <= labels(one).items()]
+        shown = slices.select(space, from_map({SERVICE_NAME: own, MANAGED_BY: CONTROLLER}))
         mine = expectations.overlay(where, shown, slices.seen)
         mine = sorted((one for one in mine if not deleting(one)), key=key)
         most = context.timings.endpoints_mirror_max
@@ -184,4 +182,4 @@ async def run_endpointslice_mirroring_controller(context: Context) -> None:
     slices.add_handler(on_slice)
     for informer in (endpoints, services, slices):
         await informer.wait_synced()
-    await context.run_workers("endpointslice-mirroring", queue, reconcile)
+    await context.run_workers("endpointslice-mirroring", queue, reconcile, object_of=endpoints.get)

@@ -113,4 +113,4 @@ async def run_service_cidr_controller(context: Context) -> None:
     addresses.add_handler(on_address)
     await cidrs.wait_synced()
     await addresses.wait_synced()
-    await context.run_workers("servicecidrs", queue, reconcile)
+    await context.run_workers("servicecidrs", queue, reconcile, object_of=cidrs.get)

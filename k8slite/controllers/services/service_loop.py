@@ -13,7 +13,7 @@ from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.execute import Done, carry_out, is_about_ending_namespace
-from k8slite.controllers.services.service_pods import namespace_index, relevant, services_of
+from k8slite.controllers.services.service_pods import pod_selector, relevant, services_of
 
 __all__ = ["ServiceLoop"]
 
@@ -28,9 +28,9 @@ class ServiceLoop:
         Service, which is named by the label `service_label`, or else has the same name.
         """
         self.queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
-        self.services: Informer = context.informer(SERVICES, namespace=namespace_index)
-        self.pods: Informer = context.informer(PODS, namespace=namespace_index)
-        self.results: Informer = context.informer(written, namespace=namespace_index)
+        self.services: Informer = context.informer(SERVICES)
+        self.pods: Informer = context.informer(PODS)
+        self.results: Informer = context.informer(written)
         self._label = service_label
         self._api = context.api
         self.services.add_handler(enqueue_to(self.queue))
@@ -64,15 +64,19 @@ class ServiceLoop:
             raise
 
     def pods_near(self, service: Obj) -> list[Obj]:
-        return [*self.pods.by_index("namespace", namespace(service))]
+        """Return the pods that the Service selects."""
+        return [*self.pods.select(namespace(service), pod_selector(service))]
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         if old is not None and new is not None and relevant(old) == relevant(new):
             return
         for pod in (old, new):
             if pod is not None:
-                for service in services_of(self.services, pod):
-                    self.queue.add(service)
+                self.enqueue_services_of(pod)
+
+    def enqueue_services_of(self, pod: Obj) -> None:
+        for service in services_of(self.services, pod):
+            self.queue.add(service)
 
     def _on_result(self, old: Obj | None, new: Obj | None) -> None:
         result = new or old

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from k8slite.api.meta import Obj, key, labels, name, namespace, uid
-from k8slite.api.selectors import from_map
+from k8slite.api.selectors import NOTHING, LabelSelector, from_map
 from k8slite.client.informer import Informer
 from k8slite.controllers.workloads.pods import is_terminal
 
@@ -103,11 +103,11 @@ def hostname_of(service: Obj, pod: Obj) -> str:
 
 def services_of(services: Informer, pod: Obj) -> list[str]:
     """Return the keys of the services that select the pod."""
-    return [
-        key(service)
-        for service in services.by_index("namespace", namespace(pod))
-        if has_selector(service) and from_map(service["spec"]["selector"]).matches(labels(pod))
-    ]
+    return [key(service) for service in services.selecting(pod_selector, pod)]
+
+
+def pod_selector(service: Obj) -> LabelSelector:
+    return from_map(service["spec"]["selector"]) if has_selector(service) else NOTHING
 
 
 def namespace_index(obj: Obj) -> list[str]:

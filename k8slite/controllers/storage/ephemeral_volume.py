@@ -80,4 +80,4 @@ async def run_ephemeral_volume_controller(context: Context) -> None:
     claims.add_handler(on_claim)
     await pods.wait_synced()
     await claims.wait_synced()
-    await context.run_workers("ephemeral-volume", queue, reconcile)
+    await context.run_workers("ephemeral-volume", queue, reconcile, object_of=pods.get)

@@ -53,7 +53,9 @@ class _Attacher:
         if self._context.zonal_volumes:
             self._pods.add_handler(self._on_pod)
             self._nodes.add_handler(self._on_node)
-        await self._context.run_workers("local-attacher", self._queue, self._reconcile)
+        await self._context.run_workers(
+            "local-attacher", self._queue, self._reconcile, object_of=self._volumes.get
+        )
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         pod = new or old

@@ -28,7 +28,7 @@ from k8slite.api.meta import (
 from k8slite.api.status import ApiError
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Note, Patch, Update, delete
-from k8slite.controllers.context import Context
+from k8slite.controllers.context import Context, object_among
 from k8slite.controllers.execute import carry_out, find
 from k8slite.controllers.ownership import controller_key
 from k8slite.controllers.workloads.pods import is_terminal
@@ -158,6 +158,13 @@ async def run_resource_claim_controller(context: Context) -> None:
     await _Controller(context).run()
 
 
+def _named_templates(pod: Obj) -> list[str]:
+    """Index pods by the keys of their ResourceClaimTemplates."""
+    wanted = pod["spec"].get("resourceClaims") or ()
+    names = [claim.get("resourceClaimTemplateName") for claim in wanted]
+    return [make_key(namespace(pod), template) for template in names if template]
+
+
 class _Controller:
     """Reconciles pods and ResourceClaims, queued as ("pod", key) and ("claim", key)."""
 
@@ -165,7 +172,7 @@ class _Controller:
         self._context = context
         self._queue: WorkQueue[tuple[str, str]] = WorkQueue()
         self._recorder = context.recorder("resource_claim")
-        self._pods = context.informer(PODS, claimed=_named_claims)
+        self._pods = context.informer(PODS, claimed=_named_claims, templates=_named_templates)
         self._claims = context.informer(CLAIMS)
         self._templates = context.informer(TEMPLATES)
 
@@ -175,7 +182,10 @@ class _Controller:
         self._pods.add_handler(self._on_pod)
         for informer in (self._pods, self._claims, self._templates):
             await informer.wait_synced()
-        await self._context.run_workers("resource_claim", self._queue, self._reconcile)
+        object_of = object_among({"pod": self._pods, "claim": self._claims})
+        await self._context.run_workers(
+            "resource_claim", self._queue, self._reconcile, object_of=object_of
+        )
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         for pod in (old, new):
@@ -201,10 +211,8 @@ class _Controller:
     def _on_template(self, old: Obj | None, new: Obj | None) -> None:
         """Enqueue the pods that may be waiting for a new template."""
         if old is None and new is not None:
-            for pod in self._pods.list():
-                same = namespace(pod) == namespace(new)
-                if same and pod["spec"].get("resourceClaims"):
-                    self._queue.add(("pod", key(pod)))
+            for pod in self._pods.by_index("templates", key(new)):
+                self._queue.add(("pod", key(pod)))
 
     async def _live_pod(self, where: str, wanted_uid: str) -> Obj | None:
         """Return the pod with this uid, from the API server if it is not in the cache, or None if

@@ -214,7 +214,9 @@ class _Controller:
             self._attachments,
         ):
             await informer.wait_synced()
-        await self._context.run_workers("attachdetach", self._queue, self._reconcile)
+        await self._context.run_workers(
+            "attachdetach", self._queue, self._reconcile, object_of=self._nodes.get
+        )
 
     def _users_of(self, volume: Obj) -> list[Obj]:
         claim = volume["spec"].get("claimRef")
@@ -246,9 +248,8 @@ class _Controller:
         """Recheck a bound claim's pods, which may have been scheduled before it was bound."""
         if new is None or not new["spec"].get("volumeName"):
             return
-        for pod in self._pods.list():
-            if namespace(pod) == namespace(new) and name(new) in claims_of(pod):
-                self._on_pod(None, pod)
+        for pod in self._pods.by_index("claims", make_key(namespace(new), name(new))):
+            self._on_pod(None, pod)
 
     def _attachable(self, driver: str) -> bool:
         known = self._drivers.get(driver)

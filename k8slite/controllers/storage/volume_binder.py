@@ -30,7 +30,7 @@ from k8slite.api.meta import Obj, make_key, name, namespace, split_key, uid
 from k8slite.client.informer import Informer
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Note, Patch, Update
-from k8slite.controllers.context import Context
+from k8slite.controllers.context import Context, object_among
 from k8slite.controllers.execute import carry_out, find
 from k8slite.controllers.storage.volume_protection import claim_index
 
@@ -262,6 +262,16 @@ async def run_volume_binder(context: Context) -> None:
     await _Binder(context).run()
 
 
+def _volume_index(claim: Obj) -> list[str]:
+    return [claim["spec"]["volumeName"]] if claim["spec"].get("volumeName") else []
+
+
+def _pending_index(claim: Obj) -> list[str]:
+    """Index the claims that wait for a volume by their storage class."""
+    is_pending = (claim.get("status") or {}).get("phase") in (None, "Pending")
+    return [class_of(claim)] if is_pending else []
+
+
 class _Binder:
     """Reconciles claims and volumes, queued as ("claim", key) and ("volume", name)."""
 
@@ -269,7 +279,9 @@ class _Binder:
         self._context = context
         self._queue: WorkQueue[tuple[str, str]] = WorkQueue()
         self._recorder = context.recorder("persistentvolume-controller")
-        self._claims = context.informer(PERSISTENT_VOLUME_CLAIMS)
+        self._claims = context.informer(
+            PERSISTENT_VOLUME_CLAIMS, volume=_volume_index, pending=_pending_index
+        )
         self._volumes = context.informer(PERSISTENT_VOLUMES, binding=free_index)
         self._classes = context.informer(STORAGE_CLASSES)
         self._pods = context.informer(PODS, claims=claim_index)
@@ -277,11 +289,14 @@ class _Binder:
     async def run(self) -> None:
         for informer in (self._claims, self._volumes, self._classes, self._pods):
             await informer.wait_synced()
-        self._pods.add_handler(self._on_pod)
-        self._claims.add_handler(self._on_claim)
-        self._volumes.add_handler(self._on_volume)
+        await self._pods.add_handler_stepwise(self._on_pod)
+        await self._claims.add_handler_stepwise(self._on_claim)
+        await self._volumes.add_handler_stepwise(self._on_volume)
         self._classes.add_handler(self._on_class)
-        await self._context.run_workers("persistentvolume-binder", self._queue, self._reconcile)
+        object_of = object_among({"claim": self._claims, "volume": self._volumes})
+        await self._context.run_workers(
+            "persistentvolume-binder", self._queue, self._reconcile, object_of=object_of
+        )
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         if old is None and new is not None and not new["spec"].get("nodeName"):
@@ -308,15 +323,12 @@ class _Binder:
             )
         elif new is not None:
             self._wake_pending(class_of(volume))
-        for claim in self._claims.list() if new is None else ():
-            if claim["spec"].get("volumeName") == name(volume):
-                self._queue.add(("claim", meta.key(claim)))
+        for claim in self._claims.by_index("volume", name(volume)) if new is None else ():
+            self._queue.add(("claim", meta.key(claim)))
 
     def _wake_pending(self, wanted: str) -> None:
-        for claim in self._claims.list():
-            pending = (claim.get("status") or {}).get("phase") in (None, "Pending")
-            if pending and class_of(claim) == wanted:
-                self._queue.add(("claim", meta.key(claim)))
+        for claim in self._claims.by_index("pending", wanted):
+            self._queue.add(("claim", meta.key(claim)))
 
     def _on_class(self, old: Obj | None, new: Obj | None) -> None:
         if new is not None:

@@ -51,4 +51,4 @@ async def run_volume_expander(context: Context) -> None:
     claims.add_handler(enqueue_to(queue))
     for informer in (claims, volumes, classes):
         await informer.wait_synced()
-    await context.run_workers("volume_expand", queue, reconcile)
+    await context.run_workers("volume_expand", queue, reconcile, object_of=claims.get)

@@ -99,7 +99,7 @@ async def run_claim_protection(context: Context) -> None:
     pods.add_handler(on_pod)
     await claims.wait_synced()
     await pods.wait_synced()
-    await context.run_workers("pvc-protection", queue, reconcile)
+    await context.run_workers("pvc-protection", queue, reconcile, object_of=claims.get)
 
 
 async def run_volume_protection(context: Context) -> None:
@@ -117,7 +117,7 @@ async def run_volume_protection(context: Context) -> None:
 
     volumes.add_handler(enqueue_to(queue))
     await volumes.wait_synced()
-    await context.run_workers("pv-protection", queue, reconcile)
+    await context.run_workers("pv-protection", queue, reconcile, object_of=volumes.get)
 
 
 def attributes_index(obj: Obj) -> list[str]:
@@ -152,4 +152,4 @@ async def run_attributes_protection(context: Context) -> None:
         informer.add_handler(on_user)
     for informer in (classes, *users):
         await informer.wait_synced()
-    await context.run_workers("vac-protection", queue, reconcile)
+    await context.run_workers("vac-protection", queue, reconcile, object_of=classes.get)

@@ -23,7 +23,7 @@ from k8slite.api.values import quantity
 from k8slite.client.api import Api
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Note, Patch, delete, patch_metadata
-from k8slite.controllers.context import Context
+from k8slite.controllers.context import Context, object_among
 from k8slite.controllers.execute import carry_out, find
 from k8slite.controllers.storage.one_node_volumes import is_shared
 from k8slite.controllers.storage.volume_binder import PROVISIONED_BY, PROVISIONER, SELECTED_NODE
@@ -243,10 +243,11 @@ async def run_local_provisioner(context: Context) -> None:
     for informer in (claims, volumes, classes, nodes):
         await informer.wait_synced()
     queue.add(("class", STANDARD["metadata"]["name"]))
-    claims.add_handler(on_claim)
-    volumes.add_handler(on_volume)
+    await claims.add_handler_stepwise(on_claim)
+    await volumes.add_handler_stepwise(on_volume)
     classes.add_handler(on_class)
-    await context.run_workers("local-provisioner", queue, reconcile)
+    object_of = object_among({"claim": claims, "volume": volumes, "class": classes})
+    await context.run_workers("local-provisioner", queue, reconcile, object_of=object_of)
 
 
 async def _create_once(context: Context, action: Create) -> bool:

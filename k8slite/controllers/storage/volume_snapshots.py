@@ -21,6 +21,7 @@ from k8slite.api.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, Kind
 from k8slite.api.meta import Obj, deleting, name, namespace, uid
 from k8slite.api.values import quantity
 from k8slite.client.api import Api
+from k8slite.client.informer import Informer
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Update, delete
 from k8slite.controllers.context import Context
@@ -202,18 +203,25 @@ class _Snapshotter:
         self._recorder = context.recorder(NAME)
         self._queue: WorkQueue[tuple[Kind, str]] = WorkQueue()
         self._following: dict[str, trio.CancelScope] = {}
+        self._informers: dict[Kind, Informer] = {}
 
     async def run(self) -> None:
         CustomKinds(self._context, self._defined, self._undefined)
-        await self._context.run_workers("local-snapshotter", self._queue, self._reconcile)
+        await self._context.run_workers(
+            "local-snapshotter", self._queue, self._reconcile, object_of=self._object_of
+        )
 
     def _defined(self, defined: Kind) -> None:
         kind = next((k for k in (SNAPSHOTS, CONTENTS) if k.resource == defined.resource), None)
         if kind is not None:
             informer, self._following[kind.resource] = follow(self._context, kind)
+            self._informers[kind] = informer
             informer.add_handler(
                 lambda old, new: self._queue.add((kind, meta.key(new or old or {})))
             )
+
+    def _object_of(self, item: tuple[Kind, str]) -> Obj | None:
+        return self._informers[item[0]].get(item[1])
 
     def _undefined(self, kind: Kind, _: bool) -> None:
         if scope := self._following.pop(kind.resource, None):

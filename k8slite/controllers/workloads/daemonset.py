@@ -343,7 +343,7 @@ async def run_daemonset_controller(context: Context) -> None:
     await fleet.wait_synced()
     await nodes.wait_synced()
     await revisions.wait_synced()
-    await context.run_workers("daemonset", fleet.queue, reconcile)
+    await context.run_workers("daemonset", fleet.queue, reconcile, object_of=fleet.owners.get)
 
 
 def _view(node: Obj) -> tuple[object, ...]:

@@ -14,7 +14,6 @@ from typing import NamedTuple
 from k8slite.api import meta
 from k8slite.api.kinds import DEPLOYMENTS, PODS, REPLICA_SETS
 from k8slite.api.meta import Obj, copy, deleting, generation, name, namespace, owner_reference, uid
-from k8slite.api.selectors import from_object
 from k8slite.api.status import ApiError
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Create, Note, Patch, Update, delete
@@ -25,7 +24,9 @@ from k8slite.controllers.ownership import (
     claim,
     controller_key,
     controller_uid_index,
+    is_orphan,
     release,
+    spec_selector,
 )
 from k8slite.controllers.workloads.deployment_status import (
     has_deadline,
@@ -249,7 +250,9 @@ async def run_deployment_controller(context: Context) -> None:
     """Reconcile Deployments until cancelled."""
     controller = _Controller(context)
     await controller.wait_synced()
-    await context.run_workers("deployment", controller.queue, controller.reconcile)
+    await context.run_workers(
+        "deployment", controller.queue, controller.reconcile, object_of=controller.object_of
+    )
 
 
 class _Controller:
@@ -259,6 +262,7 @@ class _Controller:
         self._host = context.host
         self._recorder = context.recorder("deployment-controller")
         self._deployments = context.informer(DEPLOYMENTS)
+        self.object_of = self._deployments.get
         self._sets = context.informer(REPLICA_SETS, controller=controller_uid_index)
         self._pods = context.informer(PODS, controller=controller_uid_index)
         self._deployments.add_handler(enqueue_to(self.queue))
@@ -280,11 +284,8 @@ class _Controller:
                 self._enqueue_candidates(replica_set)
 
     def _enqueue_candidates(self, orphan: Obj) -> None:
-        for deployment in self._deployments.list():
-            if namespace(deployment) == namespace(orphan):
-                selector = from_object(deployment["spec"].get("selector"))
-                if selector.matches(meta.labels(orphan)):
-                    self.queue.add(meta.key(deployment))
+        for deployment in self._deployments.selecting(spec_selector, orphan):
+            self.queue.add(meta.key(deployment))
 
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         """Enqueue a terminated pod's Deployment, since a Recreate waits for the last old pod."""
@@ -326,11 +327,12 @@ class _Controller:
         return planned.again
 
     async def _claim(self, deployment: Obj) -> list[Obj]:
+        selector = spec_selector(deployment)
         cached = [
             *self._sets.by_index("controller", uid(deployment)),
-            *self._sets.by_index("controller", f"orphan/{namespace(deployment)}"),
+            *self._sets.select(namespace(deployment), selector, is_orphan),
         ]
-        claims = claim(deployment, from_object(deployment["spec"]["selector"]), cached)
+        claims = claim(deployment, selector, cached)
         if claims.adopt:
             live = await self._api.get(DEPLOYMENTS, name(deployment), namespace(deployment))
             if uid(live) != uid(deployment) or deleting(live):

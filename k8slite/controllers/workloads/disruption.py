@@ -7,6 +7,7 @@ disruptedPods. Such a pod counts as deleted until its deletion is seen, or for t
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 
 import trio
 
@@ -26,21 +27,20 @@ from k8slite.api.meta import (
     format_time,
     generation,
     key,
-    labels,
     name,
     namespace,
     parse_time,
     set_condition,
     uid,
 )
-from k8slite.api.selectors import from_object, shown_selector
+from k8slite.api.selectors import shown_selector
 from k8slite.api.status import NOT_FOUND, ignoring
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Note, Update
 from k8slite.controllers.context import Context, enqueue_to
 from k8slite.controllers.custom_kinds import CustomKinds
 from k8slite.controllers.execute import carry_out
-from k8slite.controllers.ownership import controller_key
+from k8slite.controllers.ownership import controller_key, controller_name_index, spec_selector
 from k8slite.controllers.workloads.pods import is_ready
 from k8slite.controllers.workloads.rollout import pod_count
 from k8slite.controllers.workloads.stale_disruptions import run_stale_disruptions
@@ -193,8 +193,9 @@ class _Controller:
         self._queue: WorkQueue[str] = WorkQueue(spacing_seconds=context.timings.coalesce)
         self._recorder = context.recorder("controllermanager")
         self._budgets = context.informer(POD_DISRUPTION_BUDGETS)
-        self._pods = context.informer(PODS, namespace=lambda o: [namespace(o)])
+        self._pods = context.informer(PODS, controller_name=controller_name_index)
         self._sized = {kind: context.informer(kind) for kind in SIZED}
+        self._sized[REPLICA_SETS].add_index("controller_name", controller_name_index)
         self._kinds = CustomKinds(context)
 
     async def run(self) -> None:
@@ -206,9 +207,8 @@ class _Controller:
             await informer.wait_synced()
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run_stale_disruptions, self._context)
-            nursery.start_soon(
-                self._context.run_workers, "disruption", self._queue, self._reconcile
-            )
+            run_workers = partial(self._context.run_workers, object_of=self._budgets.get)
+            nursery.start_soon(run_workers, "disruption", self._queue, self._reconcile)
 
     def _cached_workload(self, pod: Obj) -> Obj | None:
         """Return the topmost workload that controls the pod, if its kind has an informer."""
@@ -260,27 +260,29 @@ class _Controller:
     def _on_pod(self, old: Obj | None, new: Obj | None) -> None:
         for pod in (old, new):
             if pod is not None:
-                for budget in self._budgets.list():
-                    selector = from_object(budget["spec"].get("selector"))
-                    if namespace(budget) == namespace(pod) and selector.matches(labels(pod)):
-                        self._queue.add(key(budget))
+                for budget in self._budgets.selecting(spec_selector, pod):
+                    self._queue.add(key(budget))
 
     def _on_workload(self, old: Obj | None, new: Obj | None) -> None:
         before = (old or {}).get("spec", {}).get("replicas")
         after = (new or {}).get("spec", {}).get("replicas")
         obj = new or old
-        if before != after and obj is not None:
-            for budget in self._budgets.list():
-                if namespace(budget) == namespace(obj):
-                    self._queue.add(key(budget))
+        if before != after and obj is not None and len(self._budgets):
+            for pod in self._pods_of(obj):
+                self._on_pod(None, pod)
+
+    def _pods_of(self, workload: Obj) -> list[Obj]:
+        """Return the pods that a workload controls, itself or through ReplicaSets."""
+        owners = [f"{workload['kind']}/{key(workload)}"]
+        replica_sets = self._sized[REPLICA_SETS].by_index("controller_name", owners[0])
+        owners += [f"{REPLICA_SETS.kind}/{key(replica_set)}" for replica_set in replica_sets]
+        return [pod for owner in owners for pod in self._pods.by_index("controller_name", owner)]
 
     async def _reconcile(self, where: str) -> float | None:
         budget = self._budgets.get(where)
         if budget is None:
             return None
-        selector = from_object(budget["spec"].get("selector"))
-        near = self._pods.by_index("namespace", namespace(budget))
-        chosen = [pod for pod in near if selector.matches(labels(pod))]
+        chosen = self._pods.select(namespace(budget), spec_selector(budget))
         scale_of = await self._scales(chosen if needs_sizes(budget) else ())
         actions, again = plan(budget, chosen, scale_of, self._context.host.now())
         await carry_out(self._context.api, self._recorder, actions)

@@ -7,6 +7,7 @@ them (`expectations`). If the outcome of a creation is unknown, pods are listed 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from k8slite.api.kinds import PODS, REPLICATION_CONTROLLERS, Kind
 from k8slite.api.meta import Obj, deleting, key, labels, name, namespace, uid
@@ -29,6 +30,7 @@ from k8slite.controllers.ownership import (
     claim,
     controller_key,
     controller_uid_index,
+    is_orphan,
     release,
 )
 from k8slite.controllers.workloads.pods import is_terminal
@@ -68,6 +70,7 @@ class PodFleet:
         self.pods = context.informer(PODS, controller=controller_uid_index)
         self._api = context.api
         self._kind = owner_kind
+        self._selector_of = partial(selector_of, owner_kind)
         self._recorder = recorder
         self._expectations = Expectations()
         self._doubtful: dict[str, None] = {}
@@ -89,8 +92,8 @@ class PodFleet:
 
         Finished pods are only included if `finished`.
         """
-        selector = selector_of(self._kind, owner)
-        observed = await self._observe(where, owner)
+        selector = self._selector_of(owner)
+        observed = await self._observe(where, owner, selector)
         claims = claim(owner, selector, [p for p in observed if finished or not is_terminal(p)])
         if claims.adopt:
             await self._check_alive(owner)
@@ -108,8 +111,9 @@ class PodFleet:
         An owner that was deleted with `--cascade=orphan` and created again needs their names.
         """
         owned = [*revisions.by_index("controller", uid(owner))]
-        orphans = revisions.by_index("controller", f"orphan/{namespace(owner)}")
-        adopted = claim(owner, selector_of(self._kind, owner), orphans).adopt
+        selector = self._selector_of(owner)
+        orphans = revisions.select(namespace(owner), selector, is_orphan)
+        adopted = claim(owner, selector, orphans).adopt
         if adopted:
             await self._check_alive(owner)
         for orphan in adopted:
@@ -166,14 +170,16 @@ class PodFleet:
             self._recorder.event(owner, "Warning", reason, told)
             raise
 
-    async def _observe(self, where: str, owner: Obj) -> list[Obj]:
+    async def _observe(self, where: str, owner: Obj, selector: LabelSelector) -> list[Obj]:
         if where in self._doubtful:
-            live = await self._api.list(PODS, namespace(owner))
+            live = await self._api.list(PODS, namespace(owner), labels=str(selector))
             del self._doubtful[where]
-            return self._expectations.overlay(where, live.items, lambda _: True)
+            owned = self.pods.by_index("controller", uid(owner))
+            relabelled = [pod for pod in owned if not selector.matches(labels(pod))]
+            return self._expectations.overlay(where, [*relabelled, *live.items], lambda _: True)
         cached = [
             *self.pods.by_index("controller", uid(owner)),
-            *self.pods.by_index("controller", f"orphan/{namespace(owner)}"),
+            *self.pods.select(namespace(owner), selector, is_orphan),
         ]
         return self._expectations.overlay(where, cached, self.pods.seen)
 
@@ -195,7 +201,5 @@ class PodFleet:
                 self._enqueue_candidates(pod)
 
     def _enqueue_candidates(self, orphan: Obj) -> None:
-        for owner in self.owners.list():
-            selector = selector_of(self._kind, owner)
-            if namespace(owner) == namespace(orphan) and selector.matches(labels(orphan)):
-                self.queue.add(key(owner))
+        for owner in self.owners.selecting(self._selector_of, orphan):
+            self.queue.add(key(owner))

@@ -171,7 +171,7 @@ async def _run(context: Context, kind: Kind, component: str) -> None:
         return planned.again
 
     await fleet.wait_synced()
-    await context.run_workers(component, fleet.queue, reconcile)
+    await context.run_workers(component, fleet.queue, reconcile, object_of=fleet.owners.get)
 
 
 def _related(fleet: PodFleet, replica_set: Obj, pods: Sequence[Obj]) -> Sequence[Obj]:

@@ -64,6 +64,6 @@ async def run_stale_disruptions(context: Context) -> None:
         await carry_out(context.api, recorder, actions)
         return again
 
-    pods.add_handler(on_pod)
+    await pods.add_handler_stepwise(on_pod)
     await pods.wait_synced()
-    await context.run_workers("stale_pod_disruption", queue, reconcile)
+    await context.run_workers("stale_pod_disruption", queue, reconcile, object_of=pods.get)

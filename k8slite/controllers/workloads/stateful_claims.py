@@ -79,6 +79,13 @@ def is_claim_of(stateful_set: Obj, claim: Obj) -> bool:
     )
 
 
+def claim_stems(stateful_set: Obj) -> list[str]:
+    """Index StatefulSets by the keys of their claims, without the pod's ordinal."""
+    templates = stateful_set["spec"].get("volumeClaimTemplates") or ()
+    space = namespace(stateful_set)
+    return [f"{space}/{name(template)}-{name(stateful_set)}" for template in templates]
+
+
 def hindered(pod: Obj, claim_named: Callable[[str], Obj | None]) -> str:
     """Return the name of a claim whose deletion a new pod must wait for, or "" if there is none."""
     for volume in pod["spec"].get("volumes") or ():

@@ -14,7 +14,12 @@ from k8slite.controllers.execute import carry_out
 from k8slite.controllers.ownership import controller_uid_index
 from k8slite.controllers.workloads.history import HASH_LABEL, plan_history
 from k8slite.controllers.workloads.pod_fleet import PodFleet
-from k8slite.controllers.workloads.stateful_claims import hindered, is_claim_of, plan_owners
+from k8slite.controllers.workloads.stateful_claims import (
+    claim_stems,
+    hindered,
+    is_claim_of,
+    plan_owners,
+)
 from k8slite.controllers.workloads.stateful_plan import numbers_of, ordinal_of, plan, status_of
 
 __all__ = ["run_statefulset_controller"]
@@ -43,11 +48,14 @@ class _Controller:
         self._claims = context.informer(PERSISTENT_VOLUME_CLAIMS)
 
     async def run(self) -> None:
+        self._fleet.owners.add_index("claims", claim_stems)
         self._claims.add_handler(self._on_claim)
         await self._fleet.wait_synced()
         await self._revisions.wait_synced()
         await self._claims.wait_synced()
-        await self._context.run_workers("statefulset", self._fleet.queue, self._reconcile)
+        await self._context.run_workers(
+            "statefulset", self._fleet.queue, self._reconcile, object_of=self._fleet.owners.get
+        )
 
     async def _create_claims(self, stateful_set: Obj, actions: Sequence[Action]) -> None:
         owner = name(stateful_set)
@@ -89,7 +97,7 @@ class _Controller:
 
     def _on_claim(self, old: Obj | None, new: Obj | None) -> None:
         if old is not None and (new is None or _owners(new) != _owners(old)):
-            for stateful_set in self._fleet.owners.list():
+            for stateful_set in self._fleet.owners.by_index("claims", key(old).rpartition("-")[0]):
                 if is_claim_of(stateful_set, old):
                     self._fleet.queue.add(key(stateful_set))
 

@@ -3,16 +3,18 @@
 Pod affinity and topology spread ask two questions for every pod: how many matching pods are in each
 domain (`count`), and which affinity terms existing pods have (`holders`). The answers come from
 these counts, without looking at all pods. Changes of node labels, nodes or namespaces clear the
-counts, and they are recomputed when needed.
+counts, and they are recomputed when needed, from an index of the pods by label and by owner.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
+from itertools import chain
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from k8slite.api.selectors import LabelSelector, from_map
+from k8slite.client.selector_index import LabelIndex, SelectorIndex
 from k8slite.scheduler.cache.node_info import NodeInfo
 from k8slite.scheduler.cache.pod_info import PodInfo
 from k8slite.scheduler.cache.terms import Choice, Spaces, Term
@@ -79,6 +81,21 @@ class NodeFilter:
 
 
 Question = tuple[str, Choice, NodeFilter | None]
+Placed = tuple[NodeInfo, str]
+"""A node, and the uid of a pod on it."""
+
+
+def _without_pods(
+    topology_key: str, choice: Choice, nodes: Iterable[NodeInfo], some: NodeFilter | None
+) -> PodCount:
+    found = PodCount(topology_key, choice, some)
+    for node in nodes:
+        place = node.labels.get(topology_key)
+        if place is None:
+            found.everywhere = False
+        elif some is None or some.takes_part(node):
+            found.open(place)
+    return found
 
 
 class Counters:
@@ -92,12 +109,22 @@ class Counters:
         self.spaces: dict[str, dict[str, str]] = {}
         self.services: dict[str, dict[str, LabelSelector]] = {}
         """The selectors of the Services in each namespace."""
+        self._selectors: SelectorIndex[tuple[str, str]] = SelectorIndex()
         self.claims: dict[str, int] = {}
         """The number of pods that use each PersistentVolumeClaim."""
         self._counts: dict[Question, PodCount] = {}
+        self._questions: SelectorIndex[Question] = SelectorIndex()
+        """The keys of `_counts`, in one scope, since a choice may span namespaces."""
         self._owned: dict[str, dict[Question, PodCount]] = {}
         """Counts for the pods of one controller, by its uid."""
         self._holders: dict[Term, dict[str, int]] | None = None
+        self._terms: SelectorIndex[Term] = SelectorIndex()
+        """The keys of `_holders`, likewise."""
+        self._by_label: LabelIndex[Placed] | None = None
+        """Built when first needed, since most pods are counted by their owner."""
+        self._by_owner: dict[str, dict[Placed, None]] = {}
+        self._domains: dict[tuple[str, NodeFilter | None], PodCount] = {}
+        """Counts without any pods, from which new counts are copied."""
         self._labelled: dict[tuple[str, ...], bool] = {}
         self._by_taints = False
         """Whether a count depends on taints."""
@@ -105,7 +132,9 @@ class Counters:
     def clear(self) -> None:
         """Clear the counts after a change of nodes or namespaces."""
         self._counts.clear()
+        self._questions = SelectorIndex()
         self._owned.clear()
+        self._domains.clear()
         self._holders = None
         self._labelled.clear()
         self._by_taints = False
@@ -144,12 +173,23 @@ class Counters:
         """Set a Service's selector; None or empty: it selects no pods."""
         here = self.services.setdefault(namespace, {})
         here.pop(name, None)
+        self._selectors.remove((namespace, name))
         if selector:
             here[name] = from_map(selector)
+            self._selectors.put((namespace, name), namespace, here[name])
+
+    def services_of(self, pod: PodInfo) -> list[LabelSelector]:
+        """Return the selectors of the Services that select a pod."""
+        found = self._selectors.selecting(pod.namespace, pod.labels)
+        return [self.services[namespace][name] for namespace, name in found]
 
     def changed(self, node: NodeInfo, pod: PodInfo, number: int) -> None:
-        """Record that a pod was added to (1) or removed from (-1) an existing node."""
-        for count in self._counts.values():
+        """Record that a pod was added to (1) or removed from (-1) a node, which need not exist."""
+        self._index((node, pod.uid), pod, number)
+        if node.node is None:
+            return
+        for question in self._questions.selecting("", pod.labels) if self._counts else ():
+            count = self._counts[question]
             if count.choice.matches(pod, self.spaces):
                 count.add(node, number)
         for count in self._owned.get(pod.owner, {}).values():
@@ -157,6 +197,18 @@ class Counters:
                 count.add(node, number)
         if pod.terms and self._holders is not None:
             self._hold(self._holders, node, pod, number)
+
+    def _index(self, placed: Placed, pod: PodInfo, number: int) -> None:
+        if number > 0:
+            self._by_owner.setdefault(pod.owner, {})[placed] = None
+            if self._by_label is not None:
+                self._by_label.put(placed, pod.namespace, pod.labels)
+            return
+        del self._by_owner[pod.owner][placed]
+        if not self._by_owner[pod.owner]:
+            del self._by_owner[pod.owner]
+        if self._by_label is not None:
+            self._by_label.remove(placed)
 
     def count(
         self,
@@ -183,7 +235,10 @@ class Counters:
         if found is None:
             found = self._count(topology_key, choice, nodes, some)
             if len(self._counts) >= COUNTS_MAX:
-                del self._counts[next(iter(self._counts))]
+                oldest = next(iter(self._counts))
+                del self._counts[oldest]
+                self._questions.remove(oldest)
+            self._questions.put(key, "", choice.selector)
         self._counts[key] = found
         return found
 
@@ -198,20 +253,33 @@ class Counters:
     def _count(
         self, topology_key: str, choice: Choice, nodes: Iterable[NodeInfo], some: NodeFilter | None
     ) -> PodCount:
-        found = PodCount(topology_key, choice, some)
+        empty = self._domains.get((topology_key, some))
+        if empty is None:
+            if len(self._domains) >= COUNTS_MAX:
+                del self._domains[next(iter(self._domains))]
+            empty = _without_pods(topology_key, choice, nodes, some)
+            self._domains[topology_key, some] = empty
+        found = evolve(empty, choice=choice, places={**empty.places}, levels={**empty.levels})
         self._by_taints = self._by_taints or (some is not None and some.by_taints)
-        for node in nodes:
-            place = node.labels.get(topology_key)
-            if place is None:
-                found.everywhere = False
-                continue
-            if some is not None and not some.takes_part(node):
-                continue
-            found.open(place)
-            here = sum(choice.matches(pod, self.spaces) for pod in node.pods.values())
-            if here:
-                found.add(node, here)
+        for node, pod_uid in self._candidates(choice):
+            if node.node is not None and choice.matches(node.pods[pod_uid], self.spaces):
+                found.add(node, 1)
         return found
+
+    def _candidates(self, choice: Choice) -> Iterable[Placed]:
+        if choice.owner:
+            return self._by_owner.get(choice.owner, ())
+        index = self._label_index()
+        spaces = dict.fromkeys(choice.namespaces) if choice.spaces is None else index.scopes()
+        return [placed for space in spaces for placed in index.select(space, choice.selector)]
+
+    def _label_index(self) -> LabelIndex[Placed]:
+        if self._by_label is None:
+            self._by_label = LabelIndex()
+            for node, pod_uid in chain.from_iterable(self._by_owner.values()):
+                pod = node.pods[pod_uid]
+                self._by_label.put((node, pod_uid), pod.namespace, pod.labels)
+        return self._by_label
 
     def holders(self, nodes: Iterable[NodeInfo]) -> dict[Term, dict[str, int]]:
         """Return the affinity terms of pods on these nodes, and how many pods in each domain have
@@ -219,11 +287,20 @@ class Counters:
         """
         if self._holders is None:
             self._holders = {}
+            self._terms = SelectorIndex()
             for node in nodes:
                 for pod in node.pods.values():
                     if pod.terms:
                         self._hold(self._holders, node, pod, 1)
         return self._holders
+
+    def holders_selecting(
+        self, pod: PodInfo, nodes: Iterable[NodeInfo]
+    ) -> dict[Term, dict[str, int]]:
+        """Return the part of `holders` whose terms select this pod."""
+        holders = self.holders(nodes)
+        terms = self._terms.selecting("", pod.labels) if holders else ()
+        return {term: holders[term] for term in terms if self.matches(term.choice, pod)}
 
     def _hold(
         self, holders: dict[Term, dict[str, int]], node: NodeInfo, pod: PodInfo, number: int
@@ -232,12 +309,15 @@ class Counters:
             place = node.labels.get(term.topology_key)
             if place is None:
                 continue
+            if term not in holders:
+                self._terms.put(term, "", term.choice.selector)
             places = holders.setdefault(term, {})
             places[place] = places.get(place, 0) + number
             if not places[place]:
                 del places[place]
                 if not places:
                     del holders[term]
+                    self._terms.remove(term)
 
     def matches(self, choice: Choice, pod: PodInfo) -> bool:
         spaces: Spaces = self.spaces

@@ -138,8 +138,7 @@ class NodeInfo:
             self.claims[claim] = self.claims.get(claim, 0) + 1
         self._counters.count_claims(info.claims, 1)
         self._changed()
-        if self.node is not None:
-            self._counters.changed(self, info, 1)
+        self._counters.changed(self, info, 1)
 
     def remove_pod(self, info: PodInfo) -> None:
         """Stop counting a pod that `add_pod` has added."""
@@ -155,8 +154,7 @@ class NodeInfo:
             _decrease(self.claims, claim)
         self._counters.count_claims(info.claims, -1)
         self._changed()
-        if self.node is not None:
-            self._counters.changed(self, info, -1)
+        self._counters.changed(self, info, -1)
 
 
 def _view(node: Obj) -> tuple[object, ...]:

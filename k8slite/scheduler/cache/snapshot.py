@@ -71,6 +71,10 @@ class Snapshot:
         """
         return self.counters.holders(self.nodes)
 
+    def holders_selecting(self, pod: PodInfo) -> dict[Term, dict[str, int]]:
+        """Return the part of `holders` whose terms select this pod."""
+        return self.counters.holders_selecting(pod, self.nodes)
+
     # Nominations.
 
     def nominate(self, info: PodInfo, node_name: str) -> None:

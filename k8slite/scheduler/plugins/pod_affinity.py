@@ -108,10 +108,7 @@ class PodAffinity:
     def concerns(self, pod: PodInfo, snapshot: Snapshot) -> bool:
         if any(term.weight for term in pod.terms):
             return True
-        return not self._ignores_others and any(
-            self._wish(term) and snapshot.counters.matches(term.choice, pod)
-            for term in snapshot.holders()
-        )
+        return not self._ignores_others and any(map(self._wish, snapshot.holders_selecting(pod)))
 
     def _wish(self, term: Term) -> int:
         """Return the weight of this term of an existing pod."""
@@ -125,9 +122,8 @@ class PodAffinity:
             if term.weight:
                 count = snapshot.count(term.topology_key, term.choice)
                 _weigh(weights, term, count.places, term.weight)
-        for term, places in snapshot.holders().items():
-            wish = self._wish(term)
-            if wish and snapshot.counters.matches(term.choice, pod):
+        for term, places in snapshot.holders_selecting(pod).items():
+            if wish := self._wish(term):
                 _weigh(weights, term, places, wish)
         return [*weights.items()] or SKIP
 
@@ -222,8 +218,7 @@ def _weigh(weights: Places, term: Term, places: dict[str, int], wish: int) -> No
 def places_that_refuse(pod: PodInfo, snapshot: Snapshot) -> Places:
     """Return the domains with pods whose anti-affinity excludes the new pod."""
     refused: Places = {}
-    for term, places in snapshot.holders().items():
-        aversion = term.side == ANTI and not term.weight
-        if aversion and snapshot.counters.matches(term.choice, pod):
+    for term, places in snapshot.holders_selecting(pod).items():
+        if term.side == ANTI and not term.weight:
             refused.setdefault(term.topology_key, {}).update(places)
     return refused

@@ -230,8 +230,7 @@ def default_choice(pod: PodInfo, counters: Counters) -> Choice | None:
         return Choice(LabelSelector(), owner=pod.owner, living=True)
     requirements = [
         requirement
-        for selector in counters.services.get(pod.namespace, {}).values()
-        if selector.matches(pod.labels)
+        for selector in counters.services_of(pod)
         for requirement in selector.requirements
     ]
     if not requirements:

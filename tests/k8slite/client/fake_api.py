@@ -15,6 +15,7 @@ import trio
 from k8slite.api.fencing import LEADERSHIP_LOST, Claim
 from k8slite.api.kinds import LEASES, PODS, Kind
 from k8slite.api.meta import Obj, copy, format_time, key, labels, make_key, name, namespace
+from k8slite.api.selectors import parse_labels
 from k8slite.api.status import (
     ApiError,
     already_exists,
@@ -445,10 +446,8 @@ def _merge(target: Any, patch: Any) -> Any:
 def _selected(obj: Obj, space: str | None, selector: str, fields: str) -> bool:
     if space and namespace(obj) != space:
         return False
-    for term in filter(None, selector.split(",")):
-        label, _, value = term.partition("=")
-        if labels(obj).get(label) != value:
-            return False
+    if not parse_labels(selector).matches(labels(obj)):
+        return False
     for term in filter(None, fields.split(",")):
         path, _, value = term.partition("=")
         found: Any = obj

@@ -11,7 +11,8 @@ import trio
 from k8slite.api.kinds import PODS
 from k8slite.api.meta import Obj, name, resource_version
 from k8slite.client.cache import ObjectCache
-from k8slite.client.informer import open_informer, open_informers
+from k8slite.client.handler_errors import HandlerErrors
+from k8slite.client.informer import STEP_ITEMS, open_informer, open_informers
 from tests.k8slite.client.fake_api import FakeApi, unavailable
 from tests.k8slite.client.world import MemoryHost
 
@@ -130,3 +131,97 @@ def test_a_replayed_event_tells_nothing() -> None:
     assert cache.apply("MODIFIED", dict(obj)) is None
     assert cache.apply("DELETED", obj) == (obj, None)
     assert cache.apply("DELETED", obj) is None
+
+
+def test_an_index_may_return_a_value_twice() -> None:
+    cache = ObjectCache({"claims": lambda obj: ["data", "data"]})
+    obj = {"metadata": {"name": "a", "resourceVersion": "1"}}
+    cache.apply("ADDED", obj)
+    cache.apply("DELETED", obj)
+    assert cache.by_index("claims", "data") == []
+
+
+@pytest.mark.parametrize("when", ["list", "relist", "late handler"])
+async def test_other_tasks_run_while_many_objects_are_handled(when, autojump_clock) -> None:
+    api, handled, progress = FakeApi(), [], [0]
+
+    def add_pods():
+        for number in range(5 * STEP_ITEMS):
+            api.add(PODS, pod(f"p{number}"))
+
+    async def other_task():
+        while len(handled) < 5 * STEP_ITEMS:
+            await trio.lowlevel.checkpoint()
+            progress.append(len(handled))
+
+    def handler(old, new):
+        if not handled:
+            nursery.start_soon(other_task)
+        handled.append(name(new))
+
+    if when != "relist":
+        add_pods()
+    async with trio.open_nursery() as nursery, open_informer(api, PODS, MemoryHost()) as informer:
+        if when == "late handler":
+            await informer.wait_synced()
+            await informer.add_handler_stepwise(handler)
+        else:
+            informer.add_handler(handler)
+        if when == "relist":
+            await settle()
+            api.drop_events = lambda *_: True
+            add_pods()
+            api.break_watches(compact=True)
+        await trio.sleep(5)
+    assert len({*handled}) == len(handled) == 5 * STEP_ITEMS
+    assert any(0 < count < len(handled) for count in progress)
+
+
+async def test_a_late_handler_gets_each_change_once_while_it_catches_up(autojump_clock) -> None:
+    api, known = FakeApi(), {}
+    count = 20 * STEP_ITEMS
+    for number in range(count):
+        api.add(PODS, pod(f"p{number}"))
+
+    def handler(old, new):
+        if not known:
+            for number in (0, count - 1):
+                api.change(PODS, f"n/p{number}", partial(move, "x"))
+            for number in (1, count - 2):
+                api.remove(PODS, f"n/p{number}")
+        assert known.pop(name(new or old), None) is old
+        if new is not None:
+            known[name(new)] = new
+
+    async with open_informer(api, PODS, MemoryHost()) as informer:
+        await informer.wait_synced()
+        await settle()
+        await informer.add_handler_stepwise(handler)
+        assert informer.version == str(api.version), "the changes came during the catch-up"
+    assert known == {name(obj): obj for obj in api.all(PODS)}
+
+
+async def test_a_failing_handler_or_index_affects_only_that_object(autojump_clock, unforeseen):
+    api, shown, heard, attempts = FakeApi(), [], [], []
+
+    def fragile(old, new):
+        attempts.append(name(new))
+        if name(new) == "bad" and attempts.count("bad") < 3:
+            raise KeyError("team")
+
+    async with trio.open_nursery() as nursery, open_informers(api, MemoryHost()) as informers:
+        informers.errors = HandlerErrors(nursery, lambda _, obj, text: shown.append(text))
+        informer = informers.of(PODS, {"node": lambda obj: [obj["spec"]["nodeName"][0]]})
+        informer.add_handler(fragile)
+        informer.add_handler(lambda old, new: heard.append(name(new)))
+        for obj in (pod("bad", "x"), pod("unindexed"), pod("good", "x")):
+            api.add(PODS, obj)
+        await trio.sleep(60)
+    assert heard == ["bad", "unindexed", "good"]
+    assert attempts.count("bad") == 3, "it is retried until it succeeds"
+    assert [name(obj) for obj in informer.by_index("node", "x")] == ["bad", "good"]
+    shown.sort()
+    assert shown[0] == "a handler of pods failed on n/bad: KeyError: 'team'"
+    assert shown[2].startswith("a handler of pods failed on n/unindexed: IndexError")
+    assert len(unforeseen) == len(shown) == 3
+    unforeseen.clear()

@@ -4,17 +4,22 @@ from __future__ import annotations
 
 import ipaddress
 from typing import Any
+from unittest.mock import Mock
 
 import trio
 from hypothesis import given
 from hypothesis import strategies as st
 
-from k8slite.api.kinds import SERVICES
+from k8slite.api.kinds import EVENTS, SERVICES
+from k8slite.api.meta import name
 from k8slite.client.client import ClientConfig, open_client
-from k8slite.cloud.provider import LocalBalancers
-from k8slite.cloud.service import FINALIZER, Cloud, CloudConfig, open_cloud, planned
+from k8slite.client.leader import LeaderState
+from k8slite.cloud.provider import LocalBalancers, addresses_of
+from k8slite.cloud.service import FINALIZER, Cloud, CloudConfig, open_cloud, planned, run_cloud
 from raftkv.base.linux.host import OsHost
 from tests.k8slite.apiserver.support import ADMIN, open_test_apiserver
+from tests.k8slite.client.fake_api import FakeApi
+from tests.k8slite.client.world import MemoryHost
 
 POOL = "127.66.240.0/29"
 Obj = dict[str, Any]
@@ -159,3 +164,21 @@ async def test_a_service_gets_an_address_and_gives_it_back() -> None:
                 with trio.fail_after(20):
                     while (await api.list(SERVICES, "default")).items[1:]:
                         await trio.sleep(0.01)
+
+
+async def test_a_bug_fails_one_service_and_plain_services_are_not_visited(
+    autojump_clock, unforeseen
+):
+    api, provider = FakeApi(), Mock(wraps=LocalBalancers(POOL))
+    api.fault = lambda verb, _, key: KeyError("planted") if key == "default/bad" else None
+    for service in (balanced("bad"), balanced("good"), balanced("plain", type="ClusterIP")):
+        api.add(SERVICES, service)
+    config = CloudConfig(client=None, identity="cloud-1")
+    with trio.move_on_after(20):
+        await run_cloud(api, config, MemoryHost(), Cloud(provider), LeaderState())
+    assert [name(one) for one in api.all(SERVICES) if addresses_of(one)] == ["good"]
+    assert [name(one) for one in provider.place.call_args.args[0]] == ["bad", "good"]
+    errors = [event for event in api.all(EVENTS) if event["reason"] == "InternalError"]
+    assert [event["involvedObject"]["name"] for event in errors] == ["bad"]
+    assert len(unforeseen) > 2, "it is retried"
+    unforeseen.clear()

@@ -183,6 +183,15 @@ class Cluster:
         return bool(found["data"] == {"is": name})
 
 
+def failed_items(layout: Layout) -> list[str]:
+    """Return the records of bugs that controllers and the scheduler have survived."""
+    lines = []
+    with contextlib.suppress(OSError):
+        for path in layout.logs.glob("*.records"):
+            lines += path.read_text(errors="replace").splitlines()
+    return [line for line in lines if '"itemFailed"' in line]
+
+
 @contextmanager
 def cluster(home: Path, name: str, prefix: tuple[str, ...] = ()) -> Iterator[Cluster]:
     """A cluster to work with. Everything created under its name is removed afterwards."""
@@ -191,6 +200,7 @@ def cluster(home: Path, name: str, prefix: tuple[str, ...] = ()) -> Iterator[Clu
         yield made
     finally:
         layout = made.layout
+        failed = failed_items(layout)
         if layout.is_ours():
             made.run("down")
         left = leftovers(name, layout)
@@ -198,3 +208,4 @@ def cluster(home: Path, name: str, prefix: tuple[str, ...] = ()) -> Iterator[Clu
             os.kill(pid, signal.SIGKILL)
         assert not left
         assert not layout.root.exists()
+        assert not failed, failed[0]

@@ -61,6 +61,7 @@ class Components:
         self._voters: set[str] | None = None
         """The voting members according to the latest leader, which also knows the dead ones."""
         self._crashed: set[str] = set()
+        self._failed_items: set[str] = set()
         self._lines: Counter[tuple[str, int]] = Counter()
 
     def saw_health(self, problems: Iterable[str], *, again: bool = False) -> None:
@@ -153,6 +154,8 @@ class Components:
                 write(ContainerStopping(t, **fields))
             elif event == "serverStopped":
                 write(ServerStopped(t, **fields))
+            elif event == "itemFailed":
+                self._item_failed(t, source, fields["text"][:TEXT_MAX])
             elif event == "leaseSought":
                 write(LeaseSought(t, **fields))
             elif event == "leaseWrite":
@@ -163,6 +166,12 @@ class Components:
         for each in last_writes.values():
             write(each)
         self._count_left_out(int(self._journal.now()) - 1)
+
+    def _item_failed(self, t: float, source: str, text: str) -> None:
+        """Fail the run, although the component has survived its bug. Retries add nothing new."""
+        if source not in self._failed_items:
+            self._failed_items.add(source)
+            self._journal.write(Finding(t, "no internal error", "fail", f"{source}: {text}"))
 
     def _log(self, line: LogLine) -> None:
         # Only the handler of a process's unexpected exception logs at this level.

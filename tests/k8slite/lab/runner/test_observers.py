@@ -55,6 +55,14 @@ def test_a_crash_is_a_finding_once_for_each_component():
     assert found == [Finding(0.0, "no crash", "fail", "b failed")]
 
 
+def test_an_error_that_a_component_has_survived_is_a_finding():
+    journal, records = JournalWriter(None, lambda: 0.0), []
+    journal.listeners.append(records.append)
+    report = Report(0.0, "scheduler-1", "itemFailed", {"text": "it failed on n/p"})
+    Components(journal).heard([report, report])
+    assert records == [Finding(0.0, "no internal error", "fail", "scheduler-1: it failed on n/p")]
+
+
 def test_a_component_does_not_fail_if_its_records_cannot_be_written(tmp_path):
     report = reports.ReportFile(tmp_path / "later" / "a.records")
     report("role", {"term": 1})
