@@ -276,7 +276,7 @@ def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: r.Injec
     done, seconds = answer.done, answer.seconds
     if done and "component" in done[0]:
         for each in done:
-            words = _process_words(fault.effect, each["component"], each["pid"], seconds)
+            words = _process_words(fault.effect, each, seconds)
             is_repeated = each.get("was") == fault.kind and not arguments.hold
             print(words + (" (this replaces the earlier time)" if is_repeated else ""))
     else:
@@ -298,18 +298,21 @@ def _print_injected(arguments: argparse.Namespace, fault: Fault, answer: r.Injec
         _print_active(answer.faults)
 
 
-def _process_words(effect: Effect | None, component: str, pid: int, seconds: float) -> str:
+def _process_words(effect: Effect | None, done: Json, seconds: float) -> str:
     """Describe what was done to a process. No effect means that it was resumed."""
+    component = done["component"]
+    where = f"pid {done['pid']}" if done["pid"] else ""
+    where = f"in {done['inside']}" if "inside" in done else where
     when = f"after {seconds:g} s" if seconds else "at once"
     when = "only by `k8slite chaos resume`" if math.isinf(seconds) else when
     if isinstance(effect, Killed | ShutDown):
         fate = "is killed" if isinstance(effect, Killed) else "is shutting down"
-        was = f"{component} (pid {pid}) {fate}" if pid else f"{component} was not running"
+        was = f"{component} ({where}) {fate}" if where else f"{component} was not running"
         return f"{was}; it restarts {when}"
-    if not pid:
+    if not where:
         return f"{component} was not running" + ("" if effect else "; it is started")
     ends = f" for {seconds:g} s" if math.isfinite(seconds) else ""
-    return f"{component} (pid {pid}) is {'paused' if effect else 'resumed'}{ends}"
+    return f"{component} ({where}) is {'paused' if effect else 'resumed'}{ends}"
 
 
 def _print_active(faults: Sequence[Json]) -> None:
@@ -363,7 +366,7 @@ def _resume(arguments: argparse.Namespace) -> int:
         print_json(to_json(answer))
         return 0
     for each in answer.done:
-        print(_process_words(None, each["component"], each["pid"], math.inf))
+        print(_process_words(None, each, math.inf))
     for pod in answer.pods:
         print(f"{pod} is resumed")
     if not (answer.done or answer.pods):

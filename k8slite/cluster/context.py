@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from k8slite.api.meta import Obj
     from k8slite.apiserver.server import Intercept
     from k8slite.client.client import ClientConfig
+    from k8slite.kubelet.fleet_machine import FakeMachine
     from k8slite.kubelet.kubelet import Kubelet
     from k8slite.kubelet.stats.summary import MachineState
     from raftkv.server import Server
@@ -81,6 +82,12 @@ class Hooks:
     def beside_kubelet(self, kubelet: Kubelet) -> AbstractAsyncContextManager[None]:
         """Return a context manager that stays open in a kubelet's process while it runs."""
         return nullcontext()
+
+    def fake_machine(self, node: str) -> FakeMachine:
+        """Return the machine on which a fleet runs this node."""
+        from k8slite.kubelet.fleet_machine import FakeMachine
+
+        return FakeMachine()
 
     def open_pod_net(self, net: Net) -> AbstractAsyncContextManager[Net]:
         """The network through which a proxy in user space connects to pods."""

@@ -207,7 +207,8 @@ async def open_fake_nodes(context: Context) -> AsyncIterator[Running]:
     numbers = context.spec.node_numbers
     labels = partial(labels_of, context.spec)
     adapt = partial(configured, context.spec)
-    async with open_fleet(template, context.host, numbers, labels, adapt) as fleet:
+    machines = context.hooks.fake_machine
+    async with open_fleet(template, context.host, numbers, labels, adapt, machines) as fleet:
         yield Running(fleet.statistics)
 
 

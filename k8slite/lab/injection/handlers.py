@@ -123,7 +123,8 @@ class Handlers:
 
     async def _resume(self, request: r.Resume) -> r.Resumed:
         hit, concerned = await self._concerned(parse_target(request.target))
-        names = [name for name in hit.components if any(name in a.held for a in concerned)]
+        held = {name for active in concerned for name in active.components}
+        names = [name for name in hit.components if name in held]
         done = tuple({"component": name, "pid": 0} for name in names)
         return await self._let_run(hit, concerned, done)
 
@@ -165,4 +166,5 @@ def _narrowed(active: Active[Any], components: tuple[str, ...] | None) -> Active
     """A copy of a fault that holds only these components, for describing it."""
     if components is None:
         return active
-    return attrs.evolve(active, held={n: k for n, k in active.held.items() if n in components})
+    held = {name: component for name, component in active.held.items() if name in components}
+    return attrs.evolve(active, held=held, hosted=active.hosted.intersection(components))

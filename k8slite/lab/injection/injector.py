@@ -51,6 +51,8 @@ class Active(Generic[C]):
     has_begun: bool = False
     timer: trio.CancelScope = attrs.field(factory=trio.CancelScope)
     ended: trio.Event = attrs.field(factory=trio.Event)
+    hosted: frozenset[str] = frozenset()
+    """Like `held`, for components without a process of their own: the kubelets of a fleet."""
 
     @property
     def id(self) -> int:
@@ -61,11 +63,18 @@ class Active(Generic[C]):
         return self.injection.fault
 
     @property
+    def components(self) -> set[str]:
+        """The names of all components that the fault still holds."""
+        return {*self.held, *self.hosted}
+
+    @property
     def hit(self) -> Hit:
         """The processes and nodes that the fault still holds."""
         whole = self.resolved.hit
-        processes = tuple(each for each in whole.processes if each.name in self.held)
-        return Hit(processes, tuple(n for n in whole.nodes if any(p.node == n for p in processes)))
+        components = self.components
+        processes = tuple(process for process in whole.processes if process.name in components)
+        nodes = {process.node for process in processes}
+        return Hit(processes, tuple(node for node in whole.nodes if node in nodes))
 
     def update(self, **fields: Any) -> None:
         """Change fields of the fault's `Injection` record."""
@@ -91,7 +100,8 @@ class Active(Generic[C]):
     def release(self, components: Collection[str]) -> None:
         """Release these components from the fault, and heal it if none remain."""
         self.held = {name: each for name, each in self.held.items() if name not in components}
-        if not self.held:
+        self.hosted = self.hosted.difference(components)
+        if not self.components:
             self.heal()
 
     def withdraw(self, hosts: Collection[str]) -> list[C]:
@@ -102,9 +112,9 @@ class Active(Generic[C]):
         left = [host for host in hosts if host in ends or any(p.host == host for p in gone)]
         if not left:
             return []
-        components = [self.held[process.name] for process in gone]
+        components = [self.held[process.name] for process in gone if process.name in self.held]
         flows = flows_without(before, hosts)
-        is_last = len(gone) == len(self.held) or bool(before and not flows)
+        is_last = len(gone) == len(self.components) or bool(before and not flows)
         self.record_release(left, is_last=is_last)
         if is_last:
             self.heal()

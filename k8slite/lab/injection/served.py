@@ -130,7 +130,7 @@ class ServedInjector(Injector[C]):
         elif new.resolved.flows:
             same = [each for each in earlier if {*each.injection.flows} == {*new.injection.flows}]
         elif new.injection.components:
-            same = [each for each in earlier if each.held.keys() & set(new.injection.components)]
+            same = [each for each in earlier if each.components & set(new.injection.components)]
         else:
             same = [each for each in earlier if new.fault.ends() and _aims(each) == _aims(new)]
         if same and not new.done:  # `done` says so for each process
@@ -172,7 +172,7 @@ class ServedInjector(Injector[C]):
         whole = []
         for active in some:
             is_divisible = not (isinstance(active.fault.effect, DiskLoss) or active.injection.flows)
-            if is_divisible and active.held.keys() - set(components):
+            if is_divisible and active.components - set(components):
                 released = [each for name, each in active.held.items() if name in components]
                 active.release(components)
                 await self._mechanism(active).release(active, released)
@@ -196,7 +196,7 @@ class ServedInjector(Injector[C]):
         return [
             each
             for each in self.active()
-            if each.held.keys() & set(hit.components)
+            if each.components & set(hit.components)
             or any({*hit.hosts} & {*f.sources, *f.destinations} for f in each.injection.flows)
         ]
 

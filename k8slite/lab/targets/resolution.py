@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import itertools
 import random
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 import attrs
@@ -34,6 +34,7 @@ __all__ = [
 
 OTHERS: Final = ("*",)
 """The end of a flow that stands for every host that is not at its other end."""
+NAMES_MAX: Final = 20
 
 
 class NoTarget(Exception):
@@ -148,7 +149,14 @@ def known_targets(processes: Sequence[Process]) -> str:
     names = [str(Role(role, "leader")) for role in CONTROL_ROLES if role in roles - {"apiserver"}]
     names += [process.name for process in processes]
     names += [*(p.control_plane for p in processes), *(p.node for p in processes)]
-    return f"there are {', '.join(filter(None, dict.fromkeys(names)))}"
+    return f"there are {', '.join(_abridged(filter(None, dict.fromkeys(names))))}"
+
+
+def _abridged(names: Iterable[str]) -> Iterator[str]:
+    """Shorten long runs of numbered names, such as those of a thousand fake nodes."""
+    for _, group in itertools.groupby(names, lambda name: name.rpartition("-")[0]):
+        run = [*group]
+        yield from run if len(run) < NAMES_MAX else [f"{run[0]} to {run[-1]}"]
 
 
 def between(groups: Sequence[tuple[str, ...]]) -> list[Flow]:

@@ -19,6 +19,7 @@ from k8slite.cluster.messages import Json, Request
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.lab.injection.processes.faulty_net import FaultyNet
 from k8slite.lab.injection.processes.inspection.requests import ReviewAudit
+from k8slite.lab.injection.processes.node_faults import NodeFaults
 from k8slite.lab.injection.processes.pods.channel import wait_for_faults
 from raftkv.base.host import Net
 from raftkv.base.moments import Moment
@@ -29,8 +30,10 @@ if TYPE_CHECKING:
     from k8slite.apiserver.core import Core
     from k8slite.apiserver.pipeline import Pipeline
     from k8slite.apiserver.server import Intercept
+    from k8slite.kubelet.fleet_machine import FakeMachine
     from k8slite.kubelet.kubelet import Kubelet
     from k8slite.kubelet.stats.summary import MachineState
+    from k8slite.lab.injection.processes.faulty_machines import FaultyMachines
     from raftkv.server import Server
 
 __all__ = ["Counters", "ReadCounters", "ResetConnections", "SetFaults", "with_faults"]
@@ -46,6 +49,8 @@ class SetFaults(Request[None]):
     sync_delay: float = 0.0
     syncs_hang: bool = False
     clock_offset: float = 0.0
+    nodes: dict[str, NodeFaults] = attrs.field(factory=dict)
+    """For a fleet: the faults of single nodes, by name."""
 
 
 @attrs.frozen
@@ -100,11 +105,14 @@ def with_faults(context: Context, nursery: trio.Nursery) -> Context:
     """The context of a component, changed so that the requests of this module act on it."""
     host = FaultyHost(context.component.name)
     net = host.net = FaultyNet(context, context.descriptors, nursery)
-    return attrs.evolve(context, host=host, hooks=_FaultHooks(context, host, net))
+    return attrs.evolve(context, host=host, hooks=_FaultHooks(context, host, net, nursery))
 
 
 class _FaultHooks(Hooks):
-    def __init__(self, context: Context, host: FaultyHost, net: FaultyNet) -> None:
+    def __init__(
+        self, context: Context, host: FaultyHost, net: FaultyNet, nursery: trio.Nursery
+    ) -> None:
+        self._nursery = nursery
         self._context, self._host, self._net = context, host, net
         self._api: Core | None = None
         self._member: Server | None = None
@@ -114,9 +122,7 @@ class _FaultHooks(Hooks):
             ReviewAudit: lambda _: self._review_audit(),
             SetFaults: self._set_faults,
             ResetConnections: lambda request: net.reset(request.peers),
-            ReadCounters: lambda _: Counters(
-                {**host.counters, **net.counters()}, host.clock_offset
-            ),
+            ReadCounters: self._read_counters,
         }
 
     def _set_faults(self, faults: SetFaults) -> None:
@@ -124,6 +130,23 @@ class _FaultHooks(Hooks):
         self._host.set_syncs(faults.sync_delay, faults.syncs_hang)
         self._host.clock_offset = faults.clock_offset
         self._net.set_links(faults.links)
+        if self._context.component.role == "fleet":
+            self._machines.set_faults(faults.nodes)
+
+    def _read_counters(self, request: ReadCounters) -> Counters:
+        counters = {**self._host.counters, **self._net.counters()}
+        if self._context.component.role == "fleet":
+            counters |= self._machines.counters()
+        return Counters(counters, self._host.clock_offset)
+
+    @cached_property
+    def _machines(self) -> FaultyMachines:
+        from k8slite.lab.injection.processes.faulty_machines import FaultyMachines
+
+        return FaultyMachines(self._nursery)
+
+    def fake_machine(self, node: str) -> FakeMachine:
+        return self._machines.of(node)
 
     def member_opened(self, server: Server) -> None:
         self._member = server

@@ -22,6 +22,7 @@ from k8slite.lab.injection.processes.active import Active, Mechanism, Supervisor
 from k8slite.lab.injection.processes.addresses import hosts_of
 from k8slite.lab.injection.processes.api import ApiFaults
 from k8slite.lab.injection.processes.delegates import OnPods
+from k8slite.lab.injection.processes.fleet_faults import FleetFaults
 from k8slite.lab.injection.processes.inspection.service import InspectionService
 from k8slite.lab.injection.processes.lease_stall import LeaseStalls
 from k8slite.lab.injection.processes.lost_disk import LostDisks
@@ -44,6 +45,7 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
         self._cluster = cluster
         self._settings = Settings(cluster, nursery)
         self.processes = ProcessFaults(cluster, self._settings, nursery)
+        self._fleet = FleetFaults(self._settings, self.processes)
         self.pods = OnPods(cluster, nursery)
         self.inspection = InspectionService(cluster, nursery)
         self._node_power = NodePower(cluster, self.pods.delegate, self.processes)
@@ -70,6 +72,8 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
     def _take_hold(self, active: Active) -> None:
         children = self._cluster.children
         active.held = {n: children[n] for n in active.resolved.hit.components if n in children}
+        if self._cluster.spec.has_fleet:
+            active.hosted = frozenset(p.name for p in active.resolved.hit.processes if p.node)
         active.note(*targets.limits_of(active.resolved, self._cluster.spec))
 
     def _fire(self, active: Active, resolved: Resolved) -> Mechanism:
@@ -99,6 +103,10 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
                 return self.pods
             case _ if active.resolved.on_pods and not active.injection.components:
                 return self.pods
+            case effects.Killed() | effects.Paused() | effects.ShutDown() if self._hits_fleet(
+                active
+            ):
+                return self._fleet
             case effects.Killed(power=True) if active.resolved.hit.nodes:
                 return self._node_power
             case effects.Killed() | effects.Paused() | effects.ShutDown():
@@ -111,6 +119,10 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
                 return self._lost_disks
             case _:
                 assert_never(effect)
+
+    def _hits_fleet(self, active: Active) -> bool:
+        hits_node = any(process.node for process in active.resolved.hit.processes)
+        return hits_node and self._cluster.spec.has_fleet
 
     async def resolve(self, target: Target) -> Hit:
         return await targets.find(self._cluster, target)

@@ -18,6 +18,7 @@ from k8slite.lab.faults.effects import LinkState
 from k8slite.lab.faults.states import link_state
 from k8slite.lab.faults.values import Resolved
 from k8slite.lab.injection.processes.addresses import hosts_of, is_node
+from k8slite.lab.injection.processes.fake_nodes import FLEET, names_single_nodes
 
 __all__ = ["dropped_by_switch", "links_of", "switch_rules"]
 
@@ -36,9 +37,11 @@ def links_of(
     control = [each for each in hosts if not is_node(each)]
 
     def state(source: str, destination: str) -> LinkState:
+        is_shared = spec.has_fleet and FLEET in (source, destination)
         own = (
             each
             for each in faults
+            if not (is_shared and names_single_nodes(each))
             if not (spec.bridged and _is_on_switch(each, source, destination, control))
         )
         return link_state(own, source, destination)

@@ -86,6 +86,10 @@ class ProcessFaults(Mechanism):
         await self.settle()
         self._nursery.start_soon(self._follow, active)
 
+    def _nodes_of(self, active: Active) -> tuple[str, ...]:
+        """List the nodes whose pods and network share a fault. A fleet stops its own nodes."""
+        return () if self._cluster.spec.has_fleet else active.hit.nodes
+
     def _powered_off(self, active: Active) -> list[str]:
         """List the hosts on the machines that a fault keeps down as a whole.
 
@@ -95,7 +99,7 @@ class ProcessFaults(Mechanism):
         if not isinstance(effect, Killed):
             return []
         back = {p.node for p in active.resolved.hit.processes if p.name not in active.held}
-        hosts = [node for node in active.hit.nodes if node not in back]
+        hosts = [node for node in self._nodes_of(active) if node not in back]
         if effect.power or not self._cluster.timings.protections.shared_endpoint:
             components = [child.component for child in self._cluster.children.values()]
             planes = [component for component in components if component.role in CONTROL_ROLES]
@@ -116,7 +120,7 @@ class ProcessFaults(Mechanism):
             self._set_dead_times(held.values())
             self._nursery.start_soon(self._restart, active, processes)
         else:
-            await self._kill(list(held.values()), active.hit.nodes)
+            await self._kill(list(held.values()), self._nodes_of(active))
             _observe_ends(active, processes)
 
     async def _follow(self, active: Active) -> None:
@@ -180,7 +184,7 @@ class ProcessFaults(Mechanism):
                 if not (child.paused if is_pause else child.has_to_be_dead)
             ]
             if undone:
-                active.record_release(undone, is_last=len(undone) == len(active.held))
+                active.record_release(undone, is_last=len(undone) == len(active.components))
                 active.release(undone)
 
     async def settle(self) -> None:
@@ -244,7 +248,7 @@ class ProcessFaults(Mechanism):
         raise control.Refused(_pods_not_reached(nodes, "kill"))
 
     async def _pause(self, active: Active, processes: dict[str, Spawned]) -> None:
-        nodes = active.hit.nodes
+        nodes = self._nodes_of(active)
         for child in active.held.values():
             self._cluster.pause(child)
         with trio.move_on_after(DONE_SECONDS) as patience:

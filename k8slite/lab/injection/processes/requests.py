@@ -11,6 +11,7 @@ from k8slite.lab.faults.effects import ProcessEffect
 from k8slite.lab.injection import requests as r
 from k8slite.lab.injection.handlers import Handlers
 from k8slite.lab.injection.processes.active import SupervisorView
+from k8slite.lab.injection.processes.fleet_faults import summary_of_kubelet
 from k8slite.lab.injection.processes.injector import FaultInjector
 from k8slite.lab.injection.processes.inspection.requests import ObservePods
 from k8slite.lab.injection.processes.process_faults import summary_of
@@ -52,16 +53,20 @@ class Requests(Handlers):
         cluster = self._cluster
         target = parse_target(request.target)
         hit, concerned = await self._concerned(target)
-        components = [cluster.children[name] for name in dict.fromkeys(hit.components)]
+        names = dict.fromkeys(hit.components)
+        components = [cluster.children[name] for name in names if name in cluster.children]
+        stops = [active for active in concerned if isinstance(active.fault.effect, ProcessEffect)]
+        hosted = [name for name in names if any(name in active.hosted for active in stops)]
         if components and all(child.component.node in cluster.deleted for child in components):
             node = components[0].component.node
             raise control.Refused(f"the machine is deleted: k8slite cloud restore {node}")
         components = [child for child in components if child.component.node not in cluster.deleted]
         if isinstance(target, Role):
             components = [child for child in components if child.state in ("paused", "killed")]
-            if not components:
+            if not (components or hosted):
                 raise control.Refused(f"nothing to resume: no {target.role} is paused or killed")
-        answer = await self._let_run(hit, concerned, tuple(map(summary_of, components)))
+        done = (*map(summary_of, components), *map(summary_of_kubelet, hosted))
+        answer = await self._let_run(hit, concerned, done)
         for child in components:
             if child.state == "crashed":
                 cluster.resume(child)

@@ -24,6 +24,7 @@ from k8slite.lab.faults.states import clock_offset, disk_state
 from k8slite.lab.faults.values import Resolved
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView
 from k8slite.lab.injection.processes.addresses import hosts_of, is_node
+from k8slite.lab.injection.processes.fake_nodes import FLEET, evidence_keys, node_faults
 from k8slite.lab.injection.processes.faulty_net import UNKNOWN_PEER, can_filter
 from k8slite.lab.injection.processes.hooks import ReadCounters, ResetConnections, SetFaults
 from k8slite.lab.injection.processes.jobs import SetSwitchRules
@@ -148,6 +149,7 @@ class Settings(Mechanism):
             sync_delay=disk.delay,
             syncs_hang=disk.hangs,
             clock_offset=clock_offset(active, child.name),
+            nodes=node_faults(active, self._cluster.spec) if child.name == FLEET else {},
         )
 
     async def _run_switch(self, rules: str | None) -> None:
@@ -230,6 +232,8 @@ class Settings(Mechanism):
         host = _host_of(child)
         if isinstance(effect, DiskState) and child.name in active.held:
             yield "full" if effect.full else "syncs"
+        if child.name == FLEET:
+            yield from evidence_keys(resolved, self._cluster.spec)
         peers = hosts_of(self._cluster.spec) if resolved.flows else []
         senders = [peer for peer in peers if resolved.carries(peer, host)]
         links = [f"from {peer}" for peer in senders]

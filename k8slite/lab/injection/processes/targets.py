@@ -39,7 +39,9 @@ from k8slite.lab.faults.pod_faults import Pressure
 from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.values import Fault, Platform, Resolved, resolve
 from k8slite.lab.injection.processes.active import SupervisorView
+from k8slite.lab.injection.processes.fake_nodes import FLEET, fleet_kubelets
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
+from k8slite.lab.injection.processes.hooks import SetFaults
 from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import (
     LeaseHolder,
@@ -188,18 +190,22 @@ async def observe_processes(
         for child in statuses:
             if child.component.role in LEADERS.values():
                 nursery.start_soon(ask, child)
-    return tuple(
+    processes = [
         Process(
             name=child.name,
             role=child.component.role,
             node=child.component.node,
-            zone="" if child.name == "fleet-1" else zone_of(cluster.spec, child.component.number),
+            zone="" if child.name == FLEET else zone_of(cluster.spec, child.component.number),
             running=child.state == "running",
             leading=bool(status.get("leading") or status.get("role") == "leader"),
             term=status.get("term") or status.get("transitions") or 0,
         )
         for child, status in statuses.items()
-    )
+    ]
+    for fleet in [child for child in statuses if child.name == FLEET]:
+        faults = fleet.settings.nodes if isinstance(fleet.settings, SetFaults) else {}
+        processes += fleet_kubelets(cluster.spec, faults, fleet.state == "running")
+    return tuple(processes)
 
 
 def admin_context(cluster: SupervisorView) -> Context:
@@ -325,6 +331,8 @@ def _limits_on_nodes(resolved: Resolved, spec: ClusterSpec) -> list[str]:
     effect = resolved.fault.effect
     if not (resolved.hit.nodes or resolved.peers.nodes):
         return []
+    if isinstance(effect, Resets) and spec.has_fleet:
+        return ["these fake nodes share their connections: to reset those, use the target fleet-1"]
     if isinstance(effect, DiskState):
         return ["only the kubelet sees a full disk; pods can still write"]
     if isinstance(effect, ClockOffset):

@@ -54,7 +54,7 @@ class LightInjector(ServedInjector[Member]):
             raise Refused(f"{fault.kind} of pods: {NEEDS_PROCESSES}; or delete the pods")
         resolved = resolve(fault, self._snapshot(), random.Random(seed))
         active = self._add(fault, resolved, DEAD_SECONDS)
-        active.held = {name: self._members.by_name[name] for name in resolved.hit.components}
+        active.held = {name: self._members.targets[name] for name in resolved.hit.components}
         return active
 
     def _mechanism(self, active: Active[Member]) -> Mechanism[Member]:
@@ -65,7 +65,7 @@ class LightInjector(ServedInjector[Member]):
 
     def _snapshot(self) -> Snapshot:
         processes = []
-        for name, member in self._members.by_name.items():
+        for name, member in self._members.targets.items():
             role, node, runs = member.component.role, member.component.node, not member.is_killed
             zone = zone_of(self._members.spec, member.component.number) if node else ""
             processes.append(Process(name, role, node, zone, running=runs, leading=runs))

@@ -8,7 +8,7 @@ import os
 import secrets
 import socket
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import asynccontextmanager
 from typing import Any, Final
 
@@ -18,10 +18,11 @@ import trio
 from k8slite.apiserver.server import Apiserver
 from k8slite.apiserver.store.memory import MemoryStore
 from k8slite.client.client import Client
-from k8slite.cluster.context import Running
+from k8slite.cluster.context import Hooks, Running
 from k8slite.cluster.health.probe import probe
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec, Component, Place, components
+from k8slite.kubelet.fleet_machine import FakeMachine
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.lab.worlds.light.clock import MovableClock
 from k8slite.lab.worlds.light.components import (
@@ -68,6 +69,37 @@ class Member:
             await trio.sleep(LOOK_AGAIN_SECONDS)
 
 
+class _FleetMachine(FakeMachine):
+    """Runs a fleet's node unless its member is killed."""
+
+    def __init__(self, member: Member) -> None:
+        super().__init__()
+        self._member = member
+
+    @property
+    def has_fault(self) -> bool:
+        return self._member.is_killed
+
+    async def run(self, kubelet: Callable[[], Awaitable[None]]) -> None:
+        member = self._member
+        while True:
+            if not member.is_killed:
+                with trio.CancelScope() as member.life:
+                    await kubelet()
+            self.registered.set()
+            self.started.set()
+            with trio.CancelScope(deadline=member.dead_until) as member.death:
+                await trio.sleep_forever()
+
+
+class _FleetHooks(Hooks):
+    def __init__(self, kubelets: Iterable[Member]) -> None:
+        self._by_node = {member.component.node: member for member in kubelets}
+
+    def fake_machine(self, node: str) -> FakeMachine:
+        return _FleetMachine(self._by_node[node])
+
+
 class Members:
     """The components of a running light cluster. Created by `open_members`."""
 
@@ -82,6 +114,11 @@ class Members:
     ) -> None:
         self.layout, self.spec, self.place, self.clock = layout, spec, place, clock
         self.by_name = {each.name: Member(each) for each in components(spec)}
+        numbers = spec.node_numbers if spec.has_fleet else []
+        in_fleet = [Member(spec.component("kubelet", number)) for number in numbers]
+        self.targets = self.by_name | {member.component.name: member for member in in_fleet}
+        """What faults can hit: also the kubelets inside a fleet."""
+        self._hooks = _FleetHooks(in_fleet)
         self.server: Apiserver | None = None
         """The API server; None while it is killed."""
         self.served = trio.Event()
@@ -105,7 +142,13 @@ class Members:
 
     def _context(self, member: Member) -> LightContext:
         return LightContext(
-            member.component, self.spec, self.place, self.layout, self._host, secret=self._secret
+            member.component,
+            self.spec,
+            self.place,
+            self.layout,
+            self._host,
+            hooks=self._hooks,
+            secret=self._secret,
         )
 
     def client(self) -> Client:

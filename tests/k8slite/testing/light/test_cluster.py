@@ -155,3 +155,19 @@ def test_a_cluster_is_only_in_the_present_home(tmp_path, monkeypatch):
     with open_light() as cluster:
         assert (tmp_path / cluster.name).is_dir()
         assert not (first / cluster.name).exists()
+
+
+@pytest.mark.long
+def test_a_kill_reaches_one_of_many_nodes_in_a_fleet():
+    def not_ready():
+        conditions = {n["metadata"]["name"]: n["status"]["conditions"] for n in cluster.list("no")}
+        ready = ("Ready", "True")
+        return [
+            n for n, c in conditions.items() if ready not in [(x["type"], x["status"]) for x in c]
+        ]
+
+    with open_light(nodes=20) as cluster:
+        with cluster.kill("node-7", seconds=None):
+            cluster.advance("70s")
+            assert eventually(not_ready) == ["node-7"]
+        eventually(lambda: not not_ready())
