@@ -16,7 +16,7 @@ from k8slite.lab.faults.effects import ClockOffset, Killed, LinkState, Paused, S
 from k8slite.lab.faults.states import clock_offset, link_state
 from k8slite.lab.faults.values import Resolved
 from k8slite.lab.injection.processes.addresses import is_node
-from k8slite.lab.injection.processes.node_faults import NodeFaults
+from k8slite.lab.injection.processes.fault_settings import NodeFaults
 from k8slite.lab.targets.resolution import OTHERS, Process
 
 FLEET: Final = "fleet-1"

@@ -18,7 +18,7 @@ import trio
 from k8slite.api.meta import Obj, uid
 from k8slite.client.api import Api
 from k8slite.kubelet.fleet_machine import FakeMachine
-from k8slite.lab.injection.processes.node_faults import NodeFaults
+from k8slite.lab.injection.processes.fault_settings import NodeFaults
 from k8slite.lab.injection.processes.shaping import Shaper
 from raftkv.base.host import Host
 

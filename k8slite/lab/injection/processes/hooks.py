@@ -15,11 +15,11 @@ import trio
 
 from k8slite.cluster import pod_audit
 from k8slite.cluster.context import Context, Hooks
-from k8slite.cluster.messages import Json, Request
+from k8slite.cluster.messages import Request
+from k8slite.lab.injection.processes.fault_settings import SetFaults
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.lab.injection.processes.faulty_net import FaultyNet
 from k8slite.lab.injection.processes.inspection.requests import ReviewAudit
-from k8slite.lab.injection.processes.node_faults import NodeFaults
 from k8slite.lab.injection.processes.pods.channel import wait_for_faults
 from raftkv.base.host import Net
 from raftkv.base.moments import Moment
@@ -37,20 +37,6 @@ if TYPE_CHECKING:
     from raftkv.server import Server
 
 __all__ = ["Counters", "ReadCounters", "ResetConnections", "SetFaults", "with_faults"]
-
-
-@attrs.frozen
-class SetFaults(Request[None]):
-    """Replaces all faults of a component. `links` is the argument of `FaultyNet.set_links`."""
-
-    op = "faults"
-    links: dict[str, Json] = attrs.field(factory=dict)
-    disk_full: bool = False
-    sync_delay: float = 0.0
-    syncs_hang: bool = False
-    clock_offset: float = 0.0
-    nodes: dict[str, NodeFaults] = attrs.field(factory=dict)
-    """For a fleet: the faults of single nodes, by name."""
 
 
 @attrs.frozen

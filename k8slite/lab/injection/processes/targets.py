@@ -40,8 +40,8 @@ from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.values import Fault, Platform, Resolved, resolve
 from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.injection.processes.fake_nodes import FLEET, fleet_kubelets
+from k8slite.lab.injection.processes.fault_settings import SetFaults
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
-from k8slite.lab.injection.processes.hooks import SetFaults
 from k8slite.lab.targets.apps import AppPods
 from k8slite.lab.targets.notation import (
     LeaseHolder,
