@@ -179,17 +179,22 @@ def late_text(late: LateWork, work: Work) -> str:
     name = name_of(late.pod)
     woke = "after it woke up, " if late.was_frozen else ""
     if late.leader:
-        lasted = seconds(late.end - late.overlap_start)
+        worked = _worked_for(late.end - late.overlap_start)
         acts = count_text(act for act in late.acts if act.t >= late.overlap_start)
         other = name_of(late.leader.pod) or repr(late.leader.identity)
-        return f"{name} worked for {lasted} {woke}while {other} led ({acts})"
+        return f"{name} {worked} {woke}while {other} led ({acts})"
     when = f"{woke}without the Lease"
     if late.own_term and work.was_released(late.own_term):
         when = "after it had released the Lease"
     elif late.own_term and late.own_term.ending == "expired" and not late.was_frozen:
         when = "after its Lease had expired"
-    worked = f"{name} worked for {seconds(late.seconds)} {when} ({count_text(late.acts)})"
+    worked = f"{name} {_worked_for(late.seconds)} {when} ({count_text(late.acts)})"
     return f"{worked}, and there was no overlap only because no standby had taken over yet"
+
+
+def _worked_for(duration: float) -> str:
+    """A single write has no duration, and "worked for 0s" would read as if it did not work."""
+    return f"worked for {seconds(duration)}" if duration > 0 else "worked"
 
 
 def count_text(acts: Iterable[Act]) -> str:

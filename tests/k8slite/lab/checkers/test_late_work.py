@@ -126,6 +126,12 @@ def test_an_observed_overlap_is_told_from_one_that_a_slow_standby_prevented(
     assert text in check.text
 
 
+def test_a_single_write_of_a_standby_is_described_without_a_duration():
+    assert checked(SUCCESSOR, work(C, 30, 31)).text == "ctl-c worked while ctl-b led (1 API write)"
+    alone = checked(leading(B, 35), work(C, 30, 31))
+    assert alone.text.startswith("ctl-c worked without the Lease (1 API write)")
+
+
 def test_work_after_the_expiry_is_late_even_if_the_same_pod_leads_next():
     assert outcome(leading(A, 40), work(A, 10, 25)) == "stopsLate"
 
