@@ -49,7 +49,7 @@ async def probe(server: Apiserver, spec: ClusterSpec) -> dict[str, Any]:
     found = {entry.name: entry for entry in entries}
     nodes = node_problems(lambda name: found[name].peek() if name in found else None, spec)
     result = {"reads": True, "nodes": nodes, "dns_add_on": _dns_add_on(server, spec)}
-    return result | ({"alarms": await _alarms(server)} if spec.store == "etcd" else {})
+    return result | ({"alarms": await _alarms(server)} if spec.backend.has_etcd_options else {})
 
 
 async def _alarms(server: Apiserver) -> list[str]:
