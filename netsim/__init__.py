@@ -15,6 +15,15 @@ not change the random choices elsewhere.
 
 A crash cancels the host's tasks. Their `finally` blocks still run, but cannot save or send
 anything, because the host's files and connections stop working at the moment of the crash.
+
+    world.py hosts.py life.py       a simulated world, its hosts, and their restarts; start here
+    net.py streams.py link.py       a host's network, TCP connections, and one-way links
+    disk.py                         a disk that crashes like a real one
+    faults.py swarm.py              faults as context managers, and random plans of them
+    fabric.py timeline.py trace.py  the shared state, the future events, and the log of a run
+    determinism.py seeds.py         make trio deterministic, and derive random streams
+    relay.py forwarding.py          network faults on real connections
+    errors.py                       the errors for wrong use
 """
 
 from netsim.disk import DiskSettings, SimDisk

@@ -1,6 +1,25 @@
 """Client for the Kubernetes API: requests, informers, work queues, leader election, events.
 
 Names are imported when they are first used, so that a component loads only what it needs.
+
+    Requests:
+    api.py client.py                    the interface that components use, and its REST client;
+                                        start here
+    errors.py responses.py watch.py execution.py
+                                        failures and retries, streamed responses, and exec
+    kubeconfig.py endpoints.py pool.py  find the API servers, choose one, and reuse connections
+    dialler.py proxy.py sockets.py      connect with TLS, through a proxy, or from another namespace
+
+    Building a controller:
+    informer.py cache.py selector_index.py
+                                        a local copy of all objects of a kind, and its indexes
+    workqueue.py controller.py          the keys that need work, and the workers that reconcile them
+    item_errors.py handler_errors.py    keep an exception from failing more than one object
+    concurrency.py                      runs a step for many items, a few at a time
+    leader.py fence.py                  leader election, and stopping a former leader's writes
+    events.py                           Kubernetes Events
+    metrics.py build_info.py queue_metrics.py rest_metrics.py process_metrics.py
+                                        the metrics that Kubernetes components export
 """
 
 from typing import TYPE_CHECKING

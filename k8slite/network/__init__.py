@@ -4,11 +4,17 @@
                                |                            +-- pod
                                +-- node 2 ...
 
-topology.py     the switch and the nodes; how all of it is found and removed again
-pods.py         connects pods to their node, for the kubelet
-addresses.py    names and addresses (pure)
-namespaces.py   network namespaces by name, and ways into them
-netlink.py      the requests to the kernel, over pyroute2
+topology.py                 the switch and the nodes; how all of it is found and removed again
+pods.py cni/ host_ports.py  connect pods to their node, by ourselves or by CNI plugins
+routes.py announce.py control_planes.py
+                            routes between nodes, and addresses of load balancers and control planes
+policy/                     enforces NetworkPolicies
+egress.py firewall.py host_routes.py
+                            the way out through the host, and what can block it
+addresses.py                names and addresses (pure)
+namespaces.py netns_thread.py
+                            network namespaces by name, and ways into them
+netlink.py                  the requests to the kernel, over pyroute2
 
 On the host itself there is one interface and nothing else.
 """

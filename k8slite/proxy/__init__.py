@@ -1,14 +1,13 @@
 """kube-proxy: implements Services on a node, by packet filter rules or relays.
 
-proxy.py        the loop that watches the API and calls a writer
-table.py        what the node must forward (pure)
-writer.py       the interface of writers:
-iptables.py     the chains of kube-proxy; rules.py makes them (pure)
-nftables.py     maps with endpoints as elements; nft_rules.py makes them, nft_wire.py encodes them
-                for the kernel (both pure)
-ipvs.py         the kernel's load balancer; ipvs_plan.py, ipvs_steps.py (pure), ipvs_kernel.py
-userspace.py    relays in this process, without root; relay.py is one of them
-health.py, own_health.py, conntrack.py
-                health checks for load balancers, and removal of outdated UDP flows
-cleanup.py      removes everything that writers have created
+proxy.py                the loop that watches the API and calls a writer; start here
+table.py propagation.py
+                        what the node must forward, and delayed removal of endpoints (pure)
+writer.py modes/        the interface of writers, and those for iptables, nftables, IPVS and relays
+command.py cleanup.py   run the programs that write rules, and remove all rules
+conntrack.py conntrack_netlink.py
+                        remove outdated UDP flows
+node_port_health.py     health checks for load balancers
+healthz.py status_server.py metrics.py
+                        the proxy's own health, status and metrics
 """

@@ -1,4 +1,25 @@
-"""The `raftkv` command."""
+"""The `raftkv` command.
+
+command.py                        the parser, and the conversion of errors to exit codes; start here
+flags.py requests.py output.py completion.py
+                                  what all commands share
+
+Running a member:
+serve.py access_flags.py          the flags of `raftkv serve`
+etcd_flags.py etcd_settings.py    etcd's flags, environment variables and config file
+member.py joining.py peer_tls.py  run a member, find its identity, and choose TLS for its peers
+
+Using a running store:
+data.py transactions.py           keys, leases and transactions
+locks.py lock_keeper.py           locks and elections, and the command that runs under a lock
+status.py survey.py hashing.py    the health of the members, and whether their data agrees
+members.py users.py               membership, users and roles
+
+Other commands:
+snapshots.py recovery.py directories.py
+                                  backups, disaster recovery, and filling a data directory
+bench.py plan.py                  pass their arguments to the benchmarks and the planner
+"""
 
 from __future__ import annotations
 

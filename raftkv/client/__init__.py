@@ -4,6 +4,15 @@
         await kv.put(b"greeting", b"hello")
 
 It imports nothing of the server.
+
+    client.py connecting.py         `KvClient`, and opening it on a simulated or the real network
+    types.py users.py login.py      results and transactions, user management, and credentials
+    router.py selection.py          retry requests, and choose the member for each
+    connection.py recognition.py    one connection, and the check that all lead to one store
+    session.py                      repeats a write until its result is known
+    watch.py lease.py               watches that resume, and leases that stay alive
+    election.py priority.py         elections among clients, and leader priorities of members
+    forwarding.py local_member.py   the clients of a member itself, and of a realistic API server
 """
 
 from raftkv.base.host import Address, Tls

@@ -2,6 +2,30 @@
 
 An expression passes through `lexer`, `parser` (with `macros`), `checker` and `evaluator`. They are
 imported when the first expression is compiled, because the syntax tree needs protobuf.
+
+program.py library.py             compile and evaluate an expression in an environment; start here
+
+Parsing and checking:
+lexer.py parser.py macros.py builder.py syntax.py
+                                  from text to a syntax tree
+checker.py inference.py static_types.py signatures.py
+                                  type checking
+strict.py issues.py               the checks for newly written expressions, and error messages
+cost.py call_costs.py limits.py   estimate the maximum cost
+
+Evaluating:
+evaluator.py values.py            closures that evaluate a tree, and their values
+budget.py runtime_cost.py         count and limit the cost
+functions.py standard.py          the table of functions, and CEL's operators
+strings.py formatting.py lists.py times.py addresses.py quantities.py urls.py versions.py formats.py
+                                  one library of functions each
+
+Uses in Kubernetes:
+rules.py rule_checks.py schema_types.py type_table.py names.py
+                                  the validation rules of custom resources
+policy_types.py patches.py authorizer.py
+                                  admission policies and webhooks
+device_selectors.py               dynamic resource allocation
 """
 
 from k8slite.api.cel.program import CompileError, EvaluationError, Program, compile_expression

@@ -1,5 +1,22 @@
 """Validation of objects. One table of functions; for kinds without an entry, only metadata is
-checked."""
+checked.
+
+common.py objectmeta.py conditions.py ips.py resources.py
+                                    checks that many kinds share
+statuses.py                         updates of /status
+pods/ workloads.py jobs/            pods, and the kinds that create them
+autoscaling.py disruption.py quotas.py
+                                    autoscalers, disruption budgets, quotas and limit ranges
+core.py events.py                   nodes, namespaces, ConfigMaps, Secrets and Events
+services.py endpoint_slices.py networking.py addresses.py
+                                    Services, endpoints, Ingresses, network policies and addresses
+storage.py claims.py attachments.py classes.py
+                                    volumes, their claims and attachments, and the kinds of class
+devices.py claim_status.py          dynamic resource allocation
+rbac.py reviews.py certificates.py  roles, access reviews and signing requests
+admission.py flow.py                webhooks, admission policies, and priority and fairness
+definitions/ extensions.py          CustomResourceDefinitions and APIServices
+"""
 
 from __future__ import annotations
 

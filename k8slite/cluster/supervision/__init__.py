@@ -1,1 +1,11 @@
-"""The supervisor: the process that starts a cluster's components and keeps them running."""
+"""The supervisor: the process that starts a cluster's components and keeps them running.
+
+daemon.py supervisor.py                   the main function, and the restarts of components; start
+                                          here
+lifecycle.py starting_store.py making_network.py
+                                          start and stop the components in order
+reporter.py waiting.py                    tell `up` about progress, and explain a slow start
+operations.py observing.py changes.py     answer the control socket: status, stop, scale and repair
+endpoint.py load_balancer.py rotation.py  how users' connections reach an API server
+publisher.py                              holds the published ports
+"""

@@ -14,6 +14,21 @@ either.
 Every command works on a cluster inside `reading_secrets` (`lab/runner/secrets.py`), which lists and
 watches all Secrets. Text leaves that block only in journal records and exceptions, and both are
 redacted (`secrets/hiding.py`). Only free text is redacted, so this cannot change a verdict.
+
+records.py contents.py          the basic records, and a whole journal in memory; start here
+codec.py files.py               JSON Lines, and journal files
+cluster_records.py component_records.py fault_records.py service_records.py application_records.py
+operator_records.py work_records.py realism_records.py
+                                the records of one subject each
+traits.py replies.py causes.py former_traits.py
+                                the typed values that checks decide on, also for older journals
+verdict.py measures.py diagnosis.py anomaly.py leniency.py
+                                a verdict, and what its checks can contain
+leadership/ forced_quorums.py   who led when, and which history a forced quorum discarded
+jepsen.py edn.py history_files.py history_keys.py
+                                histories in Jepsen's format
+secrets/                        finds and hides passwords
+sample.py                       generates a passing journal of any size
 """
 
 from k8slite.lab.journal.application_records import AppState, ClientStarted, HistoryDoubted

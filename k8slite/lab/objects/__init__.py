@@ -1,10 +1,20 @@
 """Applies and awaits the objects of a cluster, in the same way for scenarios and for tests.
 
-requests.py  finds kinds, and makes the requests that apply and delete (pure)
-states.py    tells whether an object is ready, or as expected (pure)
-ownership.py tells which objects a run has brought about (pure)
-removal.py   lists all objects, and removes those of a run
-client.py    sends the requests on trio; `worlds.fixtures.objects` sends them for blocking tests
+manifests.py hooks.py     find and parse manifests, and order Helm's output
+client.py                 applies, reads and deletes objects on trio
+requests.py states.py     the requests that it sends, and whether an object is ready (pure)
+startup.py blockers.py stalls.py shared_claims.py
+                          explain why a workload or a rollout does not progress
+apps.py templates.py servers.py routes.py
+                          an application's pods, templates, servers and Ingresses
+draining.py replacement.py propagation.py
+                          drain nodes, replace pods, and delay the removal of endpoints
+ownership.py removal.py   find and remove a run's objects in a temporary cluster
+provenance.py impact.py cleanup_plan.py cleanup.py restoring.py
+                          the same in a user's cluster, as explained below
+volume_origins.py older_volumes.py
+                          where data is stored, and which data a fault would destroy
+programs.py               finds programs such as kubectl
 
 In a user's cluster, deleting needs proof. The run has its own credentials, and the API servers log
 who creates and changes each object (`cluster/creation_log.py`). From that log, `provenance.py`

@@ -1,1 +1,10 @@
-"""Runs a scenario in a world, and writes its journal."""
+"""Runs a scenario in a world, and writes its journal.
+
+run.py                            one whole run; start here
+setup.py first_start.py           apply the manifests, and arm the faults of a first start
+steps.py                          carries out the steps
+nemesis.py aiming.py scripts.py   inject faults, resolve their targets, and run scripted ones
+maintenance.py cluster_tasks.py   maintenance tasks of applications and of the control plane
+observers/                        record what the cluster does
+secrets.py                        reads the passwords that no output may show
+"""

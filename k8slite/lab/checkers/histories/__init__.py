@@ -1,4 +1,16 @@
-"""Checks client histories of sets, registers, queues and locks (pure)."""
+"""Checks client histories of sets, registers, queues and locks (pure).
+
+history.py circumstances.py         shared helpers, and the faults and pods around a violation
+sets.py queues.py locks.py          one checker each
+registers.py search.py              linearizability, and the search for a valid order
+
+Databases:
+database_runs.py authors.py         the members and the primary, and who acknowledged each write
+losses.py members.py failovers.py   check lost writes, catching up, and the failover
+database_settings.py                what the settings promise
+database_causes.py failover_causes.py database_logs.py database_operators.py
+                                    explain a failure, and word its fix
+"""
 
 from typing import Final
 

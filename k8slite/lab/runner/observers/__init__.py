@@ -4,6 +4,21 @@ A fault must not blind the observer, so leader rules bypass the API server, the 
 network (`lab/injection/processes/inspection`). Audit events say which pod renewed a Lease or made a
 write, because kube-apiserver can provide them too. The runner resolves a target such as
 `leader:NAME` to a pod before the injector sees it.
+
+observers.py                                runs them all, and waits for recovery; start here
+
+The cluster:
+components.py sources.py successions.py     the components' status, reports and leaders
+objects.py lease_holders.py                 nodes, pods and Leases
+api_outages.py starvation.py realism.py     API outages, CPU starvation, and differences from
+                                            Kubernetes
+
+The user's software:
+apps.py leadership.py handover.py work.py   its pods, its leader, and what the pods did
+availability.py service.py application.py databases.py
+                                            its endpoints, and when it serves again
+pods.py container_logs.py                   restarts, Events and logs
+probes.py looking.py                        the conditions of `expect`
 """
 
 from k8slite.lab.runner.observers.looking import look

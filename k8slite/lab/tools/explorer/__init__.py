@@ -3,6 +3,13 @@
 Undisturbed runs (`learning`) give a `reference`, from which `plans` are derived. Each plan becomes
 a scenario (`scenarios`), which the runner runs on a light cluster. The oracles in
 `checkers.operators` judge its journal.
+
+exploring.py campaign.py              a whole exploration, and its concurrent runs; start here
+subject.py trial.py                   the operator with its workload, and one run of it
+learning.py activity.py reference.py  fault-free runs, and the states to expect
+plans.py scenarios.py plan_files.py   fault plans, their scenarios, and their files
+comparing.py findings.py              compare a run with the reference, and group failures into bugs
+redaction.py                          hides the values of Secrets
 """
 
 from k8slite.lab.tools.explorer.exploring import explore_operator

@@ -150,4 +150,22 @@ Where to make changes
 
 `search.json` is `results.Part` as JSON, so renaming a field of any class inside it changes the
 stored format (see directory.py). Adding or reordering random draws changes what a seed produces.
+
+Modules:
+run.py subject.py                   validate the options, and find the faults that are allowed
+loop.py workers.py trial_runner.py  the main loop, and the workers that run trials
+space.py fault_kinds.py schedule.py planned_fault.py
+                                    the search space, and one schedule in it
+planner.py generator.py weights.py trial_stats.py task_schedules.py
+                                    choose the next schedule
+surveys.py point_map.py alike_files.py scope.py
+                                    discover crash points, and select those to cover
+ranking.py point_schedules.py coverage.py
+                                    order them, aim faults at them, and measure the coverage
+trials.py run_summary.py            condense a run into its result
+shrinker.py candidates.py           shrink a failing schedule
+results.py directory.py seeds.py    the saved state and the verdict, also of `chaos run --seeds`
+findings.py failure_file.py private_files.py
+                                    describe a failure, and save what reproduces it
+terminal.py page.py                 progress, and the HTML report
 """

@@ -26,4 +26,38 @@ Crash points: While a fault is waiting for a crash point, the same tracer stops 
 syscall. A seccomp filter would be faster, but could not be removed afterwards. At the crash point,
 the tracer holds the thread while the injector kills or pauses the pod in the usual way. Sync errors
 are injected in the FUSE server, so that the kernel really loses the unwritten pages.
+
+The injector:
+injector.py mechanisms.py mechanism.py
+                                      the process, its mechanisms, and their base class; start here
+delegate.py requests.py channel.py kubelet_requests.py
+                                      its connections to the supervisor, the kubelets and the
+                                      proxies
+known_pods.py aiming.py external_targets.py ledger.py
+                                      track pods, choose the victims, and persist the faults
+
+Processes:
+signals.py restarts.py processes.py   kill, pause and restart containers
+stress.py stressor.py                 CPU and memory stress
+
+Networks:
+filters.py traffic.py shaping.py packets.py
+                                      decide what happens to each packet
+node_network.py packet_queue.py unplugging.py
+                                      apply that in the nodes' namespaces
+relays.py relayed_net.py              apply it in the proxies' relays, for pods that are processes
+resets.py connections.py              reset TCP connections
+
+Disks:
+volume_faults.py disks.py volumes.py  faults of volumes, and which volumes they may touch
+pod_files.py volume_copies.py         change their files, and copy them after a crash
+
+Clocks and crash points:
+clocks.py calls.py call_rules.py tracers.py
+                                      the mechanisms, which start a tracer for each pod
+clock_tracer.py clock_threads.py interrupted_waits.py
+                                      the tracer, and its use of ptrace
+vdso.py vdso_arm64.py                 shift a process's clock
+call_tracer.py system_calls.py file_calls.py traced_files.py short_writes.py
+                                      decode, hold, delay or fail file syscalls
 """
