@@ -52,7 +52,9 @@ def _about_sites(row: Row) -> str:
     worst = max(row["sites"], key=lambda site: row[site_state(site)]["p50_ms"])
     fragile = [site for site, voters in row["sites"].items() if voters >= row["tolerates"]]
     further = "and of one more member"
-    if fragile:
+    if len(fragile) == len(row["sites"]):
+        further = "but then one more failure stops it"
+    elif fragile:
         further = f"but without {' or '.join(fragile)}, one more failure stops it"
     return (
         f"{cluster} survives the loss of any site, {further}. Writes are slowest without {worst}, "

@@ -13,11 +13,17 @@ Row = dict[str, Any]
 
 
 def add_ratios(results: Sequence[Row]) -> None:
-    """Add `ratio` (of requests per second) to raftkv's results that have a counterpart."""
+    """Add `ratio` (of requests per second) to raftkv's results that have a counterpart.
+
+    At a fixed rate both stores serve what is offered, so `p50_ratio` compares their latencies.
+    """
     for ours, theirs in _counterparts(results):
         rates = (row.get("per_second_by_round", [row["per_second"]]) for row in (ours, theirs))
         if (ratio := ratio_of(*rates)) is not None:
             ours["ratio"] = round(ratio, 2)
+        latencies = ([row["p50_ms"]] if row.get("p50_ms") else [] for row in (ours, theirs))
+        if ours.get("rate") and (ratio := ratio_of(*latencies)) is not None:
+            ours["p50_ratio"] = round(ratio, 2)
 
 
 def add_differences(results: Sequence[Row]) -> None:

@@ -135,6 +135,8 @@ def conditions(results: dict[str, Any]) -> str:
         "for disk and network makes the real figure lower."
     )
     has_estimate = any(ESTIMATE in row["healthy"] for row in results["results"])
+    seconds = results.get("load_seconds")  # Releases up to 1.7 did not record it.
+    duration = f"Each load is timed for {seconds:g} s. " if seconds else ""
     hosts = f"The members ran on {', '.join(results['hosts'])}, with TLS."
     where = {
         "hosts": hosts,
@@ -146,7 +148,7 @@ def conditions(results: dict[str, Any]) -> str:
     return (
         f"Latency is measured at {results['rate']:,} writes/s and throughput with "
         f"{count(results['clients'], 'client')}, using {results['value_bytes']}-byte values and "
-        f"{caveats.NO_DISK if caveats.in_memory(results) else 'fsync'}. "
+        f"{caveats.NO_DISK if caveats.in_memory(results) else 'fsync'}. {duration}"
         f"A slow follower is paused for {1000 * SLOW_PAUSE_SECONDS:g} ms of every "
         f"{1000 * (SLOW_PAUSE_SECONDS + SLOW_RUN_SECONDS):g} ms. The election timeout is "
         f"{results['election_seconds']:g} s. {where[results['isolation']]} "

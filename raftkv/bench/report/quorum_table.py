@@ -35,6 +35,7 @@ COLUMNS: Final = {
     "GAP MS": "gap_ms",
     "LOST": "lost",
     "RATIO": "ratio",
+    "P50 RATIO": "p50_ratio",
     "VS OTHER STORE": "versus_store",
     "VS PREVIOUS": "versus_previous",
 }
@@ -42,7 +43,7 @@ COLUMNS: Final = {
 
 def _columns(results: dict[str, Any]) -> dict[str, str]:
     rows = results["results"]
-    hidden = {"clients" if rows[0]["rate"] else "rate"}
+    hidden = {"clients", "ratio"} if rows[0]["rate"] else {"rate"}
     hidden |= {f for f in ("reads_percent", "value_bytes") if len({row[f] for row in rows}) == 1}
     hidden |= {"members", "cpu_us", "memory_mb"} if "endpoints" in results else set()
     mixed = any(row["reads_percent"] for row in rows)
@@ -89,6 +90,8 @@ def _notes(results: dict[str, Any]) -> list[str]:
         legend = ["one round, so the spread is unknown"]
     if "versus_previous" in fields or "versus_store" in fields:
         legend.append(f"VS compares {'the median latency' if rows[0]['rate'] else 'throughput'}")
+    if "p50_ratio" in fields:
+        legend.append("P50 RATIO is raftkv's median latency divided by etcd's")
     if "predicted_ms" in fields:
         legend.append("PREDICTED is the latency in ms of a lone write, from `raftkv plan`")
     return [

@@ -110,6 +110,7 @@ class FailureMeasurement:
             "pinning": self._pinning._asdict(),
             "rate": latency_rate(grid),
             "clients": max(grid.clients),
+            "load_seconds": grid.load.seconds,
             "value_bytes": grid.load.value_bytes,
             "run_queue": self._run_queue,
             "results": rows,

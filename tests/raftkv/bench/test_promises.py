@@ -12,6 +12,7 @@ import pytest
 import trio
 
 from raftkv.bench.processes import BenchFailed
+from raftkv.bench.report import quorum_table
 from raftkv.bench.report.comparison import add_ratios
 from raftkv.bench.scenarios import targets
 from raftkv.bench.scenarios.check_perf import throughput
@@ -139,3 +140,14 @@ def test_ratios_compare_the_same_cell() -> None:
     rows = [row("raftkv", 3, 30.0), row("etcd", 3, 10.0), row("raftkv", 5, 1.0)]
     add_ratios(rows)
     assert [each.get("ratio") for each in rows] == [3.0, None, None]
+
+
+def test_at_a_fixed_rate_the_table_shows_the_ratio_of_latencies():
+    results = json.loads((Path(__file__).parent / "grid-1.6.json").read_text())
+    measured = results["results"][1] | {"rate": 100}
+    results["results"] = [measured | {"p50_ms": 15.0}, measured | {"store": "etcd", "p50_ms": 10.0}]
+    add_ratios(results["results"])
+    lines = quorum_table.show(results).splitlines()
+    heading, ours, *_ = (line for line in lines if not line.startswith("#"))
+    assert heading.count("RATIO") == 1
+    assert ours[: heading.index("P50 RATIO") + len("P50 RATIO")].endswith("1.5")

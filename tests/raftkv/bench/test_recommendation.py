@@ -75,6 +75,8 @@ async def test_the_report_shows_two_members_down_and_only_real_outages(monkeypat
         "outage when killed, ms 100 1,971 (1,658-4,876)",
         "worst 100 4,876",
         "but without london or frankfurt, one more failure stops it",
+        "survives the loss of any site, but then one more failure stops it",
+        "Each load is timed for 2 s.",
     ):
         assert expected in text
 
