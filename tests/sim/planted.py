@@ -205,7 +205,7 @@ FOUND_BY: dict[str, tuple[int, str]] = {
     "a wiped member is listened to": (8, "AssertionError"),
     "damage is cut off as a torn tail is": (50, "AssertionError"),
     "a renewal ignores a proposed checkpoint": (3, "LeaseViolation"),
-    "a new leader uses an outdated checkpoint": (23, "LeaseViolation"),
+    "a new leader uses an outdated checkpoint": (3, "LeaseViolation"),
     "progress rewinds a watch": (0, "WatchViolation"),
 }
 """The seed to try first, and what notices; an AssertionError is the core's own: entries that were
