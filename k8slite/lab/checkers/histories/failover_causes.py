@@ -29,22 +29,32 @@ def _names(pods: Iterable[str]) -> str:
     return " and ".join(sorted(map(pod_name, pods)))
 
 
-def manager_down(run: DatabaseRun, span: FaultSpan) -> Diagnosis | None:
-    """Blame another application, such as the operator, if faults had stopped most of its pods."""
+def manager_down(run: DatabaseRun, span: FaultSpan, manager: str = "") -> Diagnosis | None:
+    """Blame another application, such as the operator, if faults had stopped most of its pods.
+
+    If `manager` names one of them, the others are not needed, and so are not blamed.
+    """
     faults = (s for s in run.journal.faults if s.start < span.end and span.start < s.end)
     victims = set[str]().union(*map(run.victims, faults))
     states = (s for s in run.journal.of(AppState) if s.app != run.load.app and s.t <= span.start)
-    for app, pods in {state.app: set(state.pods) for state in states}.items():
-        if 2 * len(victims & pods) > len(pods):
-            text = f"the {app} was down together with the primary: {_names(victims & pods)}"
-            fix = f"run more replicas of the {app}, on different nodes"
-            return Diagnosis("managerDown", text, fix)
+    apps = {state.app: set(state.pods) for state in states}
+    named = [app for app in apps if app in manager.lower().split()]
+    for app in named or apps:
+        down = victims & apps[app]
+        if 2 * len(down) <= len(apps[app]):
+            continue
+        when = f"down together with the primary: {_names(down)}"
+        if len(down) > 1:
+            fix = f"spread the {app} pods over the nodes with a required `podAntiAffinity`"
+            return Diagnosis("managersTogether", f"most {app} pods were {when}", fix)
+        fix = f"run more replicas of the {app}, on different nodes"
+        return Diagnosis("managerDown", f"the {app} was {when}", fix)
     return None
 
 
-def no_failover(run: DatabaseRun, span: FaultSpan) -> list[Diagnosis]:
-    """Say why no replica took over during a fault."""
-    if found := manager_down(run, span):
+def no_failover(run: DatabaseRun, span: FaultSpan, manager: str) -> list[Diagnosis]:
+    """Say why `manager` promoted no replica during a fault."""
+    if found := manager_down(run, span, manager):
         return [found]
     victims = run.victims(span)
     members = {member.pod for member in run.members}

@@ -113,7 +113,7 @@ def check_failover(run: DatabaseRun, manager: str) -> Check:
         state = takeover(run, away, span.start, span.end)
         if state is None:
             text = f"{_no_takeover(span)}, although {manager} should fail over"
-            violations.append(_late(span.start, span.end, text, no_failover(run, span)))
+            violations.append(_late(span.start, span.end, text, no_failover(run, span, manager)))
             continue
         successor = pod_name(state.leaders[0])
         stale = unfollowed(run, away, state.t, span.end)

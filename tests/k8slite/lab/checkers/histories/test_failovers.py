@@ -2,6 +2,7 @@
 
 import pytest
 
+from k8slite.lab.journal import AppState
 from k8slite.lab.journal.application_records import EndpointClient, WriteEndpoint
 from tests.k8slite.lab.checkers.histories.failover_model import (
     END,
@@ -36,6 +37,23 @@ def test_a_successor_that_takes_no_write_until_the_primary_is_back_fails():
     check = failover_check(HEALING + 1)
     assert check.result == "fail"
     assert [diagnosis.cause for diagnosis in check.violation.diagnoses] == ["unusableSuccessor"]
+
+
+@pytest.mark.parametrize(
+    ("manager", "hit", "cause"),
+    [
+        ("the operator default/op", ["op-0"], "managerDown"),
+        ("Sentinel", ["op-0", "s-0", "s-1"], "managersTogether"),
+        ("Sentinel", ["op-0", "s-0"], "noFailover"),
+    ],
+)
+def test_only_the_manager_that_should_fail_over_is_blamed_for_being_down(manager, hit, cause):
+    story = Story(options={"maxLoss": "bounded", "failover": manager}, also_hit=hit)
+    story.stretches = [Stretch(OLD, 0.0, FAULT), Stretch(OLD, HEALING, END)]
+    story.records += [AppState(0.0, "operator", ["op-0"])]
+    story.records += [AppState(0.0, "sentinel", ["s-0", "s-1", "s-2"])]
+    violation = story.tell().checks()["failover/data"].violation
+    assert [diagnosis.cause for diagnosis in violation.diagnoses] == [cause]
 
 
 def test_a_lone_survivor_may_wait_for_a_replica():
