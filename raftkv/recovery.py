@@ -25,6 +25,9 @@ from raftkv.raft.membership import Configuration, decode
 from raftkv.raft.messages import MEMBERSHIP, Snapshot, SnapshotMeta
 from raftkv.storage import backup
 from raftkv.storage.backup import describe
+from raftkv.storage.etcd_backup import is_etcd as is_etcd
+from raftkv.storage.etcd_backup import summarize_etcd as summarize_etcd
+from raftkv.storage.etcd_backup import with_etcd_revision as with_etcd_revision
 from raftkv.storage.locking import exclusively
 from raftkv.storage.loss import recorded_loss
 from raftkv.storage.peer_file import read_incarnations

@@ -20,6 +20,7 @@ from k8slite.cli.output import CommandFailed, pluralize, print_json
 from k8slite.cli.version import own_version
 from k8slite.cluster.layout import Layout, home, locate
 from k8slite.cluster.spec import PROXIES, ClusterSpec, Place, check_name
+from k8slite.cluster.store import runbook
 from raftkv.base.cli.colour import colour
 
 if TYPE_CHECKING:
@@ -92,6 +93,11 @@ def _tell(words: str) -> None:
         print(words, file=sys.stderr, flush=True)
 
 
+def _show(commands: runbook.Reader) -> None:
+    for line in commands.new_lines():
+        _tell(runbook.indented(line))
+
+
 def _clean_up_at_signals() -> None:
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
@@ -108,10 +114,12 @@ def _backup(arguments: argparse.Namespace) -> int:
     _clean_up_at_signals()
     volumes, images = arguments.volumes, arguments.images
     step = _steps() if sys.stderr.isatty() else lambda words: None
+    commands = runbook.Reader(layout)
     try:
         saved = save(layout, path, own_version(), volumes=volumes, images=images, step=step)
     except CannotSave as error:
         raise CommandFailed(f"no backup of cluster {name!r} was made: {error}") from error
+    _show(commands)
     revision = saved.manifest.revision
     for note in saved.notes:
         _tell(f"note: {note}")
@@ -138,6 +146,8 @@ def _restore(arguments: argparse.Namespace) -> int:
     from k8slite.cluster.backup.archive import BadBackup
     from k8slite.cluster.backup.restoring import CannotRestore
     from k8slite.cluster.launcher import start
+    from raftkv.base.own_files import head_of
+    from raftkv.recovery import is_etcd
 
     path: Path = arguments.file
     if arguments.name is not None:
@@ -145,6 +155,11 @@ def _restore(arguments: argparse.Namespace) -> int:
     if path.exists() and not path.is_file():
         raise CommandFailed(
             f"{path} is not a regular file: give a file written by `k8slite backup`"
+        )
+    if is_etcd(head_of(path)):
+        raise CommandFailed(
+            f"{path} is a snapshot of etcd, which lacks a cluster's keys and options: give a "
+            "file written by `k8slite backup`"
         )
     _clean_up_at_signals()
     try:
@@ -159,7 +174,7 @@ def _restore(arguments: argparse.Namespace) -> int:
 
 def _restore_from(file: BinaryIO, arguments: argparse.Namespace) -> None:
     from k8slite.cluster.backup.contents import read_contents
-    from k8slite.cluster.backup.restoring import check_vacant, restored
+    from k8slite.cluster.backup.restoring import check_vacant, restored, why_not_here
     from k8slite.cluster.launcher import start
     from k8slite.cluster.options.settling import without_taken_ports
 
@@ -170,8 +185,12 @@ def _restore_from(file: BinaryIO, arguments: argparse.Namespace) -> None:
     layout = locate(name, arguments.dir)
     check_vacant(name, layout)
     spec, left_out = without_taken_ports(_spec(arguments, manifest, name, layout))
+    if reason := why_not_here(contents, spec, layout):
+        raise CommandFailed(reason)
+    commands = runbook.Reader(layout)
     step(f"checked the backup of {manifest.spec.name!r} from {manifest.created!s:.20}")
     with restored(file, contents, spec, layout, step) as place:
+        _show(commands)
         cluster = start.start(name, layout, None, restoring=True)
         notices = cluster.wait_ready(lambda seconds, words: step(words))
         layout.restoring.unlink()
@@ -179,7 +198,7 @@ def _restore_from(file: BinaryIO, arguments: argparse.Namespace) -> None:
     for note in (*notices, *left_out, *_differences(contents, spec, place)):
         _tell(f"note: {note}")
     done = colour(f"Cluster {name!r} is restored and ready", "green")
-    print(f"{done}: {pluralize(len(contents.items), 'object')} from revision {manifest.revision}.")
+    print(f"{done}: {pluralize(contents.count, 'object')} from revision {manifest.revision}.")
     print(f"export KUBECONFIG={shlex.quote(str(layout.kubeconfig))}")
 
 

@@ -7,7 +7,7 @@ import contextlib
 import shlex
 import sys
 import time
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 import attrs
@@ -21,8 +21,9 @@ from k8slite.cli.common import (
 )
 from k8slite.cli.output import CommandFailed, UsageError, pluralize, print_json
 from k8slite.cluster import lock
-from k8slite.cluster.distribution import distribution_of
+from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.store import runbook
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.parser import seconds
 
@@ -130,13 +131,31 @@ class Report:
         self._began = time.monotonic()
         self._steps: list[dict[str, Any]] = []
         self.warnings: list[str] = []
+        self._runbook: runbook.Reader | None = None
+        self._commands: list[str] = []
+
+    @contextlib.contextmanager
+    def showing_runbook(self, layout: Layout) -> Iterator[None]:
+        """Print the equivalent commands of etcd between the steps of this block."""
+        self._runbook = runbook.Reader(layout)
+        try:
+            yield
+        finally:
+            self._show_commands()
+
+    def _show_commands(self) -> None:
+        for line in self._runbook.new_lines() if self._runbook else ():
+            self._commands.append(line)
+            self.tell(runbook.indented(line))
 
     def step(self, words: str) -> None:
+        self._show_commands()
         seconds = time.monotonic() - self._began
         self._steps.append({"seconds": round(seconds, 2), "step": words})
         self.tell(f"  {colour(f'{seconds:5.2f} s', 'dim', sys.stderr)}  {words}")
 
     def warn(self, words: str) -> None:
+        self._show_commands()
         self.warnings.append(words)
         self.tell(f"{colour('warning', 'yellow', sys.stderr)}: {words}")
 
@@ -151,7 +170,8 @@ class Report:
             return 0
         seconds = round(time.monotonic() - self._began, 2)
         common = {"seconds": seconds, "steps": self._steps, "warnings": self.warnings}
-        print_json({"name": self._arguments.name, **fields, **common})
+        commands = {"commands": self._commands} if self._commands else {}
+        print_json({"name": self._arguments.name, **fields, **common, **commands})
         return 0
 
 
@@ -216,7 +236,7 @@ def operate(
             return runner, cluster
 
     try:
-        with lock.take(layout.operation_lock):
+        with lock.take(layout.operation_lock), report.showing_runbook(layout):
             return trio.run(run)
     except lock.Held as error:
         raise CommandFailed(
@@ -234,19 +254,12 @@ def operate(
         raise KeyboardInterrupt from None
 
 
-def require_own_control_plane(spec: ClusterSpec, feature: str) -> None:
-    """Raise CommandFailed unless the cluster runs k8slite's own control plane."""
-    if reason := distribution_of(spec).why_not(feature):
-        raise CommandFailed(reason)
-
-
 def _scale(arguments: argparse.Namespace) -> int:
     given = {"control_planes": arguments.control_planes, "nodes": arguments.nodes}
     wanted = {field: number for field, number in given.items() if number is not None}
     if not wanted:
         raise UsageError("say what to scale: --control-planes N, --nodes N, or both")
     before, place = running(arguments.name).read()
-    require_own_control_plane(before, "scaling")
     after = before.with_plane_count(wanted.get("control_planes", before.control_planes))
     after = attrs.evolve(after, nodes=wanted.get("nodes", before.nodes))  # checks the numbers
     report = Report(arguments)
@@ -303,7 +316,6 @@ def plane_names(numbers: Iterable[int]) -> list[str]:
 
 def _remove(arguments: argparse.Namespace) -> int:
     layout = running(arguments.name)
-    require_own_control_plane(layout.read()[0], "removing a control plane")
     report = Report(arguments)
 
     def gone(_: Runner) -> set[str]:
@@ -335,7 +347,6 @@ def _remove(arguments: argparse.Namespace) -> int:
 
 def _replace(arguments: argparse.Namespace) -> int:
     spec, _ = running(arguments.name).read()
-    require_own_control_plane(spec, "replacing a control plane")
     if not spec.backend.is_shared:
         raise CommandFailed(f"with --store {spec.store}, a new control plane would have no objects")
     report = Report(arguments)

@@ -7,11 +7,12 @@ from typing import Final
 
 import attrs
 
-from k8slite.cli.operate import Report, operate, require_own_control_plane
+from k8slite.cli.operate import Report, operate
 from k8slite.cli.output import CommandFailed
 from k8slite.cluster.changes.actions import LiveCluster
-from k8slite.cluster.changes.configuring import unchangeable
+from k8slite.cluster.changes.configuring import unchangeable, with_rolling_of
 from k8slite.cluster.changes.runner import Runner
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.node_numbers import resized
 from k8slite.cluster.options.description import KEYS
@@ -73,8 +74,10 @@ def check_whole(spec: ClusterSpec, wanted: ClusterSpec, *, is_running: bool) -> 
     """Refuse a change before any part of it is made. Raises CommandFailed."""
     outcome = "nothing was changed" if is_running else "it was not started"
     refuse_unchangeable(spec, wanted, outcome)
-    if (spec.plane_numbers, spec.node_numbers) != (wanted.plane_numbers, wanted.node_numbers):
-        require_own_control_plane(spec, "scaling")
+    if is_running and with_rolling_of(spec, wanted) != spec:
+        feature = "changing the store's settings in a running cluster"
+        if reason := distribution_of(spec).why_not(feature):
+            raise CommandFailed(f"{reason}, or run `k8slite stop --name {spec.name}` first")
     ours = published(spec) if is_running else []
     in_use = {(each.host, each.protocol) for port in ours for each in port.each()}
     single = (each for port in published(wanted) for each in port.each())
@@ -97,7 +100,8 @@ def apply(layout: Layout, wanted: ClusterSpec) -> bool:
             raise CommandFailed("another command has just changed the cluster: try again")
         await runner.follow(spec, wanted, cluster.configure)
 
-    for pod in operate(arguments, report, change)[1].evicted:
+    runner, cluster = operate(arguments, report, change)
+    for pod in cluster.evicted:
         if not pod.managed:
             report.warn(f"pod {pod} had no controller, so nothing replaces it")
-    return layout.read()[0] != spec
+    return layout.read()[0] != spec or bool(runner.restarted)

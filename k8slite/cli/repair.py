@@ -13,10 +13,10 @@ from k8slite.cli.operate import (
     loss_warning,
     operate,
     plane_names,
-    require_own_control_plane,
 )
 from k8slite.cli.output import CommandFailed, UsageError, error_message, pluralize
 from k8slite.cluster import lock
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
 
@@ -65,7 +65,6 @@ def _repair(arguments: argparse.Namespace) -> int:
     layout = existing(arguments.name)
     spec, _ = layout.read()
     report = Report(arguments)
-    require_own_control_plane(spec, "a repair")
     if not spec.raft_members:
         raise CommandFailed(f"with --store {spec.store}, the cluster has no members to repair")
     survivor = _survivor(arguments, spec)
@@ -125,7 +124,7 @@ def _survey(
 
     report.step(f"checking the data of {pluralize(spec.raft_members - len(down), 'member')}")
     try:
-        return survey(layout, spec, down)
+        return survey(layout, spec, down, distribution_of(spec).store_data(layout))
     except (KvError, ValueError) as error:
         raise CommandFailed(error_message(error)) from error
 
@@ -141,7 +140,7 @@ def _repair_stopped(
     start = "`k8slite start" + ("`" if name == "local" else f" --name {name}`")
     try:
         layout.claim(name)
-        with lock.take(layout.lock):
+        with lock.take(layout.lock), report.showing_runbook(layout):
             cleanup.end_strays(layout)  # members may outlive a killed supervisor for a moment
             found = _survey(layout, spec, report)
             if found.outage and not (arguments.force_new_quorum and found.best):
@@ -179,5 +178,5 @@ def _force_stopped(
         raise CommandFailed(f"raftkv-{survivor} has no usable data: choose another survivor")
     report.step("forcing a new quorum")
     others = [number for number in spec.member_numbers if survivor not in (0, number)]
-    forced = force_quorum(layout, spec, others)
+    forced = force_quorum(layout, spec, others, distribution_of(spec).store_data(layout))
     return forced | {"replaced": forced["replaced"] + forced["down"], "down": []}

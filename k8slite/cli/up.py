@@ -18,6 +18,7 @@ import attrs
 from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, existing
 from k8slite.cli.output import CommandFailed, pluralize
 from k8slite.cluster import running_code
+from k8slite.cluster.changes.configuring import ROLLING, with_ports_of, with_rolling_of
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.layout import Layout, locate
 from k8slite.cluster.options.flags import add_flags, flag_of
@@ -46,7 +47,8 @@ runs until Ctrl-C.
 
 An existing cluster restarts with its data and its original flags, which you need not repeat. To
 change it, use --publish to add ports, or --config to apply new sizes, ports, registry mirrors and
-node settings. Both also work while the cluster is running.
+node settings. Both also work while the cluster is running. So do new values of --election-timeout,
+--heartbeat-interval and --quota-backend-bytes, for which one store member restarts at a time.
 """
 START: Final = """\
 Start a cluster that was stopped, or that went down with the machine. It keeps its data and flags.
@@ -67,6 +69,7 @@ CHANGEABLE: Final = (
     "node_cidr",
     "metrics",
     "etcd_compaction_interval",
+    *ROLLING,
 )
 """The flags that may differ from those of a cluster that exists."""
 LEFT_OPEN: Final = (("runtime", "auto"), ("proxy", "auto"), ("port", 0))
@@ -104,7 +107,8 @@ def _up(arguments: argparse.Namespace) -> int:
         )
     name = arguments.name = DEFAULT_NAME if arguments.name is None else arguments.name
     layout = locate(name, arguments.dir)
-    changes = (config, arguments.publish, arguments.host_loopback_ports)
+    rolling = (getattr(arguments, option) for option in ROLLING)
+    changes = (config, arguments.publish, arguments.host_loopback_ports, *rolling)
     is_change = layout.exists() and any(each is not None for each in changes)
     if outdated := running_code.why_outdated(layout):
         raise CommandFailed(outdated)
@@ -147,8 +151,6 @@ def _up_again(
     arguments: argparse.Namespace, layout: Layout, started: float, *, has_file: bool
 ) -> int:
     """Start or change a cluster that exists."""
-    from k8slite.cluster.changes.configuring import with_ports_of
-
     spec, place = layout.read()
     is_running = layout.is_running()
     name = arguments.name
@@ -162,10 +164,13 @@ def _up_again(
         _check_same(arguments, now, place)
         wanted = _with_ports(now, arguments.publish or "", arguments.host_loopback_ports)
         wanted = attrs.evolve(wanted, metrics=arguments.metrics or now.metrics)
+        given = given_options(arguments)
+        wanted = attrs.evolve(wanted, **{name: given[name] for name in ROLLING if name in given})
     if is_running:
         return _change(layout, now, wanted)
     if has_file:
         reconfigure.check_whole(now, wanted, is_running=False)
+    now = with_rolling_of(now, wanted)
     # The ports change first, since a former one may be taken now.
     if (now := with_ports_of(now, wanted)) != spec:
         try:

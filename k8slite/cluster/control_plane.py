@@ -75,6 +75,8 @@ async def open_raftkv(context: Context) -> AsyncIterator[Running]:
         memory_bytes=memory_bytes,
     )
     config = tuning.member(config, context.timings)
+    if spec.quota_backend_bytes:
+        config = attrs.evolve(config, quota_bytes=spec.quota_backend_bytes)
     async with (
         open_server(config, context.host) as server,
         nullcontext()

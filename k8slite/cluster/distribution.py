@@ -6,8 +6,8 @@ module, so each method imports what only it needs.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import AbstractAsyncContextManager, contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
@@ -18,6 +18,7 @@ from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, Component, Place, c
 
 if TYPE_CHECKING:
     from k8slite.cluster.context import Context, Running
+    from k8slite.cluster.store.interface import StoreAdmin, StoreData
     from k8slite.network.topology import Switch
 
 Opener: TypeAlias = Callable[["Context"], AbstractAsyncContextManager["Running"]]
@@ -43,6 +44,23 @@ class Distribution:
 
     def make_credentials(self, layout: Layout, place: Place) -> None:
         """Create what is needed beyond the usual certificates. Raises OSError, ValueError."""
+
+    def store_data(self, layout: Layout) -> StoreData:
+        from k8slite.cluster.store.raftkv_data import RaftkvData
+
+        return RaftkvData(layout, self._spec)
+
+    def open_store_admin(self, context: Context) -> AbstractAsyncContextManager[StoreAdmin]:
+        from raftkv.client import open_client
+
+        tls = context.tls("store-ca", "store-client")
+        host = context.host
+        return open_client(context.place.raft_clients(), host.net, tls=tls, rng=host.rng)
+
+    @property
+    def has_own_networks(self) -> bool:
+        """Whether each component has a network namespace, so that scaling must `connect` again."""
+        return False
 
     @property
     def is_store_on_switch(self) -> bool:
@@ -99,6 +117,20 @@ class _Upstream(Distribution):
 
         make_credentials(layout.pki, identities_of(self._spec, place), place.api)
 
+    def store_data(self, layout: Layout) -> StoreData:
+        from k8slite.cluster.upstream.etcd_data import EtcdData
+
+        return EtcdData(layout, self._spec)
+
+    def open_store_admin(self, context: Context) -> AbstractAsyncContextManager[StoreAdmin]:
+        from k8slite.cluster.upstream.etcd_members import EtcdAdmin
+
+        return nullcontext(EtcdAdmin(context.layout))
+
+    @property
+    def has_own_networks(self) -> bool:
+        return True
+
     @property
     def is_store_on_switch(self) -> bool:
         return True
@@ -119,16 +151,25 @@ class _Upstream(Distribution):
         if component.role not in CONTROL_ROLES:
             yield None
             return
-        from k8slite.cluster.upstream import commands, launching, monitors, programs
+        from k8slite.cluster.upstream import commands, etcd_start, launching, monitors, programs
         from k8slite.network.control_planes import component_namespace
         from k8slite.network.namespaces import path_of
 
         path = programs.find(programs.PROGRAMS[component.role], self._spec.upstream_dir)
         command = [path, *commands.flags_of(component, self._spec, place, layout)]
-        if component.role == "raftkv":
-            command += commands.versioned_etcd_flags(programs.version_of(programs.ETCD, path))
+        is_member = component.role == "raftkv"
+        own = layout, self._spec, component.number
+
+        def prepare(command: Sequence[str]) -> Sequence[str]:
+            if is_member:
+                flags = commands.versioned_etcd_flags(programs.version_of(programs.ETCD, path))
+                return etcd_start.prepare_member(*own, [*command, *flags])
+            etcd_start.wait_for_member(*own)
+            return command
+
+        hear = etcd_start.damage_recorder(layout, component.number) if is_member else None
         netns = path_of(component_namespace(layout.network(self._spec.name), component.name))
-        with launching.become(command, netns, component.name) as program:
+        with launching.become(command, netns, component.name, prepare, hear) as program:
             yield partial(monitors.open_monitor, program)
 
 

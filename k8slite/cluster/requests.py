@@ -41,6 +41,8 @@ class Observation:
     """The control plane components that a fault cuts off from all other control planes."""
     faults: tuple[Json, ...] = ()
     """The active faults, as in `Status`."""
+    outdated: tuple[str, ...] = ()
+    """The components that must restart to apply new settings."""
 
 
 class Observe(Request[Observation]):
@@ -129,3 +131,27 @@ class ForceQuorum(Request[Json]):
     """Makes the most advanced survivor the only voter. The answer is the report for the user."""
 
     op = "force-quorum"
+
+
+@attrs.frozen
+class MoveEtcdLeader(Request[None]):
+    """Transfers the leadership of an upstream cluster's etcd. The supervisor runs it as a job."""
+
+    op = "move-etcd-leader"
+    member_id: int
+
+
+@attrs.frozen
+class RemoveEtcdMember(Request[None]):
+    """Removes a member from an upstream cluster's etcd. The supervisor runs it as a job."""
+
+    op = "remove-etcd-member"
+    member_id: int
+
+
+@attrs.frozen
+class SaveEtcdSnapshot(Request[None]):
+    """Saves a snapshot of an upstream cluster's etcd. The supervisor runs it as a job."""
+
+    op = "save-etcd-snapshot"
+    path: str

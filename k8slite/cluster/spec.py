@@ -22,6 +22,8 @@ from k8slite.cluster.up_options import (
     IP_FAMILIES,
     IPVS_SCHEDULERS,
     PROXIES,
+    QUOTA_BYTES_MAX,
+    QUOTA_BYTES_MIN,
     STORES,
     ZONES_MAX,
     UpOptions,
@@ -174,6 +176,7 @@ class ClusterSpec(UpOptions):
                 f"--runtime {self.runtime} and --proxy {self.proxy} do not go together: containers "
                 "(oci, cri) need iptables, nftables or ipvs, and processes need userspace"
             )
+        self._check_quota()
         self._check_ranges()
         try:
             _ = self.timings
@@ -203,7 +206,6 @@ class ClusterSpec(UpOptions):
 
     def _check_upstream(self) -> None:
         own = {
-            "--skip-control-planes": self.skip_control_planes,
             "--api-only": self.api_only,
             f"--store {self.store}": not self.backend.has_members,
             "--metrics": self.metrics,
@@ -217,6 +219,13 @@ class ClusterSpec(UpOptions):
                 f"--upstream needs containers, because kube-apiserver refuses the pod addresses of "
                 f"--runtime {self.runtime}: use --runtime oci, and see `k8slite doctor`"
             )
+
+    def _check_quota(self) -> None:
+        flag = "--quota-backend-bytes"
+        if self.quota_backend_bytes and not self.raft_members:
+            raise InvalidSpec(f"{flag} configures the cluster's own store: leave out --store")
+        if self.quota_backend_bytes:
+            _at_most(self.quota_backend_bytes, QUOTA_BYTES_MIN, QUOTA_BYTES_MAX, flag)
 
     def _check_ranges(self) -> None:
         ranges = self.node_cidr, self.pod_cidr, self.service_cidr

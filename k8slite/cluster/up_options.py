@@ -44,6 +44,9 @@ IP_FAMILIES: Final = ("ipv4", "ipv4,ipv6")
 STORES: Final = tuple(BUILT_IN)
 CONTROL_PLANES_MAX: Final = 9
 FAKE_NODES_MAX: Final = 5000
+QUOTA_BYTES_MIN: Final = 4 * 1024**2
+"""With less, the objects of a new cluster might not fit."""
+QUOTA_BYTES_MAX: Final = 1024**4
 ZONES_MAX: Final = 26
 PLUGIN_DIRECTORIES: Final = "/usr/lib/cni:/opt/cni/bin"
 
@@ -286,6 +289,13 @@ class UpOptions:
         "five heartbeat intervals (default: 1s, or 500ms with --fast)",
         type=_time,
         metavar="TIME",
+    )
+    quota_backend_bytes: int = flag(
+        STORE,
+        integer(0, QUOTA_BYTES_MAX),
+        "size at which the store raises the NOSPACE alarm and refuses writes (default: 2 GiB)",
+        0,
+        metavar="BYTES",
     )
     etcd_cafile: str = _etcd_file(
         "CA certificate for verifying etcd (default: the system's trusted CAs)"

@@ -21,31 +21,37 @@ SWITCH_PORT: Final = "host-planes"
 
 def connect_control_planes(switch: Switch, addresses: Iterable[str]) -> None:
     """Create one namespace with these addresses. `delete_cluster` removes it. Raises OSError."""
-    _connect(switch, namespace_name(switch.cluster, CONTROL_PLANES), SWITCH_PORT, addresses, {})
+    _connect(switch, namespace_name(switch.cluster, CONTROL_PLANES), SWITCH_PORT, addresses)
 
 
 def connect_components(
     switch: Switch, addresses: Mapping[str, Sequence[str]], pod_routes: Mapping[str, str]
 ) -> None:
-    """Create a namespace for each component, with its addresses. Raises OSError.
+    """Create a namespace with its addresses for each component that has none. Raises OSError.
 
     `pod_routes` has the node's address for each pod range. A component in the nodes' subnet gets
     these routes.
     """
     subnet = ipaddress.IPv4Network(switch.subnet)
-    for number, (component, own) in enumerate(addresses.items()):
-        routes = pod_routes if any(ipaddress.IPv4Address(ip) in subnet for ip in own) else {}
+    with Rtnl(switch.netns) as rtnl:
+        ports = rtnl.links()
+    for component, own in addresses.items():
         name = component_namespace(switch.cluster, component)
-        _connect(switch, name, f"{SWITCH_PORT}{number}", own, routes)
+        port = SWITCH_PORT + own[0].rpartition(".")[2]
+        if port not in ports:
+            namespaces.delete(name)  # from an attempt that failed
+            _connect(switch, name, port, own)
+        if any(ipaddress.IPv4Address(ip) in subnet for ip in own):
+            with Rtnl(namespaces.path_of(name)) as rtnl:
+                for destination, gateway in pod_routes.items():
+                    rtnl.set_route(destination, gateway=gateway)
 
 
 def component_namespace(cluster: str, component: str) -> str:
     return namespace_name(cluster, f"{CONTROL_PLANES}_{component}")
 
 
-def _connect(
-    switch: Switch, name: str, port: str, addresses: Iterable[str], routes: Mapping[str, str]
-) -> None:
+def _connect(switch: Switch, name: str, port: str, addresses: Iterable[str]) -> None:
     netns = namespaces.create(name)
     prefix = ipaddress.IPv4Network(switch.subnet).prefixlen
     with Rtnl(switch.netns) as rtnl:
@@ -56,5 +62,3 @@ def _connect(
         rtnl.set_up(UPLINK)
         for address in addresses:
             rtnl.add_address(UPLINK, f"{address}/{prefix}")
-        for destination, gateway in routes.items():
-            rtnl.set_route(destination, gateway=gateway)

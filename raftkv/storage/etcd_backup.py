@@ -12,7 +12,7 @@ import struct
 from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
 from itertools import chain
-from typing import IO, Final
+from typing import IO, Final, NamedTuple
 from zlib import crc32
 
 from raftkv.base.varint import ProtobufError, read_varint, varint
@@ -23,7 +23,7 @@ from raftkv.mvcc.leases import Lease, LeaseTable
 from raftkv.mvcc.machine import Machine
 from raftkv.mvcc.snapshot import Reader
 from raftkv.mvcc.store import REVISION_AT_START, Store
-from raftkv.storage.bolt import is_bolt, read_bolt, write_pages
+from raftkv.storage.bolt import is_bolt, read_bolt, write_bolt, write_pages
 
 __all__ = ["etcd_pieces", "from_etcd", "is_etcd", "to_etcd", "without_digest"]
 
@@ -156,18 +156,10 @@ def from_etcd(data: bytes) -> Machine:
 
     Raises SnapshotDamaged.
     """
-    if len(data) % BLOCK == DIGEST_BYTES:
-        data, digest = data[:-DIGEST_BYTES], data[-DIGEST_BYTES:]
-        if sha256(data).digest() != digest:
-            raise SnapshotDamaged
-    buckets = read_bolt(data)
-    if b"key" not in buckets:
-        raise SnapshotDamaged("this is not a database of etcd: it has no bucket of keys")
-    meta = dict(buckets.get(b"meta", ()))
-    compacted = max(_revision(meta[name])[0] if name in meta else 0 for name in COMPACTED)
+    database, buckets = _opened(data)
     machine = Machine()
     try:
-        machine.store = _store(buckets[b"key"], compacted, crc32(data))
+        machine.store = _store(buckets[b"key"], _compacted(buckets), crc32(database))
     except KeyError as error:
         raise SnapshotDamaged(f"the database deletes a key that does not exist: {error}") from error
     machine.leases = _leases(buckets.get(b"lease", ()), machine.store)
@@ -176,6 +168,58 @@ def from_etcd(data: bytes) -> Machine:
     except UnicodeDecodeError as error:
         raise SnapshotDamaged(f"the name {error.object!r:.60} is not UTF-8") from error
     return machine
+
+
+def _opened(data: bytes) -> tuple[bytes, dict[bytes, list[tuple[bytes, bytes]]]]:
+    """Verify a snapshot's SHA-256 if it has one, and return its database and the buckets."""
+    if len(data) % BLOCK == DIGEST_BYTES:
+        data, digest = data[:-DIGEST_BYTES], data[-DIGEST_BYTES:]
+        if sha256(data).digest() != digest:
+            raise SnapshotDamaged
+    buckets = read_bolt(data)
+    if b"key" not in buckets:
+        raise SnapshotDamaged("this is not a database of etcd: it has no bucket of keys")
+    return data, buckets
+
+
+def _compacted(buckets: Mapping[bytes, Iterable[tuple[bytes, bytes]]]) -> int:
+    meta = dict(buckets.get(b"meta", ()))
+    return max(_revision(meta[name])[0] if name in meta else 0 for name in COMPACTED)
+
+
+class EtcdSummary(NamedTuple):
+    """The state of an etcd database. `applied` is the index of its last Raft entry."""
+
+    revision: int
+    applied: int
+    keys: frozenset[bytes]
+    has_digest: bool
+
+
+def summarize_etcd(data: bytes) -> EtcdSummary:
+    """Summarize an etcd snapshot, or the database file of a member. Raises SnapshotDamaged."""
+    database, buckets = _opened(data)
+    revision = _compacted(buckets)
+    is_live = {}
+    for name, message in buckets[b"key"]:
+        written, deleted = _revision(name)
+        revision = max(revision, written)
+        is_live[_string(message, 1)] = not deleted
+    applied = int.from_bytes(dict(buckets.get(b"meta", ())).get(b"consistent_index", b""))
+    keys = frozenset(key for key in is_live if key and is_live[key])
+    return EtcdSummary(revision, applied, keys, len(database) < len(data))
+
+
+def with_etcd_revision(data: bytes, revision: int) -> bytes:
+    """Mark a snapshot as compacted at a later revision, from which etcd then continues.
+
+    Raises SnapshotDamaged.
+    """
+    database, buckets = _opened(data)
+    marks = dict.fromkeys(COMPACTED, REVISION.pack(revision, b"_", 0))
+    buckets[b"meta"] = sorted((dict(buckets.get(b"meta", ())) | marks).items())
+    changed = write_bolt(buckets)
+    return changed + sha256(changed).digest() if len(database) < len(data) else changed
 
 
 def _auth(buckets: Mapping[bytes, Iterable[tuple[bytes, bytes]]]) -> AuthTable:

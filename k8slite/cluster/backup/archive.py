@@ -44,6 +44,8 @@ __all__ = [
 
 MANIFEST: Final = "backup.json"
 OBJECTS: Final = "objects"
+SNAPSHOT: Final = "etcd.db"
+"""It replaces OBJECTS in the backup of an upstream cluster."""
 DIGEST: Final = "SHA256"
 TREES: Final = ("volumes", "images")
 SPARSE_SIZE: Final = "K8SLITE.size"
@@ -60,7 +62,9 @@ PATH_BYTES_MAX: Final = 4095
 COMPRESSION: Final = 1
 """gzip's fastest level, since volumes may be large."""
 
-_FILE: Final = re.compile(r"backup\.json|objects|(pki|config|manifests/[a-z0-9][-.a-z0-9]*)/[^/]+")
+_FILE: Final = re.compile(
+    r"backup\.json|objects|etcd\.db|(pki|config|manifests/[a-z0-9][-.a-z0-9]*)/[^/]+"
+)
 _CONTENT: Final = re.compile(
     r"(volumes|images/layers/chains|images/layers(?!/chains/))/[^/]+/.+", re.DOTALL
 )
@@ -242,7 +246,7 @@ class _Checker:
         if entry.type != tarfile.REGTYPE:
             return "is not a regular file"
         self._file_bytes += entry.size
-        is_large = entry.name != OBJECTS and entry.size > FILE_BYTES_MAX
+        is_large = entry.name not in (OBJECTS, SNAPSHOT) and entry.size > FILE_BYTES_MAX
         return "is too large" if is_large or self._file_bytes > FILES_BYTES_MAX else ""
 
     def _of_tree(self, entry: tarfile.TarInfo) -> str:

@@ -21,6 +21,8 @@ from k8slite.cluster.backup.archive import BadBackup
 from k8slite.cluster.backup.manifest import Manifest
 from k8slite.cluster.backup.relocation import RESOURCES, Key, Site, relocate, volume_names
 from raftkv.base.text_files import decode_text
+from raftkv.errors import KvError
+from raftkv.recovery import summarize_etcd
 
 __all__ = ["Contents", "encryption_in", "read_contents", "unreadable"]
 
@@ -37,6 +39,13 @@ class Contents:
     files: Mapping[str, bytes]
     items: list[Item]
     encryption: Encryption
+    snapshot: bytes = b""
+    """The store of an upstream cluster, whose backup has no `items`."""
+
+    @property
+    def count(self) -> int:
+        """The number of objects. Raises KvError if the snapshot is damaged."""
+        return len(summarize_etcd(self.snapshot).keys if self.snapshot else self.items)
 
     @property
     def site(self) -> Site:
@@ -128,6 +137,8 @@ def read_contents(file: IO[bytes], room: int) -> Contents:
     _check_keys(_below(files, "pki"))
     config = _below(files, "config")
     settings.install(manifest.spec, config, Path())
+    if manifest.spec.upstream:
+        return _with_snapshot(manifest, files)
     items = objects.decode(files.pop(archive.OBJECTS, b""), manifest.revision)
     try:
         name = manifest.spec.encryption_provider_config
@@ -138,6 +149,17 @@ def read_contents(file: IO[bytes], room: int) -> Contents:
     except (ValueError, LookupError, TypeError, AttributeError, AssertionError) as error:
         raise BadBackup(f"its objects cannot be read: {error!r}") from error
     return contents
+
+
+def _with_snapshot(manifest: Manifest, files: dict[str, bytes]) -> Contents:
+    snapshot = files.pop(archive.SNAPSHOT, b"")
+    try:
+        revision = summarize_etcd(snapshot).revision
+    except KvError as error:
+        raise BadBackup(f"its {archive.SNAPSHOT} is missing or invalid: {error}") from error
+    if revision != manifest.revision:
+        raise BadBackup(f"its {archive.SNAPSHOT} is not at revision {manifest.revision}")
+    return Contents(manifest, files, [], Encryption(()), snapshot)
 
 
 def _check_keys(pki: Mapping[str, bytes]) -> None:

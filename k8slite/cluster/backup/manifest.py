@@ -13,9 +13,9 @@ from k8slite.cluster.spec import ClusterSpec, Place
 
 __all__ = ["FORMAT", "Manifest"]
 
-FORMAT: Final = 4
+FORMAT: Final = 5
 """The version of the archive and of everything in it. Format 1 has no sparse files. Since format 4,
-the numbers of control planes may have gaps.
+the numbers of control planes may have gaps. Since format 5, the store may be a snapshot of etcd.
 """
 REVISION_MAX: Final = 2**62
 

@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
+import tempfile
+from typing import Final
+
 import trio
 
 from k8slite.apiserver.config import EtcdConfig, StoreConfig
 from k8slite.apiserver.store.base import Item
+from k8slite.cluster import control
 from k8slite.cluster.backup import objects
 from k8slite.cluster.layout import Layout
+from k8slite.cluster.requests import SaveEtcdSnapshot
 from k8slite.cluster.spec import ClusterSpec, Place
 from k8slite.cluster.store.opening import open_cluster_store
 from k8slite.cluster.store_backends import find_store
 from raftkv.base.linux.host import OsHost, load_tls
 from raftkv.errors import KvError
+from raftkv.recovery import summarize_etcd
 
 __all__ = ["CannotRead", "read_objects"]
+
+SNAPSHOT_SECONDS: Final = 300.0
 
 
 class CannotRead(Exception):
@@ -43,10 +51,24 @@ def read_objects(layout: Layout, spec: ClusterSpec, place: Place) -> tuple[int, 
     try:
         return trio.run(read)
     except (KvError, trio.TooSlowError) as error:
-        raise CannotRead(
-            f"its store cannot be read ({str(error) or 'no answer'}): see "
-            f"`k8slite status --name {spec.name}`"
-        ) from error
+        raise _unreadable(spec, str(error)) from error
+
+
+def read_snapshot(layout: Layout, spec: ClusterSpec) -> tuple[int, bytes]:
+    """The revision and a snapshot of an upstream cluster's etcd. Raises CannotRead, OSError."""
+    with tempfile.NamedTemporaryFile(dir=layout.data(""), prefix=".snapshot-") as file:
+        request = SaveEtcdSnapshot(file.name)
+        try:
+            control.ask(layout.socket, request, seconds=SNAPSHOT_SECONDS)
+            data = file.read()
+            return summarize_etcd(data).revision, data
+        except (control.Refused, control.NotRunning, KvError, TimeoutError) as error:
+            raise _unreadable(spec, str(error).removeprefix(f"{request.op}: ")) from error
+
+
+def _unreadable(spec: ClusterSpec, why: str) -> CannotRead:
+    advice = f"see `k8slite status --name {spec.name}`"
+    return CannotRead(f"its store cannot be read ({why or 'no answer'}): {advice}")
 
 
 def _store_config(layout: Layout, spec: ClusterSpec, place: Place) -> StoreConfig | EtcdConfig:

@@ -24,11 +24,13 @@ from k8slite.cluster import lock
 from k8slite.cluster.backup import archive, settings, trees
 from k8slite.cluster.backup.contents import Contents
 from k8slite.cluster.backup.relocation import Site
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host import user_namespace
 from k8slite.cluster.launcher import allocate, cleanup, stop
 from k8slite.cluster.layout import Layout, NoSuchCluster, known, register, unregister, write_file
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.spec import ETCD_FILES, ClusterSpec, InvalidSpec, Place
+from k8slite.cluster.store.snapshots import restore_snapshot
 from raftkv import recovery
 from raftkv.base.linux.host import OsDisk
 from raftkv.base.linux.syscalls import libc
@@ -146,7 +148,10 @@ def _write(
         _write_files(layout.node(node) / "manifests", contents.below(f"manifests/{node}"))
     machines.write(layout, spec, place, {*manifest.deleted_machines} & {*machines.node_names(spec)})
     step("objects")
-    _write_store(contents, Site(spec, place, str(layout.root)), layout)
+    if contents.snapshot:
+        _write_snapshot(contents.snapshot, spec, layout)
+    else:
+        _write_store(contents, Site(spec, place, str(layout.root)), layout)
     if manifest.volumes or manifest.images:
         step(" and ".join(tree for tree in archive.TREES if getattr(manifest, tree)))
         entries = (e for e in archive.entries(file) if e[0].name.partition("/")[0] in archive.TREES)
@@ -200,6 +205,34 @@ def _write_files(directory: Path, files: dict[str, bytes]) -> None:
     for name, data in files.items():
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_file(directory / name, data, 0o644 if name.endswith(".crt") else 0o600)
+
+
+def why_not_here(contents: Contents, spec: ClusterSpec, layout: Layout) -> str:
+    """Explain why the backup of an upstream cluster cannot become this cluster, or return ""."""
+    if not contents.snapshot:
+        return ""
+    manifest = contents.manifest
+    old = manifest.spec
+    # Its objects are restored as they are, so they name the original's volumes and addresses.
+    if (spec.name, str(layout.root)) != (old.name, manifest.directory):
+        return (
+            "the backup of an upstream cluster can only take the place of the original: restore "
+            f"it with --name {old.name} --dir {manifest.directory}"
+        )
+    if (spec.pod_cidr, spec.service_cidr) != (old.pod_cidr, old.service_cidr):
+        return "an upstream cluster keeps its ranges: leave out --pod-cidr and --service-cidr"
+    distribution = distribution_of(spec)
+    return distribution.why_no_start() or distribution.store_data(layout).why_no_recovery()
+
+
+def _write_snapshot(snapshot: bytes, spec: ClusterSpec, layout: Layout) -> None:
+    path = layout.data("snapshot.db")
+    write_file(path, snapshot, 0o600)
+    try:
+        restore_snapshot(layout, spec, distribution_of(spec).store_data(layout), path)
+    except (KvError, ValueError) as error:
+        raise CannotRestore(f"the objects cannot be restored: {error}") from error
+    path.unlink()
 
 
 def _write_store(contents: Contents, site: Site, layout: Layout) -> None:

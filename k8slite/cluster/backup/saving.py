@@ -24,13 +24,12 @@ from k8slite.cluster import lock
 from k8slite.cluster.backup import archive, objects, settings, trees
 from k8slite.cluster.backup.contents import encryption_in, read_contents, unreadable
 from k8slite.cluster.backup.manifest import Manifest
-from k8slite.cluster.backup.reading import CannotRead, read_objects
+from k8slite.cluster.backup.reading import CannotRead, read_objects, read_snapshot
 from k8slite.cluster.config_files import ConfigFile
-from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host import user_namespace
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.spec import ClusterSpec, Place
 from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
 
 __all__ = ["CannotSave", "Saved", "save"]
@@ -63,15 +62,10 @@ def save(
     step: Callable[[str], None] = lambda words: None,
 ) -> Saved:
     """Write a backup, reporting each stage to `step`. Raises CannotSave or OSError."""
-    if reason := distribution_of(layout.read()[0]).why_not("a backup"):
-        raise CannotSave(reason)
     with _operation_lock(layout), _replacing(path) as file:
         spec, place = layout.read()
         step("objects")
-        try:
-            revision, items = read_objects(layout, spec, place)
-        except CannotRead as error:
-            raise CannotSave(str(error)) from error
+        revision, items, stored = _read_store(layout, spec, place)
         try:
             chosen, notes = settings.choose(layout, spec, functools.partial(_fits, items))
             named, config = settings.gather(spec, chosen)
@@ -88,7 +82,7 @@ def save(
             volumes=volumes,
             images=images,
         )
-        files = {archive.MANIFEST: manifest.to_bytes(), archive.OBJECTS: objects.encode(items)}
+        files = {archive.MANIFEST: manifest.to_bytes(), **stored}
         files |= _files_in(layout.pki, "pki")
         files |= {f"config/{name}": data for name, data in config.items()}
         for node in machines.node_names(spec):
@@ -112,8 +106,22 @@ def save(
         else:
             write()
         step("verifying")
-        _verify(file, spec, items)
-        return Saved(manifest, len(items), os.fstat(file.fileno()).st_size, notes)
+        count = _verify(file, spec, items)
+        return Saved(manifest, count, os.fstat(file.fileno()).st_size, notes)
+
+
+def _read_store(
+    layout: Layout, spec: ClusterSpec, place: Place
+) -> tuple[int, list[Item], dict[str, bytes]]:
+    """Return the store's revision, the objects that k8slite can verify, and the archive's entry."""
+    try:
+        if spec.upstream:
+            revision, snapshot = read_snapshot(layout, spec)
+            return revision, [], {archive.SNAPSHOT: snapshot}
+        revision, items = read_objects(layout, spec, place)
+    except CannotRead as error:
+        raise CannotSave(str(error)) from error
+    return revision, items, {archive.OBJECTS: objects.encode(items)}
 
 
 def _fits(items: list[Item], option: str, file: ConfigFile) -> bool:
@@ -121,8 +129,8 @@ def _fits(items: list[Item], option: str, file: ConfigFile) -> bool:
     return option != "encryption_provider_config" or not unreadable(items, encryption_in(file.data))
 
 
-def _verify(file: BinaryIO, spec: ClusterSpec, items: list[Item]) -> None:
-    """Read the archive as `restore` does, and every object in it. Raises CannotSave, OSError."""
+def _verify(file: BinaryIO, spec: ClusterSpec, items: list[Item]) -> int:
+    """Read the archive as `restore` does, and count its objects. Raises CannotSave, OSError."""
     try:
         contents = read_contents(file, sys.maxsize)
     except archive.BadBackup as error:
@@ -140,6 +148,7 @@ def _verify(file: BinaryIO, spec: ClusterSpec, items: list[Item]) -> None:
             f"{len(lost)} of its objects cannot be read with the configuration that it uses "
             f"({', '.join(lost[:3])}{', ...' if len(lost) > 3 else ''}): {advice}"
         )
+    return contents.count
 
 
 def _operation_lock(layout: Layout) -> lock.Lock:

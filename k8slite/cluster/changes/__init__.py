@@ -9,6 +9,7 @@ view.py        the observed state (pure)
 steps.py       what a plan can ask for (pure)
 membership.py  the next step to add, remove or replace control planes (pure)
 plans.py       the next step for restarts and repairs (pure)
+rollout.py     the next step to apply new store settings (pure)
 node_plan.py   the next step for nodes (pure)
 targets.py     the components that a name means (pure)
 runner.py      the loop

@@ -27,14 +27,14 @@ from k8slite.cluster.changes.node_plan import DRAINING, node_of, pod_of
 from k8slite.cluster.changes.runner import NotChanged, NotYet, Unfinished
 from k8slite.cluster.changes.view import Node, View, view_of
 from k8slite.cluster.context import Context
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Request
 from k8slite.cluster.nodes.machines import marks_of
 from k8slite.cluster.spec import ClusterSpec, Component
+from k8slite.cluster.store.interface import StoreAdmin
 from raftkv.base.linux.host import OsHost
 from raftkv.base.starvation import stretched
-from raftkv.client import KvClient
-from raftkv.client import open_client as open_store
 from raftkv.errors import KvError
 
 __all__ = ["LiveCluster", "open_cluster"]
@@ -146,13 +146,11 @@ class LiveCluster:
         except TimeoutError as error:
             raise NotChanged("the supervisor does not answer: `k8slite logs supervisor`") from error
 
-    async def _in_store(self, request: Callable[[KvClient], Awaitable[None]]) -> None:
-        host = self._context.host
-        tls = self._context.tls("store-ca", "store-client")
-        endpoints = self._context.place.raft_clients()
+    async def _in_store(self, request: Callable[[StoreAdmin], Awaitable[None]]) -> None:
+        distribution = distribution_of(self._context.spec)
         try:
             with trio.fail_after(STORE_SECONDS):
-                async with open_store(endpoints, host.net, tls=tls, rng=host.rng) as store:
+                async with distribution.open_store_admin(self._context) as store:
                     await request(store)
         except KvError as error:
             raise NotYet(f"the store refuses: {error}") from error

@@ -13,9 +13,11 @@ __all__ = [
     "with_ports_of",
 ]  # fmt: skip
 
+ROLLING: Final = ("heartbeat_interval", "election_timeout", "quota_backend_bytes")
+"""The options that a component reads only when it starts: see `rollout.py`."""
 CHANGEABLE: Final = (
     "control_planes", "nodes", "vacant", "publish", "registry_mirrors", "node_settings",
-    "host_loopback_ports", "skip_control_planes",
+    "host_loopback_ports", "skip_control_planes", *ROLLING,
 )  # fmt: skip
 IMPLIED: Final = (
     "name", "user_namespace", "runtime_endpoint", "etcd_servers", "store_argument", "store_package",
@@ -56,12 +58,17 @@ def with_changeable(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
     if len(set(names)) < len(names):
         raise InvalidSpec("two nodes would have one name: run the command again")
     return attrs.evolve(
-        old,
+        with_rolling_of(old, wanted),
         publish=wanted.publish,
         registry_mirrors=wanted.registry_mirrors,
         host_loopback_ports=wanted.host_loopback_ports,
         node_settings=tuple(nodes),
     )
+
+
+def with_rolling_of(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:
+    """Return the old spec with only the options in `ROLLING` updated from `wanted`."""
+    return attrs.evolve(old, **{option: getattr(wanted, option) for option in ROLLING})
 
 
 def with_ports_of(old: ClusterSpec, wanted: ClusterSpec) -> ClusterSpec:

@@ -8,21 +8,30 @@ import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.messages import Json
 from k8slite.cluster.nodes.system_pods import withdraw_stale_pods
 from k8slite.cluster.processes.protocol import (
     AddNodes,
+    ExtendNetwork,
     MakeCertificates,
     RemoveSurplus,
     Survey,
     SurveyStore,
 )
-from k8slite.cluster.requests import ForceQuorumWithout
+from k8slite.cluster.requests import (
+    ForceQuorumWithout,
+    MoveEtcdLeader,
+    RemoveEtcdMember,
+    SaveEtcdSnapshot,
+)
 from k8slite.cluster.spec import ClusterSpec
 
 if TYPE_CHECKING:
     from k8slite.cluster.context import Context, Jobs
+    from k8slite.cluster.store.interface import StoreData
+    from k8slite.cluster.upstream.etcd_members import EtcdMembers
 
 __all__ = ["JOBS", "surplus"]
 
@@ -33,6 +42,7 @@ def _certificates(context: Context, job: MakeCertificates) -> None:
     from k8slite.cluster.identity.certificates import identities_of
     from k8slite.cluster.identity.pki import make_pki
 
+    distribution_of(context.spec).make_credentials(context.layout, context.place)
     make_pki(context.layout.pki, identities_of(context.spec, context.place))
 
 
@@ -64,6 +74,12 @@ def _add_nodes(context: Context, job: AddNodes) -> dict[str, str]:
         )
         nodes.append(node)
     return {spec.node_name(node.index): node.netns for node in nodes}
+
+
+def _extend_network(context: Context, job: ExtendNetwork) -> None:
+    from k8slite.network.topology import Switch
+
+    distribution_of(context.spec).connect(Switch(**job.switch), context.place)
 
 
 def surplus(layout: Layout, spec: ClusterSpec) -> list[Path]:
@@ -104,19 +120,33 @@ def _remove_surplus(context: Context, job: RemoveSurplus) -> None:
             path.unlink()
 
 
+def _store(context: Context) -> StoreData:
+    return distribution_of(context.spec).store_data(context.layout)
+
+
 def _survey_store(context: Context, job: SurveyStore) -> Survey:
     from k8slite.cluster.store.recovery import survey
 
-    return Survey(survey(context.layout, context.spec).outage)
+    return Survey(survey(context.layout, context.spec, store=_store(context)).outage)
 
 
 def _force_quorum(context: Context, job: ForceQuorumWithout) -> Json:
     from k8slite.cluster.store.recovery import force_quorum
 
-    return force_quorum(context.layout, context.spec, job.down)
+    return force_quorum(context.layout, context.spec, job.down, _store(context))
+
+
+def _etcd(context: Context) -> EtcdMembers:
+    from k8slite.cluster.upstream.etcd_members import EtcdMembers
+
+    return EtcdMembers(context.layout, context.spec)
 
 
 JOBS: Final[Jobs] = {
+    MoveEtcdLeader: lambda context, job: _etcd(context).move_leader(job.member_id),
+    RemoveEtcdMember: lambda context, job: _etcd(context).remove(job.member_id),
+    SaveEtcdSnapshot: lambda context, job: _etcd(context).save_snapshot(Path(job.path)),
+    ExtendNetwork: _extend_network,
     MakeCertificates: _certificates,
     AddNodes: _add_nodes,
     RemoveSurplus: _remove_surplus,

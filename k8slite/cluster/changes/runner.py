@@ -8,10 +8,11 @@ from typing import Final, Protocol
 
 import trio
 
-from k8slite.cluster.changes.configuring import staying, with_changeable
+from k8slite.cluster.changes.configuring import staying, with_changeable, with_rolling_of
 from k8slite.cluster.changes.membership import numbers_for, plan_membership, plan_replacement
 from k8slite.cluster.changes.node_plan import plan_nodes
 from k8slite.cluster.changes.plans import plan_repair, plan_restart
+from k8slite.cluster.changes.rollout import plan_rollout
 from k8slite.cluster.changes.steps import (
     Evict,
     ForceQuorum,
@@ -29,6 +30,7 @@ __all__ = ["Cluster", "NotChanged", "NotYet", "Runner"]
 
 POLL_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 0.5
+SAVING: Final = "saving the new settings, which each component applies when it restarts"
 
 
 class NotChanged(Exception):
@@ -141,8 +143,10 @@ class Runner:
             await self.scale_nodes(kept, force=False)
         smaller = spec.with_nodes(kept)
         if (new := with_changeable(smaller, wanted)) != smaller:
-            self._show("applying ports and the settings of nodes")
+            is_rolling = new == with_rolling_of(smaller, wanted)
+            self._show(SAVING if is_rolling else "applying ports and the settings of nodes")
             await configure(smaller, new)
+        await self._converge(lambda view: plan_rollout(view, self.restarted))
         if kept != wanted.node_numbers:
             await self.scale_nodes(wanted.node_numbers, force=False)
         if wanted.plane_numbers != spec.plane_numbers:

@@ -16,6 +16,7 @@ from k8slite.cluster.store.advice import cause_of
 
 __all__ = ["Node", "Process", "View", "view_of"]
 
+JOIN_REFUSED: Final = "JoinRefused: "
 LAG_ENTRIES_MAX: Final = 500
 """How far a member may trail the leader and count as caught up, as they are not asked at once."""
 
@@ -41,6 +42,8 @@ class Process:
     """Whether a member of the store has never started, and so cannot be a voter."""
     cut_from: frozenset[str] = frozenset()
     """The names of the members that a fault cuts it off from."""
+    is_outdated: bool = False
+    """Whether it must restart to apply new settings."""
     disk_fault: str = ""
     """What a fault has done to a member's disk: "is full", "hangs" or nothing."""
 
@@ -161,6 +164,8 @@ class View:
             return f"{name} has lost or damaged its data"
         if process.disk_fault:
             return f"the disk of {name} {process.disk_fault}"
+        if not (process.runs or process.is_down) and process.last_words.startswith(JOIN_REFUSED):
+            return f"{name} cannot join the store: {process.last_words.removeprefix(JOIN_REFUSED)}"
         if process.state == "crashed" and process.last_words:
             return f"{name} has crashed ({process.last_words})"
         if process.state in ("waiting", "starting", "crashed"):
@@ -201,6 +206,7 @@ def view_of(answer: Observation, damage: Mapping[int, str]) -> View:
                 last_words=row["last_words"],
                 id=id_,
                 isolated=name in answer.isolated,
+                is_outdated=name in answer.outdated,
                 is_new=id_ in answer.new_ids,
                 damage=cause_of(reported or damage.get(id_, "")),
             )

@@ -145,6 +145,14 @@ class WaitReady(Request[None]):
     nodes: int
 
 
+@attrs.frozen
+class ExtendNetwork(Request[None]):
+    """Connects new control planes to the switch, and gives control planes routes to new nodes."""
+
+    op = "extend-network"
+    switch: Json
+
+
 class MakeCertificates(Request[None]):
     """Creates the certificates of new members and nodes."""
 

@@ -11,7 +11,7 @@ import os
 import signal
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import attrs
 import trio
@@ -78,6 +78,8 @@ class SupervisedProcess:
     settled: trio.Event = attrs.field(factory=trio.Event)
     """Set when it was ready once, or was given up."""
     ready_at: float = attrs.field(default=0.0, init=False)
+    former_options: dict[str, Any] = attrs.field(factory=dict, init=False)
+    """Options of the spec that it keeps until a deliberate restart: see `changes/rollout.py`."""
     crashes: CrashHistory = attrs.field(factory=CrashHistory, init=False)
 
     @property
@@ -260,6 +262,7 @@ def request_of(kept: SupervisedProcess, spec: ClusterSpec, place: Place, layout:
     role = kept.component.role
     number = kept.component.number
     root = str(layout.root)
+    spec = attrs.evolve(spec, **kept.former_options) if kept.former_options else spec
     return Spawn(
         role, kept.name, root, spec, place, number, kept.netns, kept.abroad, settings=kept.settings
     )

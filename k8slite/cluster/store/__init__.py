@@ -4,5 +4,9 @@ members.py    which id each member has, and which members must have data
 joining.py    a new member adds itself to the running store
 opening.py    opens any store through its backend, for API servers and backups
 advice.py     what users are told when a majority is lost
+interface.py  what the procedures need from a store, be it raftkv or etcd
+raftkv_data.py  raftkv's side of that interface
+snapshots.py  puts the store back to a snapshot
+runbook.py    records the equivalent commands of etcd
 recovery.py   examines the members' directories, and forces a new quorum
 """

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import random
-import time
 from collections.abc import Collection
 from typing import Any
 
 import attrs
-import trio
 
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
@@ -20,8 +17,8 @@ from k8slite.cluster.store.advice import (
     NO_SURVIVOR,
     cause_of,
 )
-from raftkv import recovery
-from raftkv.base.linux.host import OsDisk
+from k8slite.cluster.store.interface import StoreData
+from k8slite.cluster.store.raftkv_data import RaftkvData
 from raftkv.recovery import MemberData
 
 __all__ = ["Survey", "force_quorum", "survey"]
@@ -41,7 +38,7 @@ class Survey:
     forcing: bool
     loss: str
     term: int = 0
-    """The term of the last entry of the most advanced member."""
+    """The term of the last entry of the most advanced member; 0 if that is committed."""
 
     @property
     def outage(self) -> str:
@@ -56,14 +53,18 @@ class Survey:
         return "\n  ".join([head, *lines]) + f"\n{advice}"
 
 
-def survey(layout: Layout, spec: ClusterSpec, down: Collection[int] = ()) -> Survey:
+def survey(
+    layout: Layout, spec: ClusterSpec, down: Collection[int] = (), store: StoreData | None = None
+) -> Survey:
     """Read the logs of the members, which may be running. Raises OSError, ValueError, KvError.
 
     The disks of the members with the numbers in `down` are out of reach, and are not read.
+    `store` is raftkv by default.
     """
     record = members.load(layout, spec)
     ids = [record.id_of(number) for number in spec.member_numbers if number not in down]
-    found = {id_: _inspect(layout, id_, record.founders) for id_ in ids}
+    store = store or RaftkvData(layout, spec)
+    found = {id_: _inspect(store, layout, id_) for id_ in ids}
     # A member that has yet to join has nothing to lose, and nothing to continue from.
     new = [
         id_
@@ -71,7 +72,7 @@ def survey(layout: Layout, spec: ClusterSpec, down: Collection[int] = ()) -> Sur
         if (data.index == 0 if data.state == "ok" else id_ not in record.started)
     ]
     found = {id_: data for id_, data in found.items() if id_ not in new}
-    compared = recovery.compare(list(found.values()))
+    compared = store.compare(list(found.values()))
     judged = zip(found, compared.members, strict=True)
     return Survey(
         damage={id_: cause_of(data.reason) for id_, data in judged if data.state != "ok"},
@@ -83,20 +84,18 @@ def survey(layout: Layout, spec: ClusterSpec, down: Collection[int] = ()) -> Sur
     )
 
 
-def _inspect(layout: Layout, id_: int, founders: tuple[int, ...]) -> MemberData:
+def _inspect(store: StoreData, layout: Layout, id_: int) -> MemberData:
     directory = members.directory_of(layout, members.number_of(id_))
     if not directory.is_dir():
         return MemberData(state="lost", reason=f"its directory {directory} is missing")
-    disk = OsDisk(str(directory))
-    data = recovery.inspect(disk)
-    if data.state != "ok":  # a running member may have deleted an old file while we read
-        data = recovery.inspect(disk)
-    if data.state == "ok" and data.member != id_:
-        return MemberData(state="lost", reason=f"it has the log of member {data.member}")
-    return data if data.voters else attrs.evolve(data, voters=founders)
+    data = store.inspect(id_)
+    # A running member may have changed its files while we read them.
+    return data if data.state == "ok" else store.inspect(id_)
 
 
-def force_quorum(layout: Layout, spec: ClusterSpec, down: Collection[int] = ()) -> dict[str, Any]:
+def force_quorum(
+    layout: Layout, spec: ClusterSpec, down: Collection[int] = (), store: StoreData | None = None
+) -> dict[str, Any]:
     """Make the most advanced member the only voter, and let all others join it without data.
 
     No member may run. If this is interrupted, none can start until it is repeated. Returns a report
@@ -105,13 +104,15 @@ def force_quorum(layout: Layout, spec: ClusterSpec, down: Collection[int] = ()) 
     The data of the members in `down` is not read. They get new IDs like the others, or they could
     revive the old store beside the new one when they come back.
     """
-    found = survey(layout, spec, down)
+    store = store or RaftkvData(layout, spec)
+    found = survey(layout, spec, down, store)
     if not found.best:
         raise ValueError(NO_REACHABLE_SURVIVOR if down else NO_SURVIVOR)
+    if reason := store.why_no_recovery():
+        raise ValueError(reason)
     record = members.load(layout, spec)
     members.save(layout, attrs.evolve(record, forcing=True))
-    disk = OsDisk(str(members.directory_of(layout, found.best)))
-    forced = trio.run(recovery.force_new_quorum, disk, random.Random(), time.time())
+    revisions = store.force_quorum(record.id_of(found.best))
     others = [number for number in spec.member_numbers if number != found.best]
     members.renew(layout, attrs.evolve(record, forcing=False), others)
     return {
@@ -119,7 +120,7 @@ def force_quorum(layout: Layout, spec: ClusterSpec, down: Collection[int] = ()) 
         "replaced": [f"raftkv-{number}" for number in others if number not in down],
         "down": [f"raftkv-{number}" for number in others if number in down],
         "last_term": found.term,
-        "last_revision": forced.old_revision,
-        "new_revision": forced.revision,
+        "last_revision": revisions.last,
+        "new_revision": revisions.new,
         "loss": found.loss,
     }

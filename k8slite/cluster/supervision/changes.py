@@ -16,12 +16,19 @@ import trio
 from k8slite.cluster import control
 from k8slite.cluster.changes.configuring import kubelets_to_restart, with_changeable
 from k8slite.cluster.changes.jobs import surplus
+from k8slite.cluster.changes.rollout import former_options
 from k8slite.cluster.changes.survivors import why_not_force, within_reach
 from k8slite.cluster.changes.view import view_of
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.health.store import is_isolated
-from k8slite.cluster.messages import Json
+from k8slite.cluster.messages import Json, Request
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.processes.protocol import AddNodes, MakeCertificates, RemoveSurplus
+from k8slite.cluster.processes.protocol import (
+    AddNodes,
+    ExtendNetwork,
+    MakeCertificates,
+    RemoveSurplus,
+)
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.publishing import PortTaken
 from k8slite.cluster.requests import (
@@ -29,20 +36,24 @@ from k8slite.cluster.requests import (
     ForceQuorum,
     ForceQuorumFrom,
     ForceQuorumWithout,
+    MoveEtcdLeader,
     Observation,
     Observe,
+    RemoveEtcdMember,
     ReplaceControlPlane,
     ReplaceMember,
     Resize,
     Restart,
+    SaveEtcdSnapshot,
     SetControlPlanes,
     SetNodes,
 )
-from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, components
+from k8slite.cluster.spec import CONTROL_ROLES, ROLES, ClusterSpec, components
 from k8slite.cluster.store import members
 from k8slite.cluster.supervision.making_network import place_in_network
 from k8slite.cluster.supervision.observing import rows_of
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
+from k8slite.cluster.timings import timings_of
 from raftkv.base.reports import report
 
 __all__ = ["Requests", "remove_surplus"]
@@ -60,6 +71,9 @@ Change = (
     | ReplaceControlPlane
     | ForceQuorum
     | ForceQuorumFrom
+    | MoveEtcdLeader
+    | RemoveEtcdMember
+    | SaveEtcdSnapshot
 )
 
 ELECTED_ROLES: Final = ("scheduler", "controller-manager")
@@ -109,6 +123,8 @@ class Requests:
                 return await self._force_quorum()
             case ForceQuorumFrom(survivor):
                 return await self._force_quorum(survivor)
+            case MoveEtcdLeader() | RemoveEtcdMember() | SaveEtcdSnapshot():
+                await self._supervisor.job(request)
             case Configure(wanted):
                 await self._configure(with_changeable(self._supervisor.spec, wanted))
             case Resize(control_planes, nodes):
@@ -142,6 +158,7 @@ class Requests:
             new_ids=tuple(id_ for id_ in record.ids if id_ not in record.started),
             isolated=tuple(child.name for child in self._isolated(*CONTROL_ROLES)),
             faults=tuple(supervisor.faults.listed()),
+            outdated=tuple(child.name for child in self._of(*ROLES) if child.former_options),
         )
 
     def _isolated(self, *roles: str) -> list[SupervisedProcess]:
@@ -176,6 +193,7 @@ class Requests:
                 yield
             finally:
                 for child in group:
+                    child.former_options = {}
                     child.start_afresh()
 
     async def _restart(self, child: SupervisedProcess) -> None:
@@ -211,18 +229,26 @@ class Requests:
                 await self._supervisor.faults.heal([child.name for child in group])
 
     async def _force_quorum(self, survivor: int = 0) -> Json:
-        """Force a new quorum, and restart components whose caches may hold lost writes.
-
-        No fault ends. Components that a fault holds down stay down, and restart when it ends.
-        """
-        supervisor = self._supervisor
-        store = self._of("raftkv")
         view = view_of(await self._observe(), {})
         if obstacle := why_not_force(view, survivor):
             raise ValueError(obstacle)
         reached = [member.number for member in within_reach(view, survivor)]
         read = [survivor] if survivor else reached
         unread = tuple(member.number for member in view.members if member.number not in read)
+        forced = await self._rebuild_store(ForceQuorumWithout(unread))
+        renewed = [member for member in view.members if member.name != forced["survivor"]]
+        return forced | {
+            "replaced": [member.name for member in renewed if member.number in reached],
+            "down": [member.name for member in renewed if member.number not in reached],
+        }
+
+    async def _rebuild_store(self, job: Request[Json]) -> Json:
+        """Run a job that starts a new store, and restart components that may cache lost writes.
+
+        No fault ends. Components that a fault holds down stay down, and restart when it ends.
+        """
+        supervisor = self._supervisor
+        store = self._of("raftkv")
         await supervisor.job(MakeCertificates())
         dead = [child for child in store if child.paused or child.dead_until is not None]
         others = [k for k in self._of(*CONTROL_ROLES, "kubelet", "fleet") if k not in store]
@@ -234,15 +260,11 @@ class Requests:
             supervisor.fenced.update(process.pid for process in paused if process)
             awake = [child for child in store if child not in dead]
             async with self._stopped([*awake, *running], graceful=False):
-                forced = await supervisor.job(ForceQuorumWithout(unread))
+                forced = await supervisor.job(job)
                 report("quorumForced", **{field: forced[field] for field in REPORTED})
                 for child in dead:
                     child.became_ready = trio.Event()  # it is a new member, which has no data yet
-        renewed = [member for member in view.members if member.name != forced["survivor"]]
-        return forced | {
-            "replaced": [member.name for member in renewed if member.number in reached],
-            "down": [member.name for member in renewed if member.number not in reached],
-        }
+        return forced
 
     # --- a changed description ------------------------------------------------------------------
 
@@ -252,6 +274,11 @@ class Requests:
         await supervisor.publisher.publish(new)
         supervisor.layout.write(new, supervisor.place)
         supervisor.spec = new
+        supervisor.timings = new.tuned(timings_of(new.fast, realistic=new.realistic))
+        for child in self._of(*ROLES):
+            role = child.component.role
+            if role in CONTROL_ROLES or child.alive:  # a dead node starts with the new options
+                child.former_options = former_options(role, old, child.former_options, new)
         machines.write(supervisor.layout, new, supervisor.place, supervisor.deleted)
         numbers = kubelets_to_restart(old, new)
         for child in self._of("kubelet", "fleet"):
@@ -309,6 +336,8 @@ class Requests:
             await supervisor.job(MakeCertificates(), spec=new)
         if joining:
             members.renew(layout, members.load(layout, old), joining)
+        if (joining or coming) and distribution_of(new).has_own_networks:
+            await supervisor.job(ExtendNetwork(supervisor.switch), spec=new)
         if not new.bridged or not coming:
             return {}
         job = AddNodes(supervisor.switch, min(coming), tuple(old.node_numbers))

@@ -7,5 +7,10 @@ addresses.py    their addresses in a cluster (pure)
 launching.py    turns a component's process into its program, with a monitor beside it
 output.py       reads levels and elections from their output
 monitors.py     tells the supervisor how each program is doing
+etcd_api.py     a client of etcd's JSON gateway
+etcd_status.py  a member's status in raftkv's terms (pure)
+etcd_members.py adds, promotes and removes members
+etcd_start.py   how a member starts, and when it must not
+etcd_data.py    inspects and restores the members' directories
 permissions.py  the roles that our nodes and cloud controllers need
 """

@@ -20,6 +20,10 @@ def private_address(role: str, number: int) -> str:
     return f"192.0.2.{10 * number + CONTROL_ROLES.index(role)}"
 
 
+def etcd_url(number: int, port: int) -> str:
+    return f"https://{private_address('raftkv', number)}:{port}"
+
+
 def all_addresses(spec: ClusterSpec, place: Place) -> dict[str, list[str]]:
     """Return the IP addresses of each program, by the name of its component."""
     return {

@@ -17,7 +17,12 @@ from k8slite.cluster.layout import Layout
 from k8slite.cluster.options.flags import flag_of
 from k8slite.cluster.spec import ADMISSION_PLUGINS, APISERVER_FILES, ClusterSpec, Component, Place
 from k8slite.cluster.timings import REALISTIC, store_timers
-from k8slite.cluster.upstream.addresses import ETCD_CLIENT_PORT, ETCD_PEER_PORT, private_address
+from k8slite.cluster.upstream.addresses import (
+    ETCD_CLIENT_PORT,
+    ETCD_PEER_PORT,
+    etcd_url,
+    private_address,
+)
 from raftkv.base.etcd_program import member_flags
 
 PASSED_ON: Final = {
@@ -121,20 +126,18 @@ def versioned_etcd_flags(version: tuple[int, ...]) -> list[str]:
     return flags
 
 
-def _etcd_url(number: int, port: int) -> str:
-    return f"https://{private_address('raftkv', number)}:{port}"
-
-
 def _member_flags(member: Component, spec: ClusterSpec, layout: Layout) -> Iterator[str]:
-    numbers = range(1, spec.control_planes + 1)
-    peers = {Component(member.role, n).name: _etcd_url(n, ETCD_PEER_PORT) for n in numbers}
-    client_url = _etcd_url(member.number, ETCD_CLIENT_PORT)
+    numbers = spec.member_numbers
+    peers = {Component(member.role, n).name: etcd_url(n, ETCD_PEER_PORT) for n in numbers}
+    client_url = etcd_url(member.number, ETCD_CLIENT_PORT)
     yield from member_flags(member.name, layout.data(member.name), client_url, peers)
     yield "--snapshot-count=10000"
     if any(spec.given_timers):
         heartbeat, election = store_timers(REALISTIC, *spec.given_timers)
         yield f"--heartbeat-interval={int(round(1000 * heartbeat, 6))}"
         yield f"--election-timeout={round(1000 * election)}"
+    if spec.quota_backend_bytes:
+        yield f"--quota-backend-bytes={spec.quota_backend_bytes}"
     for side in ("", "peer-"):
         yield f"--{side}cert-file={layout.pki}/{member.name}.crt"
         yield f"--{side}key-file={layout.pki}/{member.name}.key"
@@ -146,7 +149,7 @@ def _server_flags(
     server: Component, spec: ClusterSpec, place: Place, layout: Layout
 ) -> Iterator[str]:
     host, port = place.apiserver_for_pods(server.number)
-    store = _etcd_url(server.number, ETCD_CLIENT_PORT)
+    store = etcd_url(server.number, ETCD_CLIENT_PORT)
     # The first issuer signs. The one in `apiserver_flags` keeps existing tokens valid.
     yield "--service-account-issuer=https://kubernetes.default.svc.cluster.local"
     yield from apiserver_flags(layout.pki, host, port, [store], place.service_cidr)

@@ -23,7 +23,15 @@ from k8slite.network import namespaces
 from raftkv.base.linux.syscalls import CLONE_NEWUTS, libc
 from raftkv.base.reports import report
 
-FOREIGN_SETTINGS: Final = ("ETCD_", "KUBERNETES_", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY")
+FOREIGN_SETTINGS: Final = (
+    "ETCD_",
+    "ETCDCTL_",
+    "ETCDUTL_",
+    "KUBERNETES_",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "ALL_PROXY",
+)
 """Prefixes of variables in the user's environment that would reconfigure the programs."""
 
 
@@ -34,25 +42,45 @@ class Program:
     netns: str
     raft_role: tuple[str, int] = ("follower", 0)
     holds_lease: bool = False
+    learner: int = 0
+    """The number of the member that was added last."""
+    also_hear: Callable[[str], None] | None = None
 
     def hear(self, line: str) -> None:
+        if self.also_hear is not None:
+            self.also_hear(line)
         self.holds_lease |= output.acquires_lease(line)
         if (role := output.raft_role_in(line)) and role != self.raft_role:
             self.raft_role = role
             report("role", role=role[0], term=role[1], leader=0, reason="")
+        if found := output.membership_change_in(line):
+            change, number = found
+            self.learner = number if change == "add" else self.learner
+            if self.raft_role[0] == "leader":  # etcd tells of a change only once it is committed
+                report("membershipProposed", change=change, id=number or self.learner)
 
 
 @contextmanager
-def become(command: Sequence[str], netns: str, hostname: str) -> Iterator[Program]:
-    """Replace this single-threaded process by the program, and run the block in its monitor."""
+def become(
+    command: Sequence[str],
+    netns: str,
+    hostname: str,
+    prepare: Callable[[Sequence[str]], Sequence[str]] = list,
+    hear: Callable[[str], None] | None = None,
+) -> Iterator[Program]:
+    """Replace this single-threaded process by the program, and run the block in its monitor.
+
+    `prepare` runs in the program's network, and returns the final command. `hear` gets its output.
+    """
     pid = os.getpid()
     ours, theirs = socket.socketpair()
     if os.fork():
         ours.close()
         theirs.recv(1)  # the monitor is reading, so even an immediate error reaches the log
-        _execute(command, netns, hostname, theirs.fileno())
+        namespaces.enter(netns)
+        _execute(prepare(command), hostname, theirs.fileno())
     theirs.close()
-    program = Program(netns)
+    program = Program(netns, also_hear=hear)
     log = logging.getLogger(os.path.basename(command[0]))
     threading.Thread(target=_copy_output, args=(ours, log, program.hear), daemon=True).start()
     try:
@@ -63,8 +91,7 @@ def become(command: Sequence[str], netns: str, hostname: str) -> Iterator[Progra
             os.kill(pid, signal.SIGKILL)
 
 
-def _execute(command: Sequence[str], netns: str, hostname: str, output_fd: int) -> NoReturn:
-    namespaces.enter(netns)
+def _execute(command: Sequence[str], hostname: str, output_fd: int) -> NoReturn:
     # The programs derive the identities in their Leases from the host name.
     if libc.unshare(CLONE_NEWUTS):
         raise OSError(f"cannot give {hostname} its own host name")
@@ -72,8 +99,11 @@ def _execute(command: Sequence[str], netns: str, hostname: str, output_fd: int) 
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     for fd in (1, 2):
         os.dup2(output_fd, fd)
-    kept = {k: v for k, v in os.environ.items() if not k.upper().startswith(FOREIGN_SETTINGS)}
-    os.execve(command[0], list(command), kept)
+    os.execve(command[0], list(command), clean_environment())
+
+
+def clean_environment() -> dict[str, str]:
+    return {k: v for k, v in os.environ.items() if not k.upper().startswith(FOREIGN_SETTINGS)}
 
 
 def _copy_output(sock: socket.socket, log: logging.Logger, hear: Callable[[str], None]) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import ssl
+import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import (
     AbstractAsyncContextManager,
@@ -16,6 +17,7 @@ from contextlib import (
     asynccontextmanager,
     suppress,
 )
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -29,7 +31,15 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster import control_plane
 from k8slite.cluster.context import Context, InheritingNet, Running
 from k8slite.cluster.relaying import copy_both_ways
-from k8slite.cluster.upstream.addresses import ETCD_CLIENT_PORT, SECURE_PORTS, private_address
+from k8slite.cluster.store import members
+from k8slite.cluster.upstream.addresses import (
+    ETCD_CLIENT_PORT,
+    ETCD_PEER_PORT,
+    SECURE_PORTS,
+    private_address,
+)
+from k8slite.cluster.upstream.etcd_members import EtcdMembers
+from k8slite.cluster.upstream.etcd_status import HASH_STEP, hash_of, status_of
 from k8slite.cluster.upstream.launching import Program
 from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.host import Address, Listener, Net
@@ -42,6 +52,8 @@ T = TypeVar("T")
 POLL_SECONDS: Final = 0.5
 ANSWER_SECONDS: Final = 5.0
 ETCD_QUOTA_BYTES: Final = 2 * 1024**3
+HASHED_BYTES_PER_SECOND: Final = 20e6
+"""Limits how often a member hashes its database, for which it reads all of it."""
 LOCALHOST: Final = "127.0.0.1"
 VOLUME_CONTROLLERS: Final = (
     "local-provisioner-controller",
@@ -73,37 +85,50 @@ class _Monitor:
 
     @asynccontextmanager
     async def open_etcd(self) -> AsyncIterator[Running]:
-        member = self._context.component
+        layout, spec, member = self._context.layout, self._context.spec, self._context.component
         tls = self._context.tls("store-ca", member.name).client
+        record = members.load(layout, spec)
+        member_id = record.id_of(member.number)
+        quota = spec.quota_backend_bytes or ETCD_QUOTA_BYTES
+        hashed: dict[str, int] = {}
 
-        async def ask(path: str) -> Any:
-            return orjson.loads(await _fetch(client, "POST", f"/v3/{path}", b"{}"))
+        async def observe() -> dict[str, Any]:
+            found = orjson.loads(await _fetch(client, "POST", "/v3/maintenance/status", b"{}"))
+            # A learner lists the members only at its peer port.
+            listed = orjson.loads(await _fetch(peer, "GET", "/members"))
+            return status_of(found, listed, members.load(layout, spec))
+
+        async def keep_hashing() -> None:
+            while True:
+                found = latest() or {}
+                revision = found.get("revision", 0) // HASH_STEP * HASH_STEP
+                # The gateways of etcd 3.4 and 3.5 have no path for HashKV.
+                body = orjson.dumps({"revision": revision})
+                request = partial(_fetch, peer, "GET", "/members/hashkv", body)
+                if revision > hashed.get("revision", 0) and (answer := await _attempt(request)):
+                    hashed.update(hash_of(orjson.loads(answer), revision))
+                await trio.sleep(POLL_SECONDS + found.get("db_size", 0) / HASHED_BYTES_PER_SECOND)
 
         def status() -> dict[str, Any]:
             if (found := latest()) is None:
                 return {}
             role, term = self._program.raft_role
-            return {
-                "program": f"etcd/{found['version']}",
-                "id": member.number,
-                "role": role,
-                "term": term,
-                "leader": numbers.get(found.get("leader"), 0),
-                "members": sorted(numbers.values()),
-                "learners": [],
-                "revision": int(found["header"]["revision"]),
-                "raft_commit": int(found["raftIndex"]),
-                "raft_applied": int(found["raftAppliedIndex"]),
-                "db_size": int(found["dbSize"]),
-                "quota": ETCD_QUOTA_BYTES,
-            }
+            own = {"id": member_id, "role": role, "term": term, "quota": quota}
+            return found | own | {"hash": hashed}
 
         host = private_address(member.role, member.number)
-        async with self._connect(host, ETCD_CLIENT_PORT, tls) as client:
-            listed = (await _retry(lambda: ask("cluster/member/list")))["members"]
-            numbers = {each["ID"]: int(each["name"].rpartition("-")[2]) for each in listed}
-            async with _polling(lambda: ask("maintenance/status"), POLL_SECONDS) as latest:
-                yield Running(status)
+        async with (
+            self._connect(host, ETCD_CLIENT_PORT, tls) as client,
+            self._connect(host, ETCD_PEER_PORT, tls) as peer,
+            _polling(observe, POLL_SECONDS) as latest,
+            open_background() as nursery,
+        ):
+            nursery.start_soon(keep_hashing)
+            # Only the leader knows whether it is still a learner: its own list may be outdated.
+            if member_id not in record.founders:
+                promote = EtcdMembers(layout, spec).promote
+                threading.Thread(target=promote, args=(member_id,), daemon=True).start()
+            yield Running(status)
 
     @asynccontextmanager
     async def open_apiserver(self) -> AsyncIterator[Running]:

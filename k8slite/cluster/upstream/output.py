@@ -16,6 +16,16 @@ _ROLE: Final = re.compile(
     r'"msg":"[0-9a-f]+ became (follower|pre-candidate|candidate|leader) at term (\d+)"'
 )
 _ACQUIRED: Final = re.compile(r'leaderelection\.go:\d+\] "?[Ss]uccessfully acquired lease')
+_CHANGE: Final = re.compile(r'"msg":"(added|removed|promote) member"')
+_CHANGES: Final = {"added": "add", "removed": "remove", "promote": "promote"}
+_PEER: Final = re.compile(r'peer-urls":\["https://192\.0\.2\.(\d)0:')
+_REMOVED: Final = "the member has been permanently removed from the cluster"
+_DAMAGE: Final = re.compile(
+    r"walpb: crc mismatch|wal: (crc mismatch|max entry size limit exceeded|file not found)"
+    r"|invalid database|failed to (recover v3 backend from|find database) snapshot"
+    r"|tocommit\(\d+\) is out of range|found data inconsistency with peers"
+)
+_ENDS_ETCD: Final = re.compile(r'panic: |\{"level":"(fatal|panic)"')
 
 
 def level_of(line: str) -> int:
@@ -37,3 +47,21 @@ def raft_role_in(line: str) -> tuple[str, int] | None:
 def acquires_lease(line: str) -> bool:
     """Whether a scheduler or controller manager starts to lead. It then leads until it exits."""
     return bool(_ACQUIRED.search(line))
+
+
+def membership_change_in(line: str) -> tuple[str, int] | None:
+    """Return the change that etcd has applied, with the member's number or 0 if it is not told."""
+    found = _CHANGE.search(line)
+    if found is None:
+        return None
+    peer = _PEER.search(line)
+    return _CHANGES[found[1]], int(peer[1]) if peer else 0
+
+
+def lasting_error_in(line: str) -> str:
+    """Return the error, in raftkv's terms, if etcd says that it cannot use its data again."""
+    if _REMOVED in line and '"msg":"server error"' in line:
+        return f"MemberRemoved: {_REMOVED}"
+    if _ENDS_ETCD.match(line) and (found := _DAMAGE.search(line)):
+        return f"Corrupt: etcd has stopped with `{found[0]}`"
+    return ""

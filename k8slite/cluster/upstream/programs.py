@@ -52,6 +52,21 @@ def find(name: str, directory: str = "") -> str:
     raise UnusableProgram(name, f"{name} is not {' or '.join(wheres)}")
 
 
+def find_restore_tool(directory: str = "") -> str:
+    """Return the path of the program that restores snapshots for this etcd. Raises UnusableProgram.
+
+    A tool beside etcd is preferred, as another version may write data that etcd cannot read.
+    """
+    etcd = find(ETCD, directory)
+    version = version_of(ETCD, etcd)
+    names = ["etcdutl"] * (version >= (3, 5)) + ["etcdctl"] * (version < (3, 6))
+    places = [*(os.path.join(os.path.dirname(etcd), name) for name in names), *names]
+    if path := next(filter(None, map(shutil.which, places)), None):
+        return path
+    problem = f"restoring etcd {_text(version)} needs its {names[0]}, beside {etcd} or in the PATH"
+    raise UnusableProgram(ETCD, problem)
+
+
 @functools.cache
 def version_of(name: str, path: str) -> tuple[int, ...]:
     """Ask a program for its version. Raises UnusableProgram."""

@@ -14,6 +14,7 @@ from k8slite.lab.base.user_code import error_text, place_of
 from k8slite.lab.checkers.application.standbys import unless_outsider_led
 from k8slite.lab.checkers.checker import Checker
 from k8slite.lab.checkers.conditions.condition import Condition
+from k8slite.lab.checkers.control_plane.programs import foreign_programs
 from k8slite.lab.checkers.crashes import crashes
 from k8slite.lab.checkers.diagnosis.explaining import diagnosed, own_causes
 from k8slite.lab.checkers.diagnosis.notes import pass_notes, shutdown_notes
@@ -104,6 +105,7 @@ def _judge(journal: Journal) -> Verdict:
         caveats.append(str(limit))
     facts = (journal.duration, run.world, run.seed, run.command)
     verdict = Verdict(run.name, checks, journal.derived(failovers), *facts, caveats)
+    verdict = evolve(verdict, programs=foreign_programs(journal))
     verdict = evolve(verdict, concerns_control_plane=concerns_control_plane(journal, checks))
     if verdict.result is Result.PASS:
         verdict = evolve(verdict, caveats=[*_unlimited_errors(journal, checkers), *caveats])

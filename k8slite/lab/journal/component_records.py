@@ -61,7 +61,7 @@ StoreRecord = MembershipProposed | MomentHeld | MomentEnded
 
 
 class Checksum(NamedTuple):
-    """The checksum of a member's state after it applied the log up to this index."""
+    """The checksum of a member's state after it applied the log up to this index; 0 for etcd."""
 
     t: float
     member: str

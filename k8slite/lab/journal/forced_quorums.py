@@ -50,6 +50,8 @@ def _left_behind_at(journal: Journal, forced: QuorumForced) -> float:
     The end of the survivor's log may be entries that were never committed. That leader then gave
     their revisions to other writes, which are lost although their revisions seem to have survived.
     """
+    if not forced.last_term:  # only committed entries were kept
+        return math.inf
     epoch = epoch_at(journal, forced.t) - 1
     elections = (
         change.t

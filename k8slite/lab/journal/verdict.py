@@ -325,6 +325,14 @@ class Verdict:
     """False if the run tests only the user's software, and k8slite's own checks have passed."""
     flaws: Sequence[str] = ()
     """What went wrong without failing a check, such as a killed pod. `caveats` repeats them."""
+    programs: str = ""
+    """The real programs that formed the control plane, or "" if it was k8slite's own."""
+
+    def name_of(self, subject: Subject) -> str:
+        """A subject's name as it appears in a sentence about this run."""
+        return (
+            self.programs if self.programs and subject is Subject.CONTROL_PLANE else subject.words
+        )
 
     @property
     def result(self) -> Result:
@@ -360,10 +368,12 @@ class Verdict:
             causes = [f"cause: {text}" for text in found if text not in check.text]
             caveats = [each for each in self.caveats if each not in found]
             return "; ".join(
-                [f"{self.reason} (a check of {check.subject.words})", *causes, *caveats]
+                [f"{self.reason} (a check of {self.name_of(check.subject)})", *causes, *caveats]
             )
         passed = {each.subject for each in self.checks if each.result is Result.PASS}
-        subjects = " and ".join(each.words for each in Subject if each in passed - {Subject.RUN})
+        subjects = " and ".join(
+            self.name_of(each) for each in Subject if each in passed - {Subject.RUN}
+        )
         summary = f"{self.reason} for {subjects or Subject.RUN.words}"
         return f"{summary}, but {'; '.join(self.caveats)}" if self.caveats else summary
 

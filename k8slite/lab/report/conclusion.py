@@ -21,7 +21,9 @@ def sentence_of(verdict: Verdict) -> str:
         count = passed.count(Subject.APPLICATION)
         checks = {1: "its check", 2: "both checks"}.get(count, f"all {count} checks")
         return f"the application passed {checks}"
-    subjects = [s.words for s in (Subject.APPLICATION, Subject.CONTROL_PLANE) if s in passed]
+    subjects = [
+        verdict.name_of(s) for s in (Subject.APPLICATION, Subject.CONTROL_PLANE) if s in passed
+    ]
     return f"{verdict.reason} for {' and '.join(subjects) or Subject.RUN.words}"
 
 
@@ -37,7 +39,7 @@ def remarks_of(verdict: Verdict) -> Iterator[tuple[str, str]]:
         if diagnosis.fix:
             yield "fix", diagnosis.fix
     if check and check.subject is Subject.CONTROL_PLANE:
-        yield "note", f"{check.name} is a check of {check.subject.words}"
+        yield "note", f"{check.name} is a check of {verdict.name_of(check.subject)}"
     for caveat in dict.fromkeys(verdict.caveats):
         if caveat == leniency_caveat(verdict.leniencies):
             yield from (("note", text) for text in leniency_notes(verdict.leniencies))

@@ -58,7 +58,7 @@ def report_page(journal: Journal, verdict: Verdict) -> str:
     ]
     timeline = views.timeline("Reset")
     pods = pods_section(journal)
-    checks = _checks(listed_checks(verdict))
+    checks = _checks(verdict)
     return page(
         f"{verdict.result.value}: {verdict.name}",
         _banner(journal, verdict),
@@ -109,11 +109,11 @@ def _banner(journal: Journal, verdict: Verdict) -> Html:
         [tag("strong", with_code(reason)), about if description else None],
         remark_rows(remarks_of(verdict)),
         facts((name, value) for name, value in known.items() if value),
-        _overview(listed_checks(verdict)),
+        _overview(verdict),
     )
 
 
-def _overview(checks: Sequence[Check]) -> Html:
+def _overview(verdict: Verdict) -> Html:
     """Summarize the checks in one row per subject, with non-passing checks first."""
 
     def label(check: Check) -> str:
@@ -127,7 +127,7 @@ def _overview(checks: Sequence[Check]) -> Html:
 
     telling = [
         check
-        for check in checks
+        for check in listed_checks(verdict)
         if check.result is not Result.SKIPPED
         and (check.group != "run" or check.result is not Result.PASS)
     ]
@@ -139,7 +139,7 @@ def _overview(checks: Sequence[Check]) -> Html:
             for check in telling
             if check.subject is subject
         ]
-        title = tag("span", subject.words.replace("the", "The"), class_="muted")
+        title = tag("span", verdict.name_of(subject).replace("the", "The"), class_="muted")
         rows.append(tag("div", title, links, class_="overview") if links else None)
     return tag("nav", rows, aria_label="Checks")
 
@@ -194,13 +194,17 @@ def _log_lines(lines: Sequence[LogLine], violated: float) -> Iterator[str]:
     return (f"{t:9.3f}  {text}" for t, text in sorted(rows, key=lambda row: row[0]))
 
 
-def _checks(checks: Sequence[Check]) -> Html:
+def _checks(verdict: Verdict) -> Html:
+    checks = listed_checks(verdict)
+
     def group(subject: Subject) -> Child:
         rows = [_check(check) for check in checks if check.subject is subject]
         if not rows:
             return None
         listed = tag("div", tag("table", rows, class_="checks"), class_="scroll")
-        return tag("div", tag("h3", subject.words.replace("the", "The")), listed, class_="group")
+        return tag(
+            "div", tag("h3", verdict.name_of(subject).replace("the", "The")), listed, class_="group"
+        )
 
     columns = [[group(Subject.APPLICATION), group(Subject.RUN)], [group(Subject.CONTROL_PLANE)]]
     filled = (tag("div", column, class_="details") for column in columns if any(column))

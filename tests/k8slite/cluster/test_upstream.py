@@ -5,6 +5,7 @@ import logging
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -18,6 +19,7 @@ from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, InvalidSpec
 from k8slite.cluster.upstream import commands, output
 from k8slite.cluster.upstream.programs import PROGRAMS, UnusableProgram, describe
 from k8slite.experiments import Invalid
+from k8slite.lab.injection.processes.program_delays import delays_in
 from k8slite.lab.scenario.files import scenario_in
 from k8slite.lab.targets.tasks import CLUSTER_TASKS
 from k8slite.lab.worlds.processes.clusters import check
@@ -79,13 +81,31 @@ def test_options_that_need_our_control_plane_are_refused(options):
         {"lose-disk": {"target": "raftkv-1"}},
         {"delay": {"target": "control-plane-1"}},
         {"skew": {"target": "scheduler-leader", "by": "1m"}},
-        *({"maintenance": task} for task in CLUSTER_TASKS),
+        {"bandwidth": {"target": "raft-leader", "rate": "1mbit"}},
+        {"kill": {"target": "raft-leader", "at": "learner-catch-up"}},
     ],
     ids=lambda step: next(iter(step)),
 )
 def test_faults_that_need_our_control_plane_are_refused_before_the_run(step):
     with pytest.raises(Invalid, match="needs k8slite's own control plane"):
         check(scenario_in(Path(), {**HEADER, "spec": {"steps": [step]}}), ClusterSpec(**UPSTREAM))
+
+
+@pytest.mark.parametrize(
+    "step", [{"delay": {"target": "raft-all"}}, *({"maintenance": task} for task in CLUSTER_TASKS)]
+)
+def test_maintenance_and_delays_of_the_store_are_accepted(step):
+    check(scenario_in(Path(), {**HEADER, "spec": {"steps": [step]}}), ClusterSpec(**UPSTREAM))
+
+
+def test_a_member_delays_what_it_sends_and_what_its_api_server_sends():
+    link = {"to": [0.1, 0.0, None, 0.0], "from": [0.2, 0.0, None, 0.0]}
+    delays = delays_in({"raftkv-2": link, "apiserver-1": link, "node-1": link, "raftkv-3": {}})
+    assert {(socket.inet_ntoa(ip), *delay) for (_, ip), delay in delays.items()} == {
+        ("192.0.2.20", "to raftkv-2", 0.1, 0.0),
+        ("192.0.2.11", "to apiserver-1", 0.1, 0.0),
+        ("192.0.2.11", "from apiserver-1", 0.2, 0.0),
+    }
 
 
 @pytest.mark.parametrize("name", EXPERIMENTS)
@@ -164,8 +184,8 @@ def test_our_nodes_serve_the_real_control_plane_and_its_data_survives_a_crash(up
     kubectl(upstream, "wait", "--for=condition=Ready", "pod/counter", "--timeout=2m")
     eventually(lambda: "Name:" in kubectl(upstream, "exec", "counter", "--", *lookup))
     assert "Forbidden" in kubectl(upstream, "get", "secrets", "--as", "system:kube-proxy")
-    for command in (("scale", "--nodes", "2"), ("repair",), ("backup", f"{upstream.home}/b")):
-        assert "needs k8slite's own control plane" in upstream.run(*command)[1]
+    assert "No member has lost" in upstream.must("repair")
+    assert "snapshot save" in upstream.must("backup", f"{upstream.home}/b")
     upstream.write("kept")
 
     status = upstream.status()
@@ -199,7 +219,7 @@ def test_faults_depose_the_real_leaders_and_unobservable_checks_do_not_pass(upst
     verdict = json.loads(printed[printed.index("\n{") :])
     results = {each["name"]: each["result"] for each in verdict["checks"]}
     assert [results[name] for name in ("writes", "linearizable", "watches")] == ["pass"] * 3
-    assert (results["checksums"], results["leases"]) == ("skipped", "skipped")
+    assert (results["checksums"], results["leases"]) == ("pass", "skipped")
     causes = {each["cause"].split(" for ")[0] for each in verdict["failovers"]}
     assert causes >= {"partition raft-leader", "pause raft-leader", "kill scheduler-leader"}
 

@@ -16,9 +16,9 @@ class Checksums(Checker):
     safety = True
 
     def check(self, journal: Journal) -> Check:
-        if foreign_programs(journal):
-            return self.skip("not run: the data of etcd's members was not compared")
         sums = journal.of(Checksum)
+        if foreign_programs(journal) and not sums:
+            return self.skip("not run: the data of etcd's members was not compared")
         members = {each.member for each in sums} | {each.member for each in journal.of(Member)}
         if len(members) < 2:
             return self.skip(
@@ -32,7 +32,7 @@ class Checksums(Checker):
             epoch = epoch_at(journal, each.t)
             same = (
                 by_revision.setdefault((epoch, each.revision), each),
-                by_index.setdefault((epoch, each.applied), each),
+                by_index.setdefault((epoch, each.applied), each) if each.applied else each,
             )
             if same[0].member != each.member:
                 compared[each.revision] = None
@@ -57,5 +57,6 @@ class Checksums(Checker):
 
 
 def _sum_text(each: Checksum) -> str:
-    where = f"index {each.applied}, revision {each.revision}"
+    index = f"index {each.applied}, " if each.applied else ""
+    where = f"{index}revision {each.revision}"
     return f"{each.t:.3f}s: {each.member} has checksum {each.digest:08x} at {where}"

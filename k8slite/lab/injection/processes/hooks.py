@@ -15,6 +15,7 @@ import trio
 
 from k8slite.cluster import pod_audit
 from k8slite.cluster.context import Context, Hooks
+from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.messages import Request
 from k8slite.lab.injection.processes.fault_settings import SetFaults
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from k8slite.kubelet.kubelet import Kubelet
     from k8slite.kubelet.stats.summary import MachineState
     from k8slite.lab.injection.processes.faulty_machines import FaultyMachines
+    from k8slite.lab.injection.processes.program_delays import ProgramDelays
     from raftkv.server import Server
 
 __all__ = ["Counters", "ReadCounters", "ResetConnections", "SetFaults", "with_faults"]
@@ -94,11 +96,25 @@ def with_faults(context: Context, nursery: trio.Nursery) -> Context:
     return attrs.evolve(context, host=host, hooks=_FaultHooks(context, host, net, nursery))
 
 
+def _program_delays(context: Context, nursery: trio.Nursery) -> ProgramDelays | None:
+    """Return what delays the packets of a real etcd, if this process is its monitor."""
+    component, spec = context.component, context.spec
+    if component.role != "raftkv" or not distribution_of(spec).has_own_networks:
+        return None
+    from k8slite.lab.injection.processes.program_delays import ProgramDelays
+    from k8slite.network.control_planes import component_namespace
+    from k8slite.network.namespaces import path_of
+
+    name = component_namespace(context.layout.network(spec.name), component.name)
+    return ProgramDelays(path_of(name), nursery)
+
+
 class _FaultHooks(Hooks):
     def __init__(
         self, context: Context, host: FaultyHost, net: FaultyNet, nursery: trio.Nursery
     ) -> None:
         self._nursery = nursery
+        self._delays = _program_delays(context, nursery)
         self._context, self._host, self._net = context, host, net
         self._api: Core | None = None
         self._member: Server | None = None
@@ -116,11 +132,14 @@ class _FaultHooks(Hooks):
         self._host.set_syncs(faults.sync_delay, faults.syncs_hang)
         self._host.clock_offset = faults.clock_offset
         self._net.set_links(faults.links)
+        if self._delays:
+            self._delays.set_links(faults.links)
         if self._context.component.role == "fleet":
             self._machines.set_faults(faults.nodes)
 
     def _read_counters(self, request: ReadCounters) -> Counters:
-        counters = {**self._host.counters, **self._net.counters()}
+        delayed = self._delays.counters if self._delays else {}
+        counters = {**self._host.counters, **self._net.counters(), **delayed}
         if self._context.component.role == "fleet":
             counters |= self._machines.counters()
         return Counters(counters, self._host.clock_offset)

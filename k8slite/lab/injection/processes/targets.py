@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import platform
 import random
 import re
@@ -105,10 +106,21 @@ def _lack_of_hooks(fault: Fault, hits_control_plane: bool, spec: ClusterSpec) ->
     if at := awaited_moment(fault):
         return why_not_here(f"{fault.kind} {at}")
     only_drops = isinstance(effect, LinkState) and effect == LinkState(loss=effect.loss)
+    if _only_delays_store(fault):
+        return ""
     is_internal = isinstance(effect, LinkState | Resets | DiskState | DiskLoss | ClockOffset)
     if hits_control_plane and is_internal and not only_drops:
         return why_not_here(f"{fault.kind} of control plane components")
     return ""
+
+
+def _only_delays_store(fault: Fault) -> bool:
+    """Whether a fault is a delay that the monitors of etcd's members can apply."""
+    effect = fault.effect
+    if not isinstance(effect, LinkState) or effect.loss or effect.rate < math.inf:
+        return False
+    parts = [part for target in fault.targets() for part in parts_of(target)]
+    return all(isinstance(part, Named | Role) and part.role == "raftkv" for part in parts)
 
 
 def _lack_of_machine(fault: Fault, is_root: bool) -> str:

@@ -63,7 +63,7 @@ def show_verdict(verdict: Verdict, color: bool = True, *, headline: str = "") ->
     Colours are used only if standard output shows them. `headline` replaces the result's sentence.
     """
     result, check = verdict.result.value, verdict.decisive
-    parts = [_checks(listed_checks(verdict), color), _failovers(verdict.failovers)]
+    parts = [_checks(verdict, color), _failovers(verdict.failovers)]
     if check is not None and check.violation is not None:
         evidence = evolve(check.violation, diagnoses=())  # they follow the result
         parts.append("".join(f"{line}\n" for line in violation_lines(evidence, LINE_MAX)))
@@ -80,7 +80,8 @@ def remark_lines(remarks: Iterable[tuple[str, str]]) -> str:
     return "".join(f"\n  {label}: {printable(text)}" for label, text in remarks)
 
 
-def _checks(checks: Sequence[Check], color: bool) -> str:
+def _checks(verdict: Verdict, color: bool) -> str:
+    checks = listed_checks(verdict)
     shown = [
         c for c in checks if c.group != "run" or c.measurements or c.remark or c.result in TROUBLES
     ]
@@ -95,7 +96,7 @@ def _checks(checks: Sequence[Check], color: bool) -> str:
     lines = table.splitlines(keepends=True)
     for index in reversed(range(len(notable))):
         if not index or notable[index - 1].subject is not notable[index].subject:
-            title = f"-- {notable[index].subject.words} --"
+            title = f"-- {verdict.name_of(notable[index].subject)} --"
             lines.insert(index + 1, f"{colour(title, 'bold') if color else title}\n")
     return "".join(lines)
 

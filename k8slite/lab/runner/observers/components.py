@@ -60,6 +60,9 @@ class Components:
         self._members: dict[str, Member] = {}
         self._voters: set[str] | None = None
         """The voting members according to the latest leader, which also knows the dead ones."""
+        self._hashed_from: dict[int, int] = {}
+        self._last_revision = 0
+        """The store's revision when the comparison of checksums began."""
         self._crashed: set[str] = set()
         self._failed_items: set[str] = set()
         self._lines: Counter[tuple[str, int]] = Counter()
@@ -126,13 +129,25 @@ class Components:
         """Record the members' checksums. Returns whether all are of the same revision."""
         t = self._journal.now()
         members = _members(status)
-        if any(each and "digest" not in each for each in members.values()):
-            return True  # etcd reports none
-        for name, each in members.items():
-            if each:
-                state = (each["raft_applied"], each["revision"], each["digest"])
-                self._journal.write(Checksum(t, name, *state))
-        return len({each.get("revision") for each in members.values()}) <= 1
+        revisions = (member.get("revision", 0) for member in members.values())
+        self._last_revision = self._last_revision or max(revisions, default=0)
+        found = [self._checksum(t, name, member) for name, member in members.items()]
+        for checksum in filter(None, found):
+            self._journal.write(checksum)
+        if not any(found):
+            return not any(member.get("hash") for member in members.values())
+        return len({checksum and checksum.revision for checksum in found}) == 1
+
+    def _checksum(self, t: float, name: str, status: Mapping[str, Any]) -> Checksum | None:
+        if "digest" in status:
+            return Checksum(t, name, status["raft_applied"], status["revision"], status["digest"])
+        hashed = status.get("hash")
+        if not hashed or hashed["next"] <= self._last_revision:
+            return None  # an older hash would not cover the run
+        # etcd hashes the history since the last compaction, which a member may not have made yet.
+        start = self._hashed_from.setdefault(hashed["revision"], hashed["compacted"])
+        is_comparable = start == hashed["compacted"]
+        return Checksum(t, name, 0, hashed["revision"], hashed["digest"]) if is_comparable else None
 
     def heard(self, reports: Iterable[Report]) -> None:
         write = self._journal.write

@@ -31,10 +31,9 @@ from k8slite.lab.faults.values import Fault
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.lab.injection.processes.targets import why_not
 from k8slite.lab.scenario.references import check_targets
-from k8slite.lab.scenario.steps import Inject, Maintenance, Manifests, walk
+from k8slite.lab.scenario.steps import Inject, Manifests, walk
 from k8slite.lab.scenario.values import Scenario, WantedCluster
 from k8slite.lab.targets.resolution import Process, Snapshot
-from k8slite.lab.targets.tasks import CLUSTER_TASKS
 from k8slite.lab.workloads.workload import Abilities
 from k8slite.lab.world import NO_SERVICES, WorldError
 
@@ -96,10 +95,6 @@ def check(scenario: Scenario, spec: ClusterSpec) -> None:
     for path, step in walk(scenario.steps, "spec", "steps"):
         if isinstance(step, Inject) and (reason := why_not(step.fault, spec)):
             raise Invalid(reason, *path)
-        if isinstance(step, Maintenance) and step.task in CLUSTER_TASKS:
-            reason = distribution_of(spec).why_not(step.task)
-            if reason and step.app_among(scenario.apps) is None:
-                raise Invalid(reason, *path)
     for index, entry in enumerate(scenario.setup if spec.user_namespace else ()):
         for manifest in entry.objects if isinstance(entry, Manifests) else ():
             if reason := why_no_user(manifest):

@@ -121,7 +121,7 @@ class Row:
         check = self.verdict.decisive or next((e for e in checks if e.group == "expect"), checks[0])
         text = self._text_of(check)
         return (
-            f"{text} (a check of {check.subject.words})"
+            f"{text} (a check of {self.verdict.name_of(check.subject)})"
             if check.subject is Subject.CONTROL_PLANE
             else text
         )

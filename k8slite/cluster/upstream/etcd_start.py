@@ -1,0 +1,83 @@
+"""Decides how a member of etcd starts: with its data, as a founder, as a learner, or not at all."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from typing import Final
+
+from k8slite.cluster.layout import Layout
+from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.store import members, runbook
+from k8slite.cluster.store.advice import FORCE_INTERRUPTED
+from k8slite.cluster.upstream import output
+from k8slite.cluster.upstream.addresses import ETCD_PEER_PORT, etcd_url
+from k8slite.cluster.upstream.etcd_data import UNUSABLE, has_log, why_unusable
+from k8slite.cluster.upstream.etcd_members import EtcdMembers
+from raftkv.errors import Corrupt, DataLost, MemberRemoved
+
+JOINING_FLAGS: Final = ("--name=", "--initial-")
+LOOK_AGAIN_SECONDS: Final = 0.2
+
+
+def prepare_member(
+    layout: Layout, spec: ClusterSpec, number: int, command: Sequence[str]
+) -> list[str]:
+    """Complete a member's command, in its network. Raises OSError, or KvError if it needs repair.
+
+    Without this check, etcd would start an empty member under an ID that has already voted.
+    """
+    record = members.load(layout, spec)
+    if record.forcing:
+        raise ValueError(FORCE_INTERRUPTED)
+    member_id = record.id_of(number)
+    directory = members.directory_of(layout, number)
+    if reason := why_unusable(directory):
+        kind, _, words = reason.partition(": ")
+        raise MemberRemoved(words) if kind == MemberRemoved.code else Corrupt(words)
+    if has_log(directory):
+        return list(command)
+    if member_id in record.started:
+        raise DataLost(f"{directory} has no WAL")
+    if member_id in record.founders:
+        numbers = map(members.number_of, record.founders)
+        peers = {f"raftkv-{n}": etcd_url(n, ETCD_PEER_PORT) for n in numbers}
+        return with_initial_cluster(command, peers, "new")
+    joining = with_initial_cluster(command, EtcdMembers(layout, spec).add(member_id), "existing")
+    shown = (flag for flag in joining if flag.startswith(JOINING_FLAGS))
+    runbook.record(layout, "etcd", "--data-dir=EMPTY_DIRECTORY", *shown)
+    return joining
+
+
+def with_initial_cluster(command: Sequence[str], peers: Mapping[str, str], state: str) -> list[str]:
+    """Return the command with these members, which are peer URLs by name (pure)."""
+    kept = [word for word in command if not word.startswith("--initial-cluster=")]
+    listed = ",".join(f"{name}={url}" for name, url in sorted(peers.items()))
+    return [*kept, f"--initial-cluster={listed}", f"--initial-cluster-state={state}"]
+
+
+def damage_recorder(layout: Layout, number: int) -> Callable[[str], None]:
+    """Return a reader of etcd's output, which records an error that only a new member can mend."""
+    directory = members.directory_of(layout, number)
+    directory.mkdir(mode=0o700, exist_ok=True)
+    # The directory may have been set aside for a new member by the time that the line is read.
+    held = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+
+    def hear(line: str) -> None:
+        if reason := output.lasting_error_in(line):
+            flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+            with suppress(OSError), open(os.open(UNUSABLE, flags, 0o600, dir_fd=held), "w") as file:
+                file.write(reason)
+
+    return hear
+
+
+def wait_for_member(layout: Layout, spec: ClusterSpec, number: int) -> None:
+    """Wait until a joining member has started. The rest of its control plane needs it."""
+    while True:
+        record = members.load(layout, spec)
+        if record.id_of(number) in (*record.founders, *record.started):
+            return
+        time.sleep(LOOK_AGAIN_SECONDS)

@@ -1,0 +1,41 @@
+"""Translates what a member of etcd says about itself into the status of a raftkv member (pure)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from k8slite.cluster.store.members import Members
+from k8slite.cluster.upstream.etcd_members import Listed, member_id_of
+
+HASH_STEP: Final = 4
+"""Members hash only revisions that are multiples of this, so that their hashes can be compared."""
+
+
+def status_of(
+    found: Mapping[str, Any], listed: Sequence[Listed], record: Members
+) -> dict[str, Any]:
+    """Combine etcd's status with the list of members from its peer port."""
+    ids = {str(member["id"]): member_id_of(member, record) for member in listed}
+    learners = [ids[str(member["id"])] for member in listed if member.get("isLearner")]
+    return {
+        "program": f"etcd/{found['version']}",
+        "leader": ids.get(found.get("leader", ""), 0),
+        "members": sorted(set(ids.values()) - set(learners)),
+        "learners": sorted(learners),
+        "revision": int(found["header"]["revision"]),
+        "raft_commit": int(found.get("raftIndex", 0)),
+        "raft_applied": int(found.get("raftAppliedIndex", 0)),
+        "db_size": int(found["dbSize"]),
+        "no_space": any("NOSPACE" in error for error in found.get("errors", ())),
+    }
+
+
+def hash_of(answer: Mapping[str, Any], revision: int) -> dict[str, int]:
+    """Read the answer of HashKV. The hash covers the history since the last compaction."""
+    return {
+        "revision": revision,
+        "next": revision + HASH_STEP,
+        "compacted": max(int(answer.get("compact_revision", 0)), 0),
+        "digest": int(answer.get("hash", 0)),
+    }
