@@ -29,6 +29,8 @@ class DatabaseSuite(BaseSuite):
     """One `k8slite chaos database`."""
 
     row = DatabaseRow
+    jobs_per_cpu = 2
+    """A cluster is nearly idle while its operator starts, but needs half a CPU under the load."""
 
     hints: Hints
     options: Options

@@ -44,6 +44,7 @@ class BaseSuite(SuiteFlags, ABC):
 
     row: ClassVar[type[Row]]
     """Words a test's verdict, with its figures and causes."""
+    jobs_per_cpu: ClassVar[float] = JOBS_PER_CPU
 
     @property
     @abstractmethod
@@ -121,7 +122,8 @@ class BaseSuite(SuiteFlags, ABC):
         if self.jobs:
             return Admission(self.jobs)
         is_upstream = bool(self.clusters.first_spec.upstream)
-        return Admission(clusters_max(JOBS_PER_CPU, is_upstream=is_upstream), is_adaptive=True)
+        limit = clusters_max(self.jobs_per_cpu, is_upstream=is_upstream)
+        return Admission(limit, is_adaptive=True)
 
     def _run_all(self, tests: Sequence[SuiteTest], run: RunTests) -> int:
         """Pass the tests that apply to `run`, and show the results even if it ends early."""
