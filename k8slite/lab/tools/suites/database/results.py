@@ -64,12 +64,18 @@ class DatabaseRow(Row):
         return [check.text for check in failed] if self.result is Result.FAIL else []
 
     @property
+    def _has_operator(self) -> bool:
+        return any("operator" in load["set"] for load in self.test.spec.get("load", ()))
+
+    @property
     def diagnoses(self) -> list[Diagnosis]:
         """Once a cause is known, leave out those that only quote the restarts that it led to."""
         violations = (c.violation for c in self.verdict.checks if c.name.split("/")[-1] == LOAD)
         own = {d.cause for v in violations if v for d in v.diagnoses} - {"unknownCause"}
         first = self._shown and self._shown.violation
         found = sorted(super().diagnoses, key=lambda d: not (first and d in first.diagnoses))
+        if self._has_operator:  # it writes the pods' template, so advice about that is of no use
+            found = [d if d.cause in own else attrs.evolve(d, fix="") for d in found]
         known = [diagnosis for diagnosis in found if diagnosis.fix or diagnosis.cause in own]
         return [attrs.evolve(d, fix=d.fix or NO_FIX) for d in known or found]
 

@@ -29,8 +29,11 @@ class DatabaseSuite(BaseSuite):
     """One `k8slite chaos database`."""
 
     row = DatabaseRow
-    jobs_per_cpu = 2
-    """A cluster is nearly idle while its operator starts, but needs half a CPU under the load."""
+    jobs_per_cpu = 1.5
+    """A cluster is nearly idle while its operator starts, but needs half a CPU under the load.
+
+    Without some reserve, probes with short timeouts fail, and healthy members are restarted.
+    """
 
     hints: Hints
     options: Options

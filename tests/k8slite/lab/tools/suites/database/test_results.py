@@ -4,10 +4,12 @@ from types import SimpleNamespace
 
 from k8slite.lab.checkers import starvation
 from k8slite.lab.checkers.application.leader import ApplicationLeader
+from k8slite.lab.checkers.checker import conclude
 from k8slite.lab.checkers.starvation import unless_starved
 from k8slite.lab.journal import AppState, LogLine
 from k8slite.lab.journal.application_records import MemberRead
-from k8slite.lab.journal.verdict import Verdict
+from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.verdict import Verdict, Violation
 from k8slite.lab.tools.suites.database.results import DatabaseRow
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.results import Results
@@ -103,6 +105,20 @@ def test_an_operator_changes_the_fix_and_never_the_verdict():
     assert fixes[""].startswith("set `synchronous_standby_names`")
     assert fixes["postgresql.cnpg.io"].startswith("set `spec.postgresql.synchronous")
     assert fixes["unseen.example.com"].startswith("none is known for this operator")
+
+
+def test_advice_about_probes_is_left_out_if_an_operator_writes_them():
+    probe = Diagnosis("livenessProbe", "its liveness probe failed", "check only the process")
+    restart = conclude("appReady", "", [Violation(END, "db-0 is not ready", diagnoses=[probe])])
+    checks = failover("partition", goes_on=HEALING - FAULT).tell().checks()
+    verdict = Verdict("partition", [*checks.values(), restart])
+
+    def causes_with(**load):
+        test = SuiteTest("partition", "partition", {"load": [{"set": load}]})
+        return causes(DatabaseRow(test, verdict, verdict.result))
+
+    assert causes_with() == ["unfencedPrimary", "livenessProbe"]
+    assert causes_with(operator="postgresql.cnpg.io") == ["unfencedPrimary"]
 
 
 def test_the_page_shows_a_setting_as_code():
