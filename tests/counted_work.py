@@ -21,7 +21,8 @@ TOLERANCE = 1.5
 @contextmanager
 def counting_lines(directories=ACTORS):
     """Count the lines that run in these directories during the block, by function."""
-    by_code, counts = Counter(), Counter()
+    by_code = Counter()
+    counts = Counter()
 
     def on_line(frame, event, _):
         by_code[frame.f_code] += 1

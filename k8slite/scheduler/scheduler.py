@@ -277,7 +277,8 @@ class _Term:
             self._fail(attempt, self._errors.report(attempt.info, error))
 
     async def _place(self, attempt: _Attempt) -> None:
-        info, profile = attempt.info, attempt.profile
+        info = attempt.info
+        profile = attempt.profile
         decision = await self._decide(info, profile)
         self._measures.algorithm_seconds.observe(trio.current_time() - attempt.started)
         count = len(self._snapshot.nodes)

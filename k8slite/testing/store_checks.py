@@ -27,7 +27,9 @@ from raftkv.errors import Compacted, FutureRevision
 
 ROOT: Final = b"/registry/"
 END: Final = prefix_end(ROOT)
-A, B, C = ROOT + b"a", ROOT + b"b", ROOT + b"c"
+A = ROOT + b"a"
+B = ROOT + b"b"
+C = ROOT + b"c"
 OUTSIDE: Final = b"/elsewhere"
 
 

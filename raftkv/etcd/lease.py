@@ -110,7 +110,8 @@ class Leases:
 
     def start_keep_alive(self, call: Call, request: Any) -> bool:
         """Begin a stream's first renewal without a task. Many clients open a stream for each."""
-        member, lease_id = self._member, request.ID
+        member = self._member
+        lease_id = request.ID
         if lease_id <= 0:
             return False
 

@@ -138,7 +138,9 @@ def add_pairs(response: Any, pairs: Iterable[Kv], keys_only: bool) -> None:
 
 def to_put(request: Any) -> Put:
     """Convert a PutRequest. Raises KvError, GrpcError."""
-    key, value, lease = request.key, request.value, request.lease
+    key = request.key
+    value = request.value
+    lease = request.lease
     if not key:
         raise EmptyKey
     if request.ignore_value:
@@ -180,7 +182,9 @@ def delete_response(result: DeleteResult, header: Any) -> Any:
 
 def to_txn(request: Any) -> Txn:
     """Convert a TxnRequest. Raises KvError, GrpcError."""
-    compares, success, failure = request.compare, request.success, request.failure
+    compares = request.compare
+    success = request.success
+    failure = request.failure
     if max(len(compares), len(success), len(failure)) > OPS_MAX:
         raise TooManyOps
     # A repeated field has no iterator, so a loop over it would end with a costly IndexError.

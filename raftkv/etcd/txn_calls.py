@@ -65,7 +65,8 @@ def encode_response(request: Any, result: Any, header: Any) -> Any:
 
 def txn_method(member: Member, ordinary: Method) -> Method:
     """The method Txn for gRPC connections. It leaves other requests to the `ordinary` method."""
-    start_other, expects_other = ordinary.start, ordinary.expects
+    start_other = ordinary.start
+    expects_other = ordinary.expects
     assert start_other is not None
     assert expects_other is not None
 

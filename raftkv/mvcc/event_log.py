@@ -42,7 +42,8 @@ class EventLog:
         if isinstance(at, slice):
             both = zip(self._pairs[at], self._rest[at], strict=True)
             return [rest if pair is None else (("put", pair, rest),) for pair, rest in both]
-        pair, rest = self._pairs[at], self._rest[at]
+        pair = self._pairs[at]
+        rest = self._rest[at]
         events: Sequence[Event] = rest if pair is None else (("put", pair, rest),)
         return events
 

@@ -22,7 +22,8 @@ from raftkv.mvcc.txn import holds
 def apply_put_txn(machine: Machine, command: Any) -> tuple[TxnResult, list[Event]] | None:
     """Apply a `once` command with a txn. Returns None, and does nothing, if it is not that kind."""
     _, session, serial, floor, txn = command
-    store, sessions = machine.store, machine.sessions
+    store = machine.store
+    sessions = machine.sessions
     is_numbered = type(session) is type(serial) is type(floor) is int and 0 <= floor <= serial
     if not (is_numbered and sessions.is_new(session, serial) and len(txn) == 4):
         return None
@@ -30,7 +31,8 @@ def apply_put_txn(machine: Machine, command: Any) -> tuple[TxnResult, list[Event
     most = min(TXN_OPS_MAX, thresholds.current.step_keys)
     if type(operations) not in SEQUENCES or not 0 < len(operations) <= most:
         return None
-    live, revision = store.index.live, store.revision + 1
+    live = store.index.live
+    revision = store.revision + 1
     puts: dict[bytes, tuple[bytes, Kv | None]] = {}
     results: list[OperationResult] = []
     for operation in operations:

@@ -111,7 +111,9 @@ class Store:
     def put_together(self, puts: dict[bytes, tuple[bytes, Kv | None]]) -> list[Event]:
         """Do `put_alone` for a few keys, each with its value and live pair, in one revision."""
         revision = self.revision + 1
-        digest, events, add = self.digest, self._pending, self.index.put
+        digest = self.digest
+        events = self._pending
+        add = self.index.put
         for key, (value, before) in puts.items():
             if before is None:
                 pair: Kv = (key, value, revision, revision, 1, 0)

@@ -173,7 +173,8 @@ def from_etcd(data: bytes) -> Machine:
 def _opened(data: bytes) -> tuple[bytes, dict[bytes, list[tuple[bytes, bytes]]]]:
     """Verify a snapshot's SHA-256 if it has one, and return its database and the buckets."""
     if len(data) % BLOCK == DIGEST_BYTES:
-        data, digest = data[:-DIGEST_BYTES], data[-DIGEST_BYTES:]
+        digest = data[-DIGEST_BYTES:]
+        data = data[:-DIGEST_BYTES]
         if sha256(data).digest() != digest:
             raise SnapshotDamaged
     buckets = read_bolt(data)

@@ -79,7 +79,8 @@ class Places:
 
         Raises DamagedEntry, and the exceptions of `read_part`.
         """
-        first, offsets = self._first, self._offsets
+        first = self._first
+        offsets = self._offsets
         assert first <= entries[0].index, "entries were released"
         for sequence, group in groupby(entries, lambda entry: self._sequences[entry.index - first]):
             run = list(group)

@@ -17,7 +17,9 @@ from tests.sim.members import cluster
 def read_back(monkeypatch):
     """Use a tiny hot log and tiny segments, and list the indexes that are read from disks."""
     shrink(monkeypatch, hot_log_bytes=300)
-    indexes, read, open_wal = [], Wal.read, Wal.open
+    indexes = []
+    read = Wal.read
+    open_wal = Wal.open
 
     def reading(wal, entries):
         indexes.extend(entry.index for entry in entries)
@@ -128,7 +130,8 @@ def test_followers_catch_up_while_snapshots_delete_segments(seed, read_back):
 
 @pytest.mark.parametrize("harm", ["flip", "delete"])
 def test_a_leader_stops_rather_than_send_a_damaged_entry(harm, monkeypatch):
-    errors, completed = [], ColdLog.completed
+    errors = []
+    completed = ColdLog.completed
 
     def noting_errors(log, messages):
         try:

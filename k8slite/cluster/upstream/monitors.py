@@ -85,7 +85,9 @@ class _Monitor:
 
     @asynccontextmanager
     async def open_etcd(self) -> AsyncIterator[Running]:
-        layout, spec, member = self._context.layout, self._context.spec, self._context.component
+        layout = self._context.layout
+        spec = self._context.spec
+        member = self._context.component
         tls = self._context.tls("store-ca", member.name).client
         record = members.load(layout, spec)
         member_id = record.id_of(member.number)

@@ -143,7 +143,9 @@ def test_an_index_may_return_a_value_twice() -> None:
 
 @pytest.mark.parametrize("when", ["list", "relist", "late handler"])
 async def test_other_tasks_run_while_many_objects_are_handled(when, autojump_clock) -> None:
-    api, handled, progress = FakeApi(), [], [0]
+    api = FakeApi()
+    handled = []
+    progress = [0]
 
     def add_pods():
         for number in range(5 * STEP_ITEMS):
@@ -178,7 +180,8 @@ async def test_other_tasks_run_while_many_objects_are_handled(when, autojump_clo
 
 
 async def test_a_late_handler_gets_each_change_once_while_it_catches_up(autojump_clock) -> None:
-    api, known = FakeApi(), {}
+    api = FakeApi()
+    known = {}
     count = 20 * STEP_ITEMS
     for number in range(count):
         api.add(PODS, pod(f"p{number}"))
@@ -202,7 +205,10 @@ async def test_a_late_handler_gets_each_change_once_while_it_catches_up(autojump
 
 
 async def test_a_failing_handler_or_index_affects_only_that_object(autojump_clock, unforeseen):
-    api, shown, heard, attempts = FakeApi(), [], [], []
+    api = FakeApi()
+    shown = []
+    heard = []
+    attempts = []
 
     def fragile(old, new):
         attempts.append(name(new))

@@ -29,10 +29,15 @@ def random_selector(rng):
 @pytest.mark.parametrize("seed", range(5))
 def test_both_indexes_agree_with_a_scan_after_any_changes(seed):
     rng = random.Random(seed)
-    by_label, by_selector, items, matches = LabelIndex(), SelectorIndex(), {}, 0
+    by_label = LabelIndex()
+    by_selector = SelectorIndex()
+    items = {}
+    matches = 0
     for _ in range(400):
-        key, scope = rng.randrange(20), rng.choice("xy")
-        labels, selector = random_labels(rng), random_selector(rng)
+        key = rng.randrange(20)
+        scope = rng.choice("xy")
+        labels = random_labels(rng)
+        selector = random_selector(rng)
         selected = [k for k, (s, own, _) in items.items() if s == scope and selector.matches(own)]
         selecting = [k for k, (s, _, own) in items.items() if s == scope and own.matches(labels)]
         assert sorted(by_label.select(scope, selector)) == sorted(selected)
@@ -51,12 +56,14 @@ def test_both_indexes_agree_with_a_scan_after_any_changes(seed):
 
 
 def test_labels_that_all_items_share_do_not_make_them_all_candidates(monkeypatch):
-    by_label, by_selector = LabelIndex(), SelectorIndex()
+    by_label = LabelIndex()
+    by_selector = SelectorIndex()
     apps = [{"a-team": "shop", "name": f"app-{n}", "z-tier": "web"} for n in range(200)]
     for number, labels in enumerate(apps):
         by_label.put(number, "n", labels)
         by_selector.put(number, "n", from_map(labels))
-    compared, matches = [], LabelSelector.matches
+    compared = []
+    matches = LabelSelector.matches
     monkeypatch.setattr(LabelSelector, "matches", lambda *a: compared.append(a) or matches(*a))
     assert by_label.select("n", from_map(apps[77])) == [77]
     assert by_selector.selecting("n", apps[77]) == [77]

@@ -169,7 +169,8 @@ async def test_a_service_gets_an_address_and_gives_it_back() -> None:
 async def test_a_bug_fails_one_service_and_plain_services_are_not_visited(
     autojump_clock, unforeseen
 ):
-    api, provider = FakeApi(), Mock(wraps=LocalBalancers(POOL))
+    api = FakeApi()
+    provider = Mock(wraps=LocalBalancers(POOL))
     api.fault = lambda verb, _, key: KeyError("planted") if key == "default/bad" else None
     for service in (balanced("bad"), balanced("good"), balanced("plain", type="ClusterIP")):
         api.add(SERVICES, service)

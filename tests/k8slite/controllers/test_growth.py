@@ -31,7 +31,8 @@ from tests.k8slite.scheduler.objects import node
 
 CLIENT = ClientConfig(endpoints=(Address("unused", 1),))
 TIMINGS = ControllerTimings(node_monitor_grace=1e6, pod_gc_period=5, pod_gc_quarantine=1)
-SMALL, FACTOR = 4, 3
+SMALL = 4
+FACTOR = 3
 SEED = 0
 CPU = {
     "type": "Resource",

@@ -32,7 +32,10 @@ def errors(api):
 async def test_a_failed_key_is_retried_with_backoff_and_shown(
     autojump_clock, unforeseen, monkeypatch
 ):
-    api, metrics, failed_at, records = FakeApi(), Metrics(), [], []
+    api = FakeApi()
+    metrics = Metrics()
+    failed_at = []
+    records = []
     monkeypatch.setattr(reports, "LISTENERS", [lambda *record: records.append(record)])
 
     def bug(verb, kind, key):
@@ -100,7 +103,8 @@ class SlowApi(FakeApi):
 
     def __init__(self):
         super().__init__()
-        self.writing, self.most = 0, 0
+        self.writing = 0
+        self.most = 0
 
     async def update(self, kind, obj, *, subresource=""):
         if subresource:

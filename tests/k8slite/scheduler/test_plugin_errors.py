@@ -25,8 +25,11 @@ class Fragile:
     name = "Fragile"
 
     def __init__(self, broken, failure):
-        self.broken, self.failure = broken, failure
-        self.failed_at, self.reserved, self.scoring = [], set(), None
+        self.broken = broken
+        self.failure = failure
+        self.failed_at = []
+        self.reserved = set()
+        self.scoring = None
         self.refuses = broken in ("post_filter", "work", "hint")
         self.wakes = [QueueingHint("Node", Action.ADD, lambda pod, _: self.step("hint", pod))]
 
@@ -125,7 +128,8 @@ RETRIED = [
 async def test_a_failed_pod_is_retried_with_backoff_while_others_are_scheduled(
     method, point, failure, autojump_clock, unforeseen
 ):
-    plugin, scheduler = Fragile(method, failure), Scheduler()
+    plugin = Fragile(method, failure)
+    scheduler = Scheduler()
     async with open_with(plugin, scheduler) as (api, _):
         api.add(NODES, node("a", "1"))
         api.add(NODES, node("b", "1"))
@@ -140,7 +144,8 @@ async def test_a_failed_pod_is_retried_with_backoff_while_others_are_scheduled(
         assert any(on == "bad" and f'{point} plugin "Fragile"' in m for on, m in warnings(api))
         labels = f'extension_point="{point}",plugin="Fragile",profile="default-scheduler"'
         assert f"scheduler_plugin_errors_total{{{labels}}} 5" in scheduler.metrics.text()
-        plugin.broken, plugin.refuses = "", False
+        plugin.broken = ""
+        plugin.refuses = False
         api.add(PODS, pod("large", "1"))
         await trio.sleep(11)
         assert all(where(api).values()), "the failed attempts have left nothing on the nodes"

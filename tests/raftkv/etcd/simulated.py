@@ -64,7 +64,8 @@ class Store:
 
     async def restart_behind(self, name, patch):
         """Restart a member, which gets heartbeats but no log entries until the patch ends."""
-        receive, id_ = Server.receive, self.members.running[name].id
+        receive = Server.receive
+        id_ = self.members.running[name].id
 
         def without_entries(server, messages):
             kept = [message for message in messages if not getattr(message, "entries", None)]

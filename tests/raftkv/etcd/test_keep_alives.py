@@ -30,7 +30,8 @@ def test_a_stream_with_one_renewal_runs_no_handler(member, monkeypatch):
 
 def test_renewals_are_answered_in_order_whenever_the_handler_takes_over():
     async def story(store):
-        rng, ttls = store.world.rng("renewals"), {0: 0, 1: 0, 2: 600, 3: 900}
+        rng = store.world.rng("renewals")
+        ttls = {0: 0, 1: 0, 2: 600, 3: 900}
         for lease in (2, 3):
             await store.call("m2", "Lease/LeaseGrant", ID=lease, TTL=ttls[lease])
         pauses = (0, 0, 0.0005, 0.01, 2 * server.TASKLESS_SECONDS)

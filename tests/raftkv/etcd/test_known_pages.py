@@ -26,10 +26,13 @@ def draw_write(rng):
 
 @pytest.mark.parametrize("seed", range(4))
 def test_a_page_is_known_exactly_if_it_has_not_changed(seed):
-    rng, machine, outcomes = random.Random(seed), Machine(), Counter()
+    rng = random.Random(seed)
+    machine = Machine()
+    outcomes = Counter()
     for _ in range(1_000):
         start, end = sorted(b"k%d" % number for number in rng.sample(range(10), 2))
-        limit, revision = rng.randint(0, 3), machine.revision
+        limit = rng.randint(0, 3)
+        revision = machine.revision
         own = own_page(machine.store, ("range", start, end, limit, 0, False, False))
         for _ in range(rng.randint(1, 3)):
             machine.execute(draw_write(rng))
@@ -43,10 +46,13 @@ def test_a_page_is_known_exactly_if_it_has_not_changed(seed):
 @pytest.mark.parametrize("seed", range(4))
 def test_reused_encodings_equal_new_ones_and_stay_within_their_limit(seed, monkeypatch):
     shrink(monkeypatch, shared_pairs=1 + seed, shared_pair_bytes=4_000)
-    rng, machine, encoder = random.Random(seed), Machine(), PairEncoder()
+    rng = random.Random(seed)
+    machine = Machine()
+    encoder = PairEncoder()
     for _ in range(300):
         machine.execute(draw_write(rng))
-        pairs, keys_only = machine.range(b"k", b"l").kvs, rng.random() < 0.2
+        pairs = machine.range(b"k", b"l").kvs
+        keys_only = rng.random() < 0.2
         expected = MESSAGES["RangeResponse"]()
         translate.add_pairs(expected, pairs, keys_only)
         assert encoder.encode(pairs, keys_only) == expected.SerializeToString()

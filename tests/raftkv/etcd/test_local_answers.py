@@ -63,7 +63,8 @@ def test_an_api_that_is_opened_on_demand_serves_local_reads_after_the_quorum_is_
         await store.kv.put(b"k", b"v")
         await trio.sleep(1)
         await store.lose_quorum()
-        host, server = store.world.host("m3"), store.members.running["m3"]
+        host = store.world.host("m3")
+        server = store.members.running["m3"]
         address = await host.enter(partial(open_etcd_api, server, host, 2400, on_demand=True))
         async with open_channel(tcp(store.world.host("client").net, address)) as channel:
             store.channels["m3"] = channel

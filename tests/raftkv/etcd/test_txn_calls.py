@@ -9,9 +9,11 @@ from raftkv.etcd.txn_calls import encode_response
 
 
 def test_a_spliced_response_has_the_bytes_of_the_message():
-    rng, spliced = random.Random(0), set()
+    rng = random.Random(0)
+    spliced = set()
     for _ in range(500):
-        revision, succeeded = rng.getrandbits(rng.randint(1, 63)) or 1, rng.random() < 0.5
+        revision = rng.getrandbits(rng.randint(1, 63)) or 1
+        succeeded = rng.random() < 0.5
         pair = [b"k", b"v", 1, 1, 1, 0]
         kinds = [
             *[("request_put", [revision, None])] * 8,

@@ -6,7 +6,9 @@ from raftkv.mvcc.event_log import EventLog
 
 
 def test_the_event_log_equals_a_list():
-    rng, log, plain = random.Random(0), EventLog(), []
+    rng = random.Random(0)
+    log = EventLog()
+    plain = []
 
     def draw_events():
         pair = (b"k", rng.randbytes(2), 1, 2, 1, 0)
@@ -14,8 +16,11 @@ def test_the_event_log_equals_a_list():
         return tuple((kind, pair, rng.choice((None, pair[::-1]))) for kind in kinds)
 
     for _ in range(500):
-        at, replaced, added = rng.randint(0, len(plain)), draw_events(), draw_events()
-        replaces, deletes = rng.random() < 0.2, rng.random() < 0.05
+        at = rng.randint(0, len(plain))
+        replaced = draw_events()
+        added = draw_events()
+        replaces = rng.random() < 0.2
+        deletes = rng.random() < 0.05
         for either in (log, plain):
             either.append(added)
             if replaces:

@@ -40,7 +40,9 @@ def draw_txn(rng, revision):
 @pytest.mark.parametrize("seed", range(8))
 def test_a_txn_of_puts_leaves_the_same_state_as_the_general_code(seed, monkeypatch):
     shrink(monkeypatch, step_keys=(2, 1_000)[seed % 4 > 0])
-    rng, fast, general = random.Random(seed), Machine(), Machine()
+    rng = random.Random(seed)
+    fast = Machine()
+    general = Machine()
     shortcuts = Counter()
     for serial in range(400):
         others = [("lease_grant", 1, 9), ("lease_revoke", 1), ("compact", fast.revision)]

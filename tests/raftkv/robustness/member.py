@@ -25,7 +25,8 @@ STALL = "stall"
 CATCH_UP_ENTRIES = 20
 """So few that a member which was briefly away needs a snapshot. No flag sets this."""
 SIZE = struct.Struct("<Q")
-SYNCED, WRITTEN = 0, SIZE.size
+SYNCED = 0
+WRITTEN = SIZE.size
 """The offsets of the two sizes in a segment's note."""
 
 

@@ -23,7 +23,8 @@ def blanked(entries):
 
 @pytest.mark.parametrize("seed", range(6))
 async def test_entries_are_read_back_after_truncations_snapshots_and_restarts(seed, tmp_path):
-    rng, disk = random.Random(seed), UnsyncedDisk(OsDisk(tmp_path))
+    rng = random.Random(seed)
+    disk = UnsyncedDisk(OsDisk(tmp_path))
     wal, _ = await Wal.open(disk, ME, segment_bytes=300_000)
     model, covered, term = [], 0, 1  # the entries after the snapshot at `covered`
     try:
@@ -41,7 +42,8 @@ async def test_entries_are_read_back_after_truncations_snapshots_and_restarts(se
             if rng.random() < 0.2:  # Its record also has the new entries.
                 last = rng.choice([*model, Entry(model[-1].index + 300, term, NORMAL, b"")])
                 await wal.save_snapshot(Snapshot(SnapshotMeta(*last[:2], (1, 2), ()), b"state"))
-                model, covered = model[last.index - covered :], last.index
+                model = model[last.index - covered :]
+                covered = last.index
                 await wal.release(covered)
             await wal.sync()
             if rng.random() < 0.15:

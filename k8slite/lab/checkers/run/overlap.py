@@ -67,8 +67,10 @@ class Encounter(NamedTuple):
 
     @property
     def text(self) -> str:
-        span, work = self.fault, self.task.work
-        fault, task = f"`{span.fault.text}`", f"`{self.task.text}`"
+        span = self.fault
+        work = self.task.work
+        fault = f"`{span.fault.text}`"
+        task = f"`{self.task.text}`"
         if self.overlaps:
             return (
                 f"{fault} interrupted {task}" if span.has(SUDDEN) else f"{task} ran under {fault}"

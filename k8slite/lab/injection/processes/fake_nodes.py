@@ -50,7 +50,8 @@ def node_faults(active: Sequence[Resolved], spec: ClusterSpec) -> dict[str, Node
     servers = _useful_servers(active, spec)
     found = {}
     for number in spec.node_numbers:
-        node, kubelet = spec.node_name(number), f"kubelet-{number}"
+        node = spec.node_name(number)
+        kubelet = f"kubelet-{number}"
         turn = (number - 1) % len(servers)  # as in `Context.client`
         out, back = _link_to_api(on_links, node, [*servers[turn:], *servers[:turn]])
         faults = NodeFaults(

@@ -77,7 +77,8 @@ class FaultyMachine(FakeMachine):
         self._counts: Counter[str] = Counter()
 
     def set_faults(self, faults: NodeFaults) -> None:
-        before, self.faults = self.faults, faults
+        before = self.faults
+        self.faults = faults
         if faults == before:
             return
         if self.has_fault:

@@ -98,7 +98,8 @@ def with_faults(context: Context, nursery: trio.Nursery) -> Context:
 
 def _program_delays(context: Context, nursery: trio.Nursery) -> ProgramDelays | None:
     """Return what delays the packets of a real etcd, if this process is its monitor."""
-    component, spec = context.component, context.spec
+    component = context.component
+    spec = context.spec
     if component.role != "raftkv" or not distribution_of(spec).has_own_networks:
         return None
     from k8slite.lab.injection.processes.program_delays import ProgramDelays

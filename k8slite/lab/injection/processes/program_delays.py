@@ -32,7 +32,8 @@ RULES: Final = f"""\
 COMMIT
 """
 """They stay after the fault, and have no effect while nobody reads the queues."""
-SOURCE, DESTINATION = slice(12, 16), slice(16, 20)
+SOURCE = slice(12, 16)
+DESTINATION = slice(16, 20)
 
 Delays = dict[tuple[int, bytes], tuple[str, float, float]]
 """By queue and the peer's IP address: the name of the counter, the delay and the jitter."""
@@ -98,7 +99,8 @@ class ProgramDelays:
     def _release(self, queue: PacketQueue) -> None:
         """Let packets pass that are due, or whose fault has ended."""
         now = trio.current_time()
-        held, self._held = self._held, []
+        held = self._held
+        self._held = []
         verdicts = []
         for due, packet in held:
             if due > now and _link_of(packet) in self._delays:

@@ -97,7 +97,8 @@ def running(api):
 
 @pytest.mark.parametrize("kind", ["kill", "pause", "partition"])
 async def test_a_node_is_silent_until_its_fault_ends(kind, monkeypatch, autojump_clock):
-    api, step = KubeletApi(), {kind: "node-2"}
+    api = KubeletApi()
+    step = {kind: "node-2"}
     async with open_nodes(api, monkeypatch) as machines:
         await trio.sleep(1)
         machines.set_faults(faults_of(step))
@@ -132,7 +133,8 @@ async def test_delay_and_clock_skew_affect_only_their_node(monkeypatch, autojump
 
 
 async def test_a_restart_renews_leases_then_registers_then_runs_pods(monkeypatch, autojump_clock):
-    api, numbers = KubeletApi(), range(1, fleet.STARTING_MAX + 9)
+    api = KubeletApi()
+    numbers = range(1, fleet.STARTING_MAX + 9)
     async with open_nodes(api, monkeypatch, numbers):
         await trio.sleep(1)
     for number in numbers:
@@ -179,7 +181,9 @@ async def test_the_supervisor_sees_evidence_and_ends_a_fault_node_by_node(
     async with open_nodes(api, monkeypatch, (1, 2, 3)) as machines, open_background() as nursery:
         child = SupervisedProcess(Component("fleet", 1), process=FleetProcess(machines), ready=True)
         cluster = Mock(children={"fleet-1": child}, deleted=set())
-        cluster.spec, cluster.timings, cluster.layout = SPEC, SPEC.timings, Layout(tmp_path)
+        cluster.spec = SPEC
+        cluster.timings = SPEC.timings
+        cluster.layout = Layout(tmp_path)
         requests = Requests(cluster, FaultInjector(cluster, nursery))
         await trio.sleep(1)
         step = {kind: {"target": ["node-2", "node-3"], "for": "1h"}}

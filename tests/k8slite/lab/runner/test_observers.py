@@ -56,7 +56,8 @@ def test_a_crash_is_a_finding_once_for_each_component():
 
 
 def test_an_error_that_a_component_has_survived_is_a_finding():
-    journal, records = JournalWriter(None, lambda: 0.0), []
+    journal = JournalWriter(None, lambda: 0.0)
+    records = []
     journal.listeners.append(records.append)
     report = Report(0.0, "scheduler-1", "itemFailed", {"text": "it failed on n/p"})
     Components(journal).heard([report, report])
