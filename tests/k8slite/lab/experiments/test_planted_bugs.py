@@ -150,13 +150,15 @@ def test_a_candidate_that_needs_no_votes_gives_a_term_two_leaders(chaos_run, mon
 
 @pytest.mark.long
 def test_a_member_that_stores_other_bytes_has_another_checksum(chaos_run, monkeypatch):
-    put = Store.put
+    put_together = Store.put_together
 
-    def flip(self, key, value, lease):
-        wrong = here().endswith("-3") and b"/key-0" in key
-        return put(self, key, value + b" " * wrong, lease)
+    def flip(self, puts):
+        for key, (value, before) in puts.items():
+            wrong = here().endswith("-3") and b"/key-0" in key
+            puts[key] = value + b" " * wrong, before
+        return put_together(self, puts)
 
-    monkeypatch.setattr(Store, "put", flip)
+    monkeypatch.setattr(Store, "put_together", flip)
     assert "hold different data" in violation(chaos_run({"wait": "1s"}), "checksums")["text"]
 
 

@@ -74,19 +74,22 @@ SEARCH = "search ours.yaml --simulate --seed 1"
 def test_it_finds_a_planted_bug_which_its_file_repeats_until_it_is_fixed(
     chaos, tmp_path, monkeypatch
 ):
-    put, first_lives = Store.put, {}
+    put_together = Store.put_together
+    first_lives = {}
 
-    def garble_after_a_restart(store, key, value, lease):
+    def garble_after_a_restart(store, puts):
         life = CURRENT_LIFE.get()
-        is_wrong = first_lives.setdefault(life.machine, life) is not life and b"key-" in key
-        return put(store, key, value + b" " * is_wrong, lease)
+        is_restarted = first_lives.setdefault(life.machine, life) is not life
+        for key, (value, before) in puts.items():
+            puts[key] = value + b" " * (is_restarted and b"key-" in key), before
+        return put_together(store, puts)
 
     def run_after_a_note(experiment, report, listeners, series, run=Experiment.run):
         listeners[0](Note(0.0, "waiting: a real cluster can be slow to start"))
         return run(experiment, report, listeners, series)
 
     with monkeypatch.context() as planted:
-        planted.setattr(Store, "put", garble_after_a_restart)
+        planted.setattr(Store, "put_together", garble_after_a_restart)
         flags = "--faults kill --report out --set rate=12 --set password=hunter-22"
         with monkeypatch.context() as slow:
             slow.setattr(Experiment, "run", run_after_a_note)
