@@ -10,7 +10,7 @@ routes.py announce.py control_planes.py
                             routes between nodes, and addresses of load balancers and control planes
 policy/                     enforces NetworkPolicies
 egress.py firewall.py host_routes.py
-                            the way out through the host, and what can block it
+                            egress through the host, and what can block it
 addresses.py                names and addresses (pure)
 namespaces.py netns_thread.py
                             network namespaces by name, and ways into them

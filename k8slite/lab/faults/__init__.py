@@ -13,7 +13,7 @@ kinds/ api_faults.py scripted.py mesh/
 vocabulary.py options.py methods.py
                             the table of faults, and their forms in files, flags and Python
 pods.py pod_faults.py pod_traits.py
-                            faults of pods, and what each requires
+                            pod faults, and what each requires
 points.py file_changes.py   crash points, and changes of stopped pods' files
 states.py                   the state of links, disks and clocks, given all active faults
 world.py injection.py       the runner's interface for faults, and the record of an injected one
