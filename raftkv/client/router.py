@@ -36,7 +36,7 @@ from raftkv.errors import (
     UnknownOutcome,
     from_wire,
 )
-from raftkv.wire.protocol import BATCHES, GETS, ONCE, PUTS, WRITES, is_error
+from raftkv.wire.protocol import BATCHES, GETS, ONCE, PUTS, RENEWALS, WRITES, is_error
 
 __all__ = ["UNREACHABLE", "Router"]
 
@@ -64,7 +64,7 @@ class Batch(Protocol):
         ...
 
     def answer(self, result: Any) -> None:
-        """Take the result of `puts` or `gets`, for the items that were not detached."""
+        """Take the batch's result, for the items that were not detached."""
 
 
 class Router(MemberSelector):
@@ -221,19 +221,28 @@ class Router(MemberSelector):
 
     def submit_gets(self, keys: list[bytes], batch: Batch, token: str | None) -> bool:
         """Read keys by one request. Returns False unless a leader with batches is connected."""
+        return self._submit_reads(BATCHES, GETS, keys, batch, token)
+
+    def submit_renewals(self, lease_ids: list[int], batch: Batch, token: str | None) -> bool:
+        """Renew leases by one request; see `submit_gets`."""
+        return self._submit_reads(RENEWALS, RENEWALS, lease_ids, batch, token)
+
+    def _submit_reads(
+        self, feature: str, operation: str, items: list[Any], batch: Batch, token: str | None
+    ) -> bool:
         connection = self._ready_leader()
-        if connection is None or BATCHES not in connection.features:
+        if connection is None or feature not in connection.features:
             return False
 
         def answered(result: Any) -> None:
-            failures = _failures_of(result, len(keys))
+            failures = _failures_of(result, len(items))
             for place, failure in failures.items():
                 self._read_failed(connection, failure, batch.detach(place), token)
-            if len(failures) < len(keys):
+            if len(failures) < len(items):
                 batch.answer(result)
 
         connection.act_as(token)
-        connection.submit((GETS, keys), answered)
+        connection.submit((operation, items), answered)
         return True
 
     def submit_puts(

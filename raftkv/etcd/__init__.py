@@ -9,7 +9,7 @@ kv.py, watch.py, lease.py, cluster.py, maintenance.py, health.py    the services
 range_stream.py a range in several messages
 alarms.py       the NOSPACE alarm, which the leader keeps
 watchdogs.py    time limits of calls without a task, and streams that require a leader
-batches.py      plain gets and puts, which plain_requests.py recognizes, as one request per turn
+batches.py      renewals, and the gets and puts of plain_requests.py, as one request per turn
 concurrency.py  the lock and election services
 users.py        the refusal of users and roles
 gateway.py      the services as JSON over HTTP/1.1

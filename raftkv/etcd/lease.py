@@ -17,6 +17,7 @@ from raftkv.wire.protocol import LOCAL_READ
 
 __all__ = ["lease_methods"]
 
+KEEP_ALIVE_PATH: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
 MIN_TTL_ELECTIONS: Final = 1.5
 """The minimum TTL in election timeouts, as in etcd, so that leases survive an election."""
 LeaseGrantResponse: Final = MESSAGES["LeaseGrantResponse"]
@@ -39,11 +40,10 @@ def lease_methods(member: Member) -> dict[str, Method]:
         f"/etcdserverpb.Lease/{name}": Method(MESSAGES[f"{name}Request"], member.led(handler))
         for name, handler in handlers.items()
     }
-    methods["/etcdserverpb.Lease/LeaseKeepAlive"] = Method(
+    methods[KEEP_ALIVE_PATH] = Method(
         MESSAGES["LeaseKeepAliveRequest"],
         member.led(service.keep_alive, streams=True),
         streams=True,
-        start=service.start_keep_alive,
     )
     return methods
 
@@ -107,22 +107,6 @@ class Leases:
         if (lease in ids) != exists and trio.current_time() < until:
             raise no_leader()
         return revision, ids
-
-    def start_keep_alive(self, call: Call, request: Any) -> bool:
-        """Begin a stream's first renewal without a task. Many clients open a stream for each."""
-        member = self._member
-        lease_id = request.ID
-        if lease_id <= 0:
-            return False
-
-        def respond(result: Any) -> Any:
-            if isinstance(result, LeaseNotFound):
-                result = max(member.local.revision, member.revision), 0
-            revision, ttl = result
-            return LeaseKeepAliveResponse(header=member.header(revision), ID=lease_id, TTL=ttl)
-
-        renewal = "lease_keep_alive", lease_id
-        return member.submit(call, renewal, respond, write=False, expected=(LeaseNotFound,))
 
     async def keep_alive(self, call: Call) -> None:
         """Handle renewals one by one. For a lease that does not exist, the response has TTL 0."""

@@ -11,7 +11,7 @@ from itertools import chain
 from typing import Any, Final
 
 from raftkv.base.kv.commands import Command
-from raftkv.errors import AuthError, KvError, Unavailable
+from raftkv.errors import AuthError, KvError, TooManyRequests, Unavailable
 from raftkv.mvcc.commands import operations_in, unwrapped
 from raftkv.mvcc.leases import LeaseTable
 from raftkv.mvcc.machine import Machine
@@ -21,7 +21,7 @@ from raftkv.server.inbox import Inbox, Proposal, Read, Reader, ReplyTo
 from raftkv.server.tokens import Tokens, voucher_for
 from raftkv.storage.replay import Recovered
 from raftkv.wire.framing import pack
-from raftkv.wire.protocol import GETS, error_result
+from raftkv.wire.protocol import GETS, RENEWALS, error_result
 
 __all__ = ["Access", "Caller", "Replies", "index_to_await"]
 
@@ -185,6 +185,8 @@ class Access:
                         known[caller] = self._rights_of(caller)
                     if op == GETS:
                         _refuse_keys(known[caller], leases, *arguments)
+                    elif op == RENEWALS:  # The sender repeats each, with its own permission check.
+                        raise TooManyRequests
                     else:
                         check(known[caller], leases, request)
                 except KvError as error:

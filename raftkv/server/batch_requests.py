@@ -1,8 +1,8 @@
-"""Serves the requests `puts` and `gets`, each of which stands for many small ones.
+"""Serves the requests `puts`, `gets` and `renewals`, each of which stands for many small ones.
 
 `puts` becomes one ordinary proposal per item, so permissions, the quota, sessions and the limits of
-queues treat each item as they treat a single put. `gets` is one read, which waits for a ReadIndex
-round that begins after it has arrived, like any other.
+queues treat each item as they treat a single put. The other two are one read each, which waits
+for a ReadIndex round that begins after it has arrived, like any other.
 """
 
 from __future__ import annotations
@@ -12,12 +12,20 @@ from typing import Any
 
 from raftkv.base.kv import thresholds
 from raftkv.base.kv.results import VALUE
-from raftkv.errors import InvalidRequest, TooManyRequests
+from raftkv.errors import InvalidRequest, LeaseNotFound, TooManyRequests
 from raftkv.mvcc.commands import INTEGER_MAX, check_once
 from raftkv.mvcc.store import Store
 from raftkv.server.access import Caller
 from raftkv.server.inbox import Proposal, Read
-from raftkv.wire.protocol import BATCH_ITEM_BYTES_MAX, BATCH_ITEMS_MAX, GETS, ONCE, error_result
+from raftkv.server.leases import LeaseManager
+from raftkv.wire.protocol import (
+    BATCH_ITEM_BYTES_MAX,
+    BATCH_ITEMS_MAX,
+    GETS,
+    ONCE,
+    RENEWALS,
+    error_result,
+)
 
 
 class Failures(dict[int, Any]):
@@ -85,6 +93,29 @@ def read_of(caller: Caller, message: list[Any]) -> Read:
     (keys,) = arguments
     _check_keys(keys)
     return Read(caller, request_id, GETS, [keys, Failures()])
+
+
+def renewals_of(caller: Caller, message: list[Any]) -> Read:
+    """Check a `renewals` request. The argument of its read is the array of lease IDs."""
+    request_id, _, *arguments = message
+    if len(arguments) != 1:
+        raise InvalidRequest("renewals has one argument, an array of lease ids")
+    _check_items(arguments[0], int, "lease ids")
+    return Read(caller, request_id, RENEWALS, arguments)
+
+
+def renewals_result(leasing: LeaseManager, lease_ids: list[int], now: float) -> list[Any]:
+    """Renew leases. The sender repeats a renewal by itself if its answer must await a log entry."""
+    ttls = [0] * len(lease_ids)
+    failures = Failures()
+    for place, lease_id in enumerate(lease_ids):
+        try:
+            ttls[place] = leasing.lessor.renew(lease_id, now)
+        except LeaseNotFound:
+            continue
+        if leasing.has_checkpoint(lease_id):
+            failures[place] = error_result(TooManyRequests())
+    return [leasing.machine.revision, ttls, failures]
 
 
 def gets_result(store: Store, keys: list[bytes], failures: Failures) -> list[Any]:

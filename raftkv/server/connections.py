@@ -40,7 +40,7 @@ from raftkv.mvcc.commands import check_once, is_read_only, validate
 from raftkv.server.access import Access, Caller
 from raftkv.server.announcements import Announcements
 from raftkv.server.arguments import RANGE_ARGUMENTS, WATCH_ARGUMENTS, only_argument, only_number
-from raftkv.server.batch_requests import proposals_of, read_of
+from raftkv.server.batch_requests import proposals_of, read_of, renewals_of
 from raftkv.server.client_sessions import DirectSession, Session
 from raftkv.server.effort import Effort
 from raftkv.server.inbox import Inbox, Proposal, Read
@@ -59,6 +59,7 @@ from raftkv.wire.protocol import (
     ONCE,
     PUTS,
     RANGE_IF_CHANGED,
+    RENEWALS,
     SERIALIZABLE,
     VERSION,
     WATCH_LEADER,
@@ -79,8 +80,8 @@ FAREWELL_SECONDS = 1.0
 ACCOUNTS = ("authenticate", *CHANGES)
 MEMBER_CHANGES = ("member_add", "member_remove", "member_promote", "member_update")
 CHECKED_LATER = frozenset(
-    {"range", "watch", "members", "session_open", PUTS, GETS, LOCAL_READ, RANGE_IF_CHANGED}
-).union(SHAPES, ACCOUNTS, MEMBER_CHANGES)
+    {"range", "watch", "members", "session_open", LOCAL_READ, RANGE_IF_CHANGED}
+).union((PUTS, GETS, RENEWALS), SHAPES, ACCOUNTS, MEMBER_CHANGES)
 """The operations whose permission is not checked on arrival; see `access`."""
 
 
@@ -157,6 +158,7 @@ class Sessions:
             RANGE_IF_CHANGED: self._range_if_changed,
             PUTS: self._puts,
             GETS: self._gets,
+            RENEWALS: self._renewals,
             **dict.fromkeys(SHAPES, self._read),
             **dict.fromkeys(ACCOUNTS, self._account_request),
             **dict.fromkeys(MEMBER_CHANGES, self._change_membership),
@@ -393,6 +395,10 @@ class Sessions:
     def _gets(self, session: Session, request_id: int, message: list[Any]) -> None:
         self._require_leadership()
         self._queue_read(read_of(session.caller, message))
+
+    def _renewals(self, session: Session, request_id: int, message: list[Any]) -> None:
+        self._require_leadership()
+        self._queue_read(renewals_of(session.caller, message))
 
     def _require_leadership(self) -> None:
         """Raise KvError unless this member accepts proposals and linearizable reads."""

@@ -135,11 +135,15 @@ class LeaseManager(ReplyTo):
         (lease_id,) = read.arguments
         ttl = self.lessor.renew(lease_id, now)
         result = [self.machine.revision, ttl]
-        if not (self.lessor.must_clear(lease_id) or lease_id in self._checkpoints):
+        if not self.has_checkpoint(lease_id):
             return result
         clearing = Clearing(read.session, result)
         self.inbox.propose([Proposal(clearing, read.request_id, ("lease_checkpoint", lease_id, 0))])
         return None
+
+    def has_checkpoint(self, lease_id: int) -> bool:
+        """Whether a stored or proposed checkpoint must be reset before a renewal is answered."""
+        return self.lessor.must_clear(lease_id) or lease_id in self._checkpoints
 
     def time_to_live(self, read: Read, now: float) -> list[Any]:
         lease_id, want_keys = read.arguments

@@ -129,7 +129,9 @@ class Call:
         self.connection.finish(self, error.status, error.message)
 
     def serve(self, request: Any) -> None:
-        """Run the handler of a unary call in a task, unless the call has ended."""
+        """Leave the request that `start` has taken to the handler, unless the call has ended."""
+        if self.method.streams:
+            self.requests.appendleft(request)
         self.connection.serve(self, request)
 
     def decode(self, message: bytes) -> Any:

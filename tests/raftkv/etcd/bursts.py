@@ -54,6 +54,10 @@ def get(key, headers=None, **fields):
     return Call("Range", MESSAGES["RangeRequest"](key=key, **fields), headers or {})
 
 
+def renew(lease, headers=None):
+    return Call("LeaseKeepAlive", MESSAGES["LeaseKeepAliveRequest"](ID=lease), headers or {})
+
+
 class Bursts:
     def __init__(self, stream):
         self.is_lost = False
@@ -69,8 +73,9 @@ class Bursts:
         for call in calls:
             call.stream = self._h2.get_next_available_stream_id()
             self._calls[call.stream] = call
+            service = "Lease" if call.method.startswith("Lease") else "KV"
             head = {":method": "POST", ":scheme": "http", ":authority": "store"}
-            head[":path"] = f"/etcdserverpb.KV/{call.method}"
+            head[":path"] = f"/etcdserverpb.{service}/{call.method}"
             head["content-type"] = "application/grpc"
             self._h2.send_headers(call.stream, list((head | call.headers).items()))
             body = frame_bytes(call.request.SerializeToString())

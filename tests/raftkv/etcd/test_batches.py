@@ -23,7 +23,7 @@ from raftkv.server.tokens import voucher_for
 from raftkv.wire.framing import FrameReader, encode, flatten, unpack
 from raftkv.wire.protocol import BATCH_ITEM_BYTES_MAX, BATCH_ITEMS_MAX, VERSION, WATCH_LEADER
 from tests.metrics import total
-from tests.raftkv.etcd.bursts import Bursts, get, put
+from tests.raftkv.etcd.bursts import Bursts, get, put, renew
 from tests.sim.aging import ETCD_PORT, open_etcd_api
 from tests.sim.members import CLIENT_PORT, cluster
 
@@ -65,6 +65,7 @@ def simulated(story):
 
         patch.setattr(connections, "proposals_of", recorded(batch_requests.proposals_of, 5))
         patch.setattr(connections, "read_of", recorded(batch_requests.read_of, 2))
+        patch.setattr(connections, "renewals_of", recorded(batch_requests.renewals_of, 2))
 
         def configure(members):
             members.beside = open_etcd_api
@@ -339,7 +340,61 @@ async def test_a_leader_that_offers_no_batches_gets_single_requests(store):
     client = await store.connect("m2")
     await client.ask(*(put(key, key) for key in KEYS))
     assert [call.value for call in await client.ask(*map(get, KEYS))] == KEYS
+    lease = await grant(store, 60)
+    assert ttls(await client.ask(renew(lease), renew(lease + 1))) == [60, 0]
     assert not store.batches
+
+
+async def grant(store, ttl):
+    _, lease, _ = await store.kv.write(("lease_grant", 0, ttl))
+    return lease
+
+
+def ttls(calls):
+    return [call.response.TTL for call in calls]
+
+
+@simulated
+async def test_a_batch_of_renewals_keeps_its_leases_alive_and_no_others(store):
+    client = await store.connect()
+    short, long, neglected = [await grant(store, ttl) for ttl in (3, 4, 3)]
+    for _ in range(5):
+        await trio.sleep(2)
+        calls = await client.ask(renew(short), renew(7), renew(long))
+        assert ttls(calls) == [3, 0, 4]
+        assert [call.response.ID for call in calls] == [short, 7, long]
+    assert store.batches == [("renewals", 3)] * 5
+    assert ttls(await client.ask(renew(neglected), renew(short))) == [0, 3]
+
+
+@simulated
+async def test_a_batched_renewal_is_answered_only_after_its_checkpoint_is_reset(store):
+    store.patch.setattr(thresholds, "current", thresholds.Thresholds(checkpoint_seconds=5))
+    client = await store.connect()
+    old = await grant(store, 100)
+    await trio.sleep(7)
+    assert store.machine().leases.get(old).remaining
+    new = await grant(store, 50)
+    assert ttls(await client.ask(renew(old), renew(new))) == [100, 50]
+    assert store.batches == [("renewals", 2)]
+    assert not store.machine().leases.get(old).remaining
+
+
+@simulated
+async def test_a_leader_with_users_renews_no_lease_of_a_batch_unchecked(store):
+    lease = await grant(store, 60)
+    await store.kv.user_add("root", None)
+    await store.kv.role_add("root")
+    await store.kv.user_grant_role("root", "root")
+    await store.kv.auth_enable()
+    stream = await store.world.host("client").net.open_stream(Address("m1", CLIENT_PORT))
+    token = voucher_for(store.machine().auth.secret, Principal("root"))
+    requests = [[1, "hello", VERSION], [2, "token", token], [3, "renewals", [lease]]]
+    await stream.send_all(encode(requests))
+    reader, answers = FrameReader(1 << 20), {}
+    while 3 not in answers:
+        answers.update(flatten(reader.feed(await stream.receive_some())))
+    assert answers[3][:2] == ["error", "TooManyRequests"]
 
 
 @simulated
@@ -351,7 +406,8 @@ async def test_malformed_batches_and_reused_ids_get_answers_and_change_nothing(s
     requests = [["puts", *good[:n], bad, *good[n + 1 :]] for n in range(1, 6) for bad in wrong]
     too_many, too_long = [b"k"] * (BATCH_ITEMS_MAX + 1), [bytes(BATCH_ITEM_BYTES_MAX + 1)]
     requests += [["gets", bad] for bad in (*wrong[:-2], [b""], too_many, too_long)]
-    requests += [["gets"], ["puts"], ["puts", *good[:4], too_long, [0]]]
+    requests += [["renewals", bad] for bad in (None, 1, [], [None], [1] * (BATCH_ITEMS_MAX + 1))]
+    requests += [["renewals"], ["gets"], ["puts"], ["puts", *good[:4], too_long, [0]]]
     before = store.machine().revision
     stream = await store.world.host("client").net.open_stream(Address("m1", CLIENT_PORT))
     reused = [[1, "gets", [b"k"]], [1, "hello", VERSION], [1, "status"]]
