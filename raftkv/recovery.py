@@ -50,6 +50,12 @@ __all__ = [
 BUMP_MIN: Final = 1_000_000_000
 
 
+def values_in(data: bytes, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+    """Return the values that a backup has for these keys, if any. Raises SnapshotDamaged."""
+    live = backup.machine_of(data).store.index.live
+    return {key: live[key][1] for key in keys if key in live}
+
+
 @attrs.frozen(kw_only=True)
 class MemberData:
     """A summary of a data directory. If `state` is not "ok", `reason` describes the problem.

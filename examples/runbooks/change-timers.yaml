@@ -1,4 +1,5 @@
-# k8slite chaos run examples/runbooks/change-timers.yaml
+# Add --upstream to rehearse it on the real etcd.
+#   k8slite chaos run examples/runbooks/change-timers.yaml
 apiVersion: k8slite.io/v1
 kind: Scenario
 metadata: {name: change-timers}

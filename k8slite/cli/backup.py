@@ -45,6 +45,10 @@ alongside it. Addresses and paths are adapted; certificates and tokens stay vali
 
   k8slite restore lab.backup                 after the original was lost or deleted
   k8slite restore lab.backup --name copy     a second cluster
+  k8slite restore snapshot.db --in-place     put a cluster back to `etcdctl snapshot save`
+
+With --in-place, the cluster must exist, and may be running. All writes since the snapshot are lost.
+Each member's former data is kept in data/raftkv-N.old.
 
 The whole file is checked before anything is written. If a restore is interrupted, run it again.
 The backup's pods will run on this machine, so restore only what you trust.
@@ -59,7 +63,12 @@ def add_commands(commands: Any) -> None:
     backup.add_argument("--images", action="store_true", help="include loaded and pulled images")
 
     add = add_command(commands, "restore", "create a cluster from a backup", _restore, RESTORE)
-    add.add_argument("file", metavar="FILE", type=Path, help="a file written by `k8slite backup`")
+    add.add_argument("file", metavar="FILE", type=Path, help="a backup, or a snapshot of etcd")
+    add.add_argument(
+        "--in-place",
+        action="store_true",
+        help="replace the objects of an existing cluster with those in a snapshot of etcd",
+    )
     add.add_argument("--name", help="name of the new cluster (default: the original name)")
     add.add_argument("--dir", type=Path, help="a new or empty directory for the cluster's files")
     add.add_argument(
@@ -156,10 +165,14 @@ def _restore(arguments: argparse.Namespace) -> int:
         raise CommandFailed(
             f"{path} is not a regular file: give a file written by `k8slite backup`"
         )
+    if arguments.in_place:
+        from k8slite.cli.restore_snapshot import restore_in_place
+
+        return restore_in_place(arguments)
     if is_etcd(head_of(path)):
         raise CommandFailed(
-            f"{path} is a snapshot of etcd, which lacks a cluster's keys and options: give a "
-            "file written by `k8slite backup`"
+            f"{path} is a snapshot of etcd, which lacks a cluster's keys and options: to put an "
+            "existing cluster back to it, and lose all later writes, add --in-place"
         )
     _clean_up_at_signals()
     try:

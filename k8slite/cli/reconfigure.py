@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 from typing import Final
 
 import attrs
 
+from k8slite.cli.common import ask
 from k8slite.cli.operate import Report, operate
 from k8slite.cli.output import CommandFailed
 from k8slite.cluster.changes.actions import LiveCluster
-from k8slite.cluster.changes.configuring import unchangeable, with_rolling_of
+from k8slite.cluster.changes.configuring import unchangeable
 from k8slite.cluster.changes.runner import Runner
-from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.layout import Layout
 from k8slite.cluster.node_numbers import resized
 from k8slite.cluster.options.description import KEYS
 from k8slite.cluster.options.reading import new_spec
 from k8slite.cluster.publishing import PortTaken, held, published
 from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.upstream import programs
 
 __all__ = ["apply", "check_whole", "refuse_unchangeable", "wanted_spec"]
 
@@ -74,10 +76,6 @@ def check_whole(spec: ClusterSpec, wanted: ClusterSpec, *, is_running: bool) -> 
     """Refuse a change before any part of it is made. Raises CommandFailed."""
     outcome = "nothing was changed" if is_running else "it was not started"
     refuse_unchangeable(spec, wanted, outcome)
-    if is_running and with_rolling_of(spec, wanted) != spec:
-        feature = "changing the store's settings in a running cluster"
-        if reason := distribution_of(spec).why_not(feature):
-            raise CommandFailed(f"{reason}, or run `k8slite stop --name {spec.name}` first")
     ours = published(spec) if is_running else []
     in_use = {(each.host, each.protocol) for port in ours for each in port.each()}
     single = (each for port in published(wanted) for each in port.each())
@@ -88,7 +86,24 @@ def check_whole(spec: ClusterSpec, wanted: ClusterSpec, *, is_running: bool) -> 
         raise CommandFailed(f"{error}; {outcome}") from error
 
 
-def apply(layout: Layout, wanted: ClusterSpec) -> bool:
+def check_programs(layout: Layout, spec: ClusterSpec, wanted: ClusterSpec) -> None:
+    """Refuse an upgrade that etcd or Kubernetes does not support. Raises CommandFailed."""
+    if wanted.upstream_dir == spec.upstream_dir:
+        return
+    running = []
+    if layout.is_running():
+        rows = ask(spec.name, {"op": "status"})["components"].values()
+        running = [row["status"].get("program", "") for row in rows]
+    else:
+        with contextlib.suppress(programs.UnusableProgram):  # the old ones may be gone
+            running = programs.as_reported(spec.upstream_dir)
+    try:
+        programs.check_upgrade(wanted.upstream_dir, running)
+    except programs.UnusableProgram as error:
+        raise CommandFailed(str(error)) from error
+
+
+def apply(layout: Layout, wanted: ClusterSpec, *, restart: bool = True) -> bool:
     """Change a running cluster, and return whether anything differed. Raises CommandFailed."""
     spec, _ = layout.read()
     check_whole(spec, wanted, is_running=True)
@@ -98,7 +113,13 @@ def apply(layout: Layout, wanted: ClusterSpec) -> bool:
     async def change(runner: Runner, cluster: LiveCluster) -> None:
         if layout.read()[0] != spec:
             raise CommandFailed("another command has just changed the cluster: try again")
-        await runner.follow(spec, wanted, cluster.configure)
+        await runner.follow(spec, wanted, cluster.configure, restart=restart)
+        view = await cluster.observe(nodes=False)
+        if outdated := [process.name for process in view.processes if process.is_outdated]:
+            report.tell(
+                f"note: these components change when you restart them: {', '.join(outdated)}. "
+                "Use `k8slite restart NAME`, or repeat this command without --no-restart"
+            )
 
     runner, cluster = operate(arguments, report, change)
     for pod in cluster.evicted:

@@ -48,7 +48,8 @@ runs until Ctrl-C.
 An existing cluster restarts with its data and its original flags, which you need not repeat. To
 change it, use --publish to add ports, or --config to apply new sizes, ports, registry mirrors and
 node settings. Both also work while the cluster is running. So do new values of --election-timeout,
---heartbeat-interval and --quota-backend-bytes, for which one store member restarts at a time.
+--heartbeat-interval and --quota-backend-bytes, for which one store member restarts at a time. With
+--upstream, a new --upstream-dir upgrades one control plane at a time.
 """
 START: Final = """\
 Start a cluster that was stopped, or that went down with the machine. It keeps its data and flags.
@@ -81,6 +82,12 @@ def add_commands(commands: Any) -> None:
     up.add_argument("--name", help=f"name of the cluster (default: {DEFAULT_NAME})")
     up.epilog = EXAMPLES
     add_flags(up)
+    up.add_argument(
+        "--no-restart",
+        action="store_true",
+        help="in a running cluster, save the new store settings or programs, but let each "
+        "component keep its old ones until `k8slite restart`",
+    )
     start = add_name(add_command(commands, "start", "start a stopped cluster", _start, START))
     mode = start.add_mutually_exclusive_group()
     mode.add_argument(
@@ -96,6 +103,7 @@ def _up(arguments: argparse.Namespace) -> int:
 
     started = time.monotonic()
     attached = not arguments.detach
+    restart = not vars(arguments).pop("no_restart", False)  # it is no option of the cluster
     config = None
     flags = dict(vars(arguments))
     if arguments.config is not None:
@@ -116,7 +124,8 @@ def _up(arguments: argparse.Namespace) -> int:
         raise CommandFailed(starting.running_already(name))
     with _explained(config, flags):
         if layout.exists():
-            return _up_again(arguments, layout, started, has_file=config is not None)
+            has_file = config is not None
+            return _up_again(arguments, layout, started, has_file=has_file, restart=restart)
         spec, notice = new_spec(arguments, layout.root)
     if notice:
         _tell(f"note: {notice}")
@@ -148,17 +157,17 @@ def _explained(config: Config | None, flags: dict[str, Any]) -> Iterator[None]:
 
 
 def _up_again(
-    arguments: argparse.Namespace, layout: Layout, started: float, *, has_file: bool
+    arguments: argparse.Namespace, layout: Layout, started: float, *, has_file: bool, restart: bool
 ) -> int:
     """Start or change a cluster that exists."""
+    from k8slite.cli import reconfigure
+
     spec, place = layout.read()
     is_running = layout.is_running()
     name = arguments.name
     attached = not arguments.detach
     now = spec if is_running else _moved(arguments, spec)
     if has_file:
-        from k8slite.cli import reconfigure
-
         wanted = reconfigure.wanted_spec(arguments, layout, now, place)
     else:
         _check_same(arguments, now, place)
@@ -166,8 +175,10 @@ def _up_again(
         wanted = attrs.evolve(wanted, metrics=arguments.metrics or now.metrics)
         given = given_options(arguments)
         wanted = attrs.evolve(wanted, **{name: given[name] for name in ROLLING if name in given})
+    if spec.upstream:
+        reconfigure.check_programs(layout, now, wanted)
     if is_running:
-        return _change(layout, now, wanted)
+        return _change(layout, now, wanted, restart=restart)
     if has_file:
         reconfigure.check_whole(now, wanted, is_running=False)
     now = with_rolling_of(now, wanted)
@@ -197,10 +208,10 @@ def _with_ports(spec: ClusterSpec, added: str, loopback: str | None) -> ClusterS
     return settled(attrs.evolve(spec, publish=ports))
 
 
-def _change(layout: Layout, spec: ClusterSpec, wanted: ClusterSpec) -> int:
+def _change(layout: Layout, spec: ClusterSpec, wanted: ClusterSpec, *, restart: bool) -> int:
     from k8slite.cli import reconfigure
 
-    has_changed = reconfigure.apply(layout, wanted)
+    has_changed = reconfigure.apply(layout, wanted, restart=restart)
     _print_ports(layout.read()[0])
     print(f"Cluster {spec.name!r} is {'changed' if has_changed else 'running as asked already'}.")
     print(f"export KUBECONFIG={shlex.quote(str(layout.kubeconfig))}")
@@ -247,7 +258,8 @@ def _check_same(arguments: argparse.Namespace, spec: ClusterSpec, place: Place) 
     for option, given in given_options(arguments).items():
         flag = flag_of(option)
         is_now = stored.get(option, getattr(spec, option))
-        if given != is_now and option not in CHANGEABLE and (option, given) not in LEFT_OPEN:
+        may_change = spec.upstream if option == "upstream_dir" else option in CHANGEABLE
+        if given != is_now and not may_change and (option, given) not in LEFT_OPEN:
             has = f"with {flag} {is_now}" if not isinstance(is_now, bool) else f"without {flag}"
             raise CommandFailed(
                 f"cluster {arguments.name!r} exists already, "

@@ -6,6 +6,7 @@ module, so each method imports what only it needs.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from functools import partial
@@ -37,6 +38,10 @@ class Distribution:
     def why_no_start(self) -> str:
         """Explain which program is missing or unsupported, or return ""."""
         return ""
+
+    def program_files(self) -> dict[str, str]:
+        """Return the files of the programs that the user supplies, by role. Raises ValueError."""
+        return {}
 
     def why_not(self, feature: str) -> str:
         """Explain why a feature that needs k8slite's own components is missing, or return ""."""
@@ -107,6 +112,12 @@ class _Upstream(Distribution):
         except UnusableProgram as error:
             return str(error)
         return ""
+
+    def program_files(self) -> dict[str, str]:
+        from k8slite.cluster.upstream.programs import PROGRAMS, find
+
+        directory = self._spec.upstream_dir
+        return {role: os.path.realpath(find(name, directory)) for role, name in PROGRAMS.items()}
 
     def why_not(self, feature: str) -> str:
         return f"{feature} needs k8slite's own control plane: use --realistic instead of --upstream"

@@ -134,6 +134,23 @@ class ForceQuorum(Request[Json]):
 
 
 @attrs.frozen
+class RestoreSnapshot(Request[Json]):
+    """Puts the store back to a snapshot of etcd. The answer is as for `ForceQuorum`."""
+
+    op = "restore-snapshot"
+    path: str
+
+
+@attrs.frozen
+class RestoreSnapshotWithout(Request[Json]):
+    """The job that carries out `RestoreSnapshot`. The members with these numbers join later."""
+
+    op = "restore-snapshot-without"
+    path: str
+    down: tuple[int, ...] = ()
+
+
+@attrs.frozen
 class MoveEtcdLeader(Request[None]):
     """Transfers the leadership of an upstream cluster's etcd. The supervisor runs it as a job."""
 

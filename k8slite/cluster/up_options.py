@@ -166,7 +166,11 @@ class UpOptions:
         False,
     )
     upstream_dir: str = flag(
-        SIZE, PATH, "like --upstream, with the programs in this directory", metavar="DIR"
+        SIZE,
+        PATH,
+        "like --upstream, with the programs in this directory. An upstream cluster that exists is "
+        "upgraded to them",
+        metavar="DIR",
     )
     api_only: bool = flag(
         SIZE,

@@ -8,6 +8,7 @@ import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
+from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -65,12 +66,13 @@ class LiveCluster:
         self._led_at = math.inf
         self.evicted: list[steps.Pod] = []
         self.forced: dict[str, Any] | None = None
-        """The report of `store.recovery.force_quorum`, once it has run."""
+        """The report of a forced quorum or of a restore, once it has run."""
 
     async def observe(self, *, nodes: bool) -> View:
         view = view_of(await self._ask(requests.Observe()), self.damage)
         now = trio.current_time()
-        self._led_at = now if view.leader else min(self._led_at, now)
+        # A store that was just rebuilt has its majority, however long it takes to start.
+        self._led_at = now if view.leader or self.forced else min(self._led_at, now)
         view = attrs.evolve(view, leaderless_seconds=now - self._led_at)
         if not nodes:
             return view
@@ -108,7 +110,6 @@ class LiveCluster:
             case steps.ForceQuorum(survivor=survivor):
                 force = requests.ForceQuorumFrom(survivor) if survivor else requests.ForceQuorum()
                 self.forced = await self._ask(force)
-                self._led_at = math.inf
             case steps.MoveLeader(to=to):
                 await self._in_store(lambda store: store.move_leader(to))
                 await trio.sleep(HANDOVER_SECONDS)
@@ -124,6 +125,10 @@ class LiveCluster:
                 await self._delete_nodes(step.nodes)
             case _:
                 raise AssertionError(f"{step} is not an action")
+
+    async def restore_snapshot(self, snapshot: Path) -> None:
+        """Start a new store from a snapshot of etcd. Raises NotChanged."""
+        self.forced = await self._ask(requests.RestoreSnapshot(str(snapshot)))
 
     async def _ask(self, request: Request[T]) -> T:
         answered = threading.Event()

@@ -13,7 +13,8 @@ __all__ = [
     "with_ports_of",
 ]  # fmt: skip
 
-ROLLING: Final = ("heartbeat_interval", "election_timeout", "quota_backend_bytes")
+STORE_SETTINGS: Final = ("heartbeat_interval", "election_timeout", "quota_backend_bytes")
+ROLLING: Final = (*STORE_SETTINGS, "upstream_dir")
 """The options that a component reads only when it starts: see `rollout.py`."""
 CHANGEABLE: Final = (
     "control_planes", "nodes", "vacant", "publish", "registry_mirrors", "node_settings",

@@ -24,6 +24,7 @@ from k8slite.cluster.requests import (
     ForceQuorumWithout,
     MoveEtcdLeader,
     RemoveEtcdMember,
+    RestoreSnapshotWithout,
     SaveEtcdSnapshot,
 )
 from k8slite.cluster.spec import ClusterSpec
@@ -136,6 +137,12 @@ def _force_quorum(context: Context, job: ForceQuorumWithout) -> Json:
     return force_quorum(context.layout, context.spec, job.down, _store(context))
 
 
+def _restore_snapshot(context: Context, job: RestoreSnapshotWithout) -> Json:
+    from k8slite.cluster.store.snapshots import restore_snapshot
+
+    return restore_snapshot(context.layout, context.spec, _store(context), Path(job.path), job.down)
+
+
 def _etcd(context: Context) -> EtcdMembers:
     from k8slite.cluster.upstream.etcd_members import EtcdMembers
 
@@ -152,4 +159,5 @@ JOBS: Final[Jobs] = {
     RemoveSurplus: _remove_surplus,
     SurveyStore: _survey_store,
     ForceQuorumWithout: _force_quorum,
+    RestoreSnapshotWithout: _restore_snapshot,
 }

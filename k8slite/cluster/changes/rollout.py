@@ -1,4 +1,4 @@
-"""Applies new store settings, one control plane at a time. Pure.
+"""Applies new store settings or new upstream programs, one control plane at a time. Pure.
 
 A component keeps its former options until it is restarted on purpose, also across crashes. So a
 fault does not change a member out of turn, and an interrupted rollout can be continued.
@@ -6,12 +6,12 @@ fault does not change a member out of turn, and an interrupted rollout can be co
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.changes.configuring import ROLLING
+from k8slite.cluster.changes.configuring import ROLLING, STORE_SETTINGS
 from k8slite.cluster.changes.plans import plan_restart
 from k8slite.cluster.changes.steps import Step
 from k8slite.cluster.changes.view import Process, View
@@ -21,19 +21,18 @@ STORE_TIMINGS: Final = ("raft_tick", "raft_election_ticks", "raft_heartbeat_tick
 
 
 def former_options(
-    role: str, old: ClusterSpec, former: Mapping[str, Any], new: ClusterSpec
+    role: str, running: ClusterSpec, new: ClusterSpec, *, is_upgraded: bool = False
 ) -> dict[str, Any]:
     """Return the options that a component keeps until its restart; none if it needs no restart.
 
-    It runs with the spec `old`, except for the options that it has kept already, in `former`.
+    It was started with the spec `running`. `is_upgraded` says whether its program is to change.
     """
-    kept = {option: former.get(option, getattr(old, option)) for option in ROLLING}
-    running = attrs.evolve(new, **kept)
-    if running == new:
-        return {}
+    kept = {option: getattr(running, option) for option in ROLLING}
+    has_new_settings = any(kept[option] != getattr(new, option) for option in STORE_SETTINGS)
     # In a default cluster, Leases and timeouts grow with the election timeout.
-    has_new_timeouts = _other_timings(running) != _other_timings(new)
-    return kept if role == "raftkv" or has_new_timeouts else {}
+    has_new_timeouts = _other_timings(attrs.evolve(new, **kept)) != _other_timings(new)
+    is_outdated = is_upgraded or has_new_timeouts or (role == "raftkv" and has_new_settings)
+    return kept if is_outdated else {}
 
 
 def _other_timings(spec: ClusterSpec) -> dict[str, Any]:

@@ -122,11 +122,14 @@ class Runner:
         spec: ClusterSpec,
         wanted: ClusterSpec,
         configure: Callable[[ClusterSpec, ClusterSpec], Awaitable[None]],
+        *,
+        restart: bool = True,
     ) -> None:
         """Change the cluster from `spec` to `wanted`, the spec of an edited config file.
 
         Nodes leave first, so their numbers and ports become free, and a drain that fails has
         changed nothing else. They leave with their old settings, and come with their new ones.
+        Without `restart`, running components keep their store settings and their programs.
         """
 
         def choose_planes(view: View) -> list[int]:
@@ -146,7 +149,8 @@ class Runner:
             is_rolling = new == with_rolling_of(smaller, wanted)
             self._show(SAVING if is_rolling else "applying ports and the settings of nodes")
             await configure(smaller, new)
-        await self._converge(lambda view: plan_rollout(view, self.restarted))
+        if restart:
+            await self._converge(lambda view: plan_rollout(view, self.restarted))
         if kept != wanted.node_numbers:
             await self.scale_nodes(wanted.node_numbers, force=False)
         if wanted.plane_numbers != spec.plane_numbers:

@@ -23,7 +23,7 @@ def within_reach(view: View, survivor: int = 0) -> list[Process]:
     return [
         member
         for member in view.members
-        if (_is_usable(member) if member in named else not member.is_down)
+        if (is_usable(member) if member in named else not member.is_down)
         and not any(member.name in origin.cut_from for origin in origins)
     ]
 
@@ -34,7 +34,7 @@ def why_not_force(view: View, survivor: int = 0) -> str:
         return _why_not_from(view, survivor)
     if all(member.damage for member in view.members):
         return NO_SURVIVOR
-    usable = [member for member in view.members if _is_usable(member) and not member.damage]
+    usable = [member for member in view.members if is_usable(member) and not member.damage]
     if not usable:
         return NO_REACHABLE_SURVIVOR
     candidates = _candidates(view)
@@ -51,7 +51,7 @@ def _why_not_from(view: View, number: int) -> str:
     member = next((member for member in view.members if member.number == number), None)
     if member is None:
         return f"There is no raftkv-{number} to continue from"
-    if not _is_usable(member):
+    if not is_usable(member):
         return (
             f"The survivor must be up, but {view.why_not_ready(member)}: choose another, or run "
             f"`k8slite chaos heal {member.name}`"
@@ -61,7 +61,7 @@ def _why_not_from(view: View, number: int) -> str:
     return ""
 
 
-def _is_usable(member: Process) -> bool:
+def is_usable(member: Process) -> bool:
     """Whether somebody on the member's own machine could read and write its disk."""
     return member.state not in ("paused", "killed") and not member.disk_fault
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import tempfile
 from collections.abc import Collection
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
@@ -13,6 +13,26 @@ from k8slite.cluster.layout import Layout
 from k8slite.cluster.spec import ClusterSpec
 from k8slite.cluster.store import members
 from k8slite.cluster.store.interface import StoreData
+from raftkv import recovery
+
+SYSTEM_NAMESPACE: Final = b"/registry/namespaces/kube-system"
+ROOT_CA: Final = b"/registry/configmaps/kube-system/kube-root-ca.crt"
+ENCRYPTED: Final = b"k8s:enc:"
+
+
+def check_origin(layout: Layout, snapshot: bytes) -> None:
+    """Check that a snapshot is intact and of this cluster. Raises OSError, ValueError, KvError.
+
+    Another cluster's objects would name foreign nodes, addresses and keys.
+    """
+    found = recovery.values_in(snapshot, (SYSTEM_NAMESPACE, ROOT_CA))
+    if SYSTEM_NAMESPACE not in found:
+        raise ValueError("it has no Kubernetes objects below /registry")
+    # A cluster without controllers does not publish its CA.
+    published = found.get(ROOT_CA, ENCRYPTED)
+    own = (layout.pki / "ca.crt").read_bytes().splitlines()
+    if not published.startswith(ENCRYPTED) and not all(line in published for line in own):
+        raise ValueError("it is from a cluster with another certificate authority")
 
 
 def restore_snapshot(
@@ -25,8 +45,6 @@ def restore_snapshot(
     """
     record = members.load(layout, spec)
     numbers = [number for number in spec.member_numbers if number not in down]
-    if not numbers:
-        raise ValueError("faults hold all members down: run `k8slite chaos heal` first")
     ids = [record.id_of(number) for number in numbers]
     with tempfile.TemporaryDirectory(dir=layout.data(""), prefix=".restore-") as scratch:
         restored = {id_: Path(scratch, str(id_)) for id_ in ids}

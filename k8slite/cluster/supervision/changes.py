@@ -6,7 +6,7 @@ They run in the supervisor, one at a time, and are finished even if the command 
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from typing import Final, get_args
 
@@ -17,7 +17,7 @@ from k8slite.cluster import control
 from k8slite.cluster.changes.configuring import kubelets_to_restart, with_changeable
 from k8slite.cluster.changes.jobs import surplus
 from k8slite.cluster.changes.rollout import former_options
-from k8slite.cluster.changes.survivors import why_not_force, within_reach
+from k8slite.cluster.changes.survivors import is_usable, why_not_force, within_reach
 from k8slite.cluster.changes.view import view_of
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.health.store import is_isolated
@@ -44,6 +44,8 @@ from k8slite.cluster.requests import (
     ReplaceMember,
     Resize,
     Restart,
+    RestoreSnapshot,
+    RestoreSnapshotWithout,
     SaveEtcdSnapshot,
     SetControlPlanes,
     SetNodes,
@@ -71,6 +73,7 @@ Change = (
     | ReplaceControlPlane
     | ForceQuorum
     | ForceQuorumFrom
+    | RestoreSnapshot
     | MoveEtcdLeader
     | RemoveEtcdMember
     | SaveEtcdSnapshot
@@ -123,6 +126,12 @@ class Requests:
                 return await self._force_quorum()
             case ForceQuorumFrom(survivor):
                 return await self._force_quorum(survivor)
+            case RestoreSnapshot(path):
+                view = view_of(await self._observe(), {})
+                down = tuple(member.number for member in view.members if not is_usable(member))
+                if len(down) == len(view.members):
+                    raise ValueError("faults hold all members down: run `k8slite chaos heal` first")
+                return await self._rebuild_store(RestoreSnapshotWithout(path, down))
             case MoveEtcdLeader() | RemoveEtcdMember() | SaveEtcdSnapshot():
                 await self._supervisor.job(request)
             case Configure(wanted):
@@ -271,6 +280,7 @@ class Requests:
     async def _configure(self, new: ClusterSpec) -> None:
         supervisor = self._supervisor
         old = supervisor.spec
+        programs = distribution_of(new).program_files()
         await supervisor.publisher.publish(new)
         supervisor.layout.write(new, supervisor.place)
         supervisor.spec = new
@@ -278,7 +288,9 @@ class Requests:
         for child in self._of(*ROLES):
             role = child.component.role
             if role in CONTROL_ROLES or child.alive:  # a dead node starts with the new options
-                child.former_options = former_options(role, old, child.former_options, new)
+                running = attrs.evolve(old, **child.former_options)
+                is_upgraded = _has_other_program(running, role, programs)
+                child.former_options = former_options(role, running, new, is_upgraded=is_upgraded)
         machines.write(supervisor.layout, new, supervisor.place, supervisor.deleted)
         numbers = kubelets_to_restart(old, new)
         for child in self._of("kubelet", "fleet"):
@@ -357,6 +369,14 @@ class Requests:
         if old.timings.election != new.timings.election:
             roles += ELECTED_ROLES
         return [child for child in self._of(*roles) if child.alive and not child.paused]
+
+
+def _has_other_program(running: ClusterSpec, role: str, programs: Mapping[str, str]) -> bool:
+    """Whether a component with the spec `running` has another program than the one for its role."""
+    try:
+        return distribution_of(running).program_files().get(role) != programs.get(role)
+    except ValueError:  # its program has been deleted
+        return role in programs
 
 
 def _hosts(group: Iterable[SupervisedProcess]) -> set[str]:

@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import subprocess
+from collections.abc import Iterable
 from typing import Final
 
 ETCD: Final = "etcd"
@@ -93,6 +94,38 @@ def version_of(name: str, path: str) -> tuple[int, ...]:
 
 def _text(version: tuple[int, ...]) -> str:
     return ".".join(map(str, version))
+
+
+def check_upgrade(directory: str, running: Iterable[str]) -> None:
+    """Check that the programs in a directory may replace those that run. Raises UnusableProgram.
+
+    `running` has entries such as "etcd/3.6.1". Both projects support only upgrades to the next
+    minor version. A rollback works as long as one member or server still has the old version.
+    """
+    describe(directory)
+    seen = sorted(filter(None, map(parse_reported, running)))
+    for name in (ETCD, PROGRAMS["apiserver"]):
+        oldest = next((version for program, version in seen if program == name), None)
+        path = find(name, directory)
+        new = version_of(name, path)
+        if oldest and new[1] - oldest[1] not in (0, 1):
+            raise UnusableProgram(
+                name,
+                f"{path} is version {_text(new)}, but the cluster runs {_text(oldest)}, which can "
+                f"only be upgraded to {_text(oldest[:2])} or {oldest[0]}.{oldest[1] + 1}",
+            )
+
+
+def as_reported(directory: str) -> list[str]:
+    """Name a directory's programs as their components' statuses would. Raises UnusableProgram."""
+    names = PROGRAMS.values()
+    return [f"{name}/{_text(version_of(name, find(name, directory)))}" for name in names]
+
+
+def parse_reported(program: str) -> tuple[str, tuple[int, ...]] | None:
+    """Split the `program` in a component's status into a name and a version, if it has both."""
+    found = re.match(r"([\w-]+)/v?(\d+)\.(\d+)\.(\d+)", program)
+    return (found[1], tuple(map(int, found.groups()[1:]))) if found else None
 
 
 def describe(directory: str = "") -> str:

@@ -19,8 +19,11 @@ def concerns_control_plane(journal: Journal, checks: Sequence[Check]) -> bool:
     """Whether the control plane was a target, has failed a check, or was all there is."""
     made = [check for check in checks if check.result is not Result.SKIPPED]
     ours = [check for check in made if check.subject is Subject.CONTROL_PLANE]
+    spec = journal.run.scenario.get("spec", {})
+    is_runbook = bool(spec) and not (journal.faults or spec.get("setup") or spec.get("apps"))
     return (
         not ours
+        or is_runbook
         or not any(check.subject is Subject.APPLICATION for check in made)
         or any(check.result is not Result.PASS for check in ours)
         or any(map(targets_control_plane, journal.of(FaultStarted)))

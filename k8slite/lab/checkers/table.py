@@ -41,6 +41,7 @@ from k8slite.lab.checkers.run.baseline import Baseline
 from k8slite.lab.checkers.run.completion import Completion
 from k8slite.lab.checkers.run.faults import FaultsTookEffect
 from k8slite.lab.checkers.run.load import EnoughLoad
+from k8slite.lab.checkers.run.mixed_versions import MixedVersions
 from k8slite.lab.checkers.run.overlap import Overlap
 from k8slite.lab.checkers.transactions.appends import AppendHistory
 
@@ -84,6 +85,7 @@ CHECKERS: Final[Table[Checker]] = Table(
         Restarts,
         Outage,
         LostWrites,
+        MixedVersions,
         ObjectState,
         HttpProbe,
         CommandProbe,

@@ -57,7 +57,17 @@ class MomentEnded(NamedTuple):
     id: int
 
 
-StoreRecord = MembershipProposed | MomentHeld | MomentEnded
+class ProgramSeen(NamedTuple):
+    """A component of an upstream cluster reported a version that it has not run just before."""
+
+    t: float
+    component: str
+    program: str
+    """`etcd` or `kube-apiserver`."""
+    version: str
+
+
+StoreRecord = MembershipProposed | MomentHeld | MomentEnded | ProgramSeen
 
 
 class Checksum(NamedTuple):

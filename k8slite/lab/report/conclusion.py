@@ -66,7 +66,7 @@ def listed_checks(verdict: Verdict) -> Sequence[Check]:
     if verdict.concerns_control_plane or not ours:
         return verdict.checks
     count = sum(check.result is Result.PASS for check in ours)
-    text = f"{count} checks of k8slite itself passed"
+    text = f"{count} checks of {verdict.programs or 'k8slite itself'} passed"
     others = [check for check in verdict.checks if check.subject is not Subject.CONTROL_PLANE]
     others = [_without_totals(check) for check in others]
     return [*others, Check("control plane", Result.PASS, text, subject=Subject.RUN)]

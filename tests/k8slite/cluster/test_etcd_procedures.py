@@ -1,5 +1,6 @@
 """Membership changes and recovery of the real etcd, as far as they need no running member."""
 
+import contextlib
 import json
 from hashlib import sha256
 from pathlib import Path
@@ -12,14 +13,14 @@ from k8slite.cluster.store import members, runbook
 from k8slite.cluster.store.members import Members
 from k8slite.cluster.store.raftkv_data import RaftkvData
 from k8slite.cluster.store.recovery import force_quorum, survey
-from k8slite.cluster.store.snapshots import restore_snapshot
+from k8slite.cluster.store.snapshots import ROOT_CA, check_origin, restore_snapshot
 from k8slite.cluster.upstream import output
 from k8slite.cluster.upstream.etcd_data import DATABASE, EtcdData, restore_flags
 from k8slite.cluster.upstream.etcd_start import damage_recorder, prepare_member
 from k8slite.cluster.upstream.etcd_status import status_of
-from k8slite.cluster.upstream.programs import UnusableProgram, find_restore_tool
+from k8slite.cluster.upstream.programs import UnusableProgram, check_upgrade, find_restore_tool
 from raftkv import recovery
-from raftkv.errors import Corrupt, DataLost, MemberRemoved
+from raftkv.errors import Corrupt, DataLost, MemberRemoved, SnapshotDamaged
 from raftkv.storage.bolt import write_bolt
 from tests.k8slite.cluster.test_upstream import UPSTREAM, install
 
@@ -198,6 +199,41 @@ def test_a_forced_quorum_skips_revisions_and_records_its_command(layout):
     assert members.load(layout, SPEC).ids == (11, 12, 3)
     assert any("snapshot restore" in line for line in commands.new_lines())
     assert commands.new_lines() == []
+
+
+@pytest.mark.parametrize(
+    ("pairs", "problem"),
+    [
+        ([(SYSTEM, b"{}"), (ROOT_CA, CA.replace(b"\n", b"\\n"))], None),
+        ([(SYSTEM, b"{}"), (ROOT_CA, b"k8s:enc:aescbc:v1:key1:")], None),
+        ([(SYSTEM, b"{}")], None),
+        ([(SYSTEM, b"{}"), (ROOT_CA, CA.replace(b"b3Vycw", b"dGhlaXJz"))], "another certificate"),
+        ([(b"/other", CA)], "no Kubernetes objects"),
+    ],
+)
+def test_only_a_snapshot_of_the_same_cluster_may_be_restored(layout, tmp_path, pairs, problem):
+    snapshot = snapshot_in(tmp_path, *pairs).read_bytes()
+    with pytest.raises(ValueError, match=problem) if problem else contextlib.nullcontext():
+        check_origin(layout, snapshot)
+    with pytest.raises(SnapshotDamaged):
+        check_origin(layout, snapshot[:-1] + bytes([snapshot[-1] ^ 1]))
+
+
+@pytest.mark.parametrize(
+    ("running", "problem"),
+    [
+        (["etcd/3.4.23", "kube-apiserver/v1.33.4", "", "kube-scheduler"], None),
+        (["etcd/3.6.1", "etcd/3.5.16"], None),  # a rollback
+        (["etcd/3.6.1"], "runs 3.6.1, which can only be upgraded to 3.6 or 3.7"),
+        (
+            ["kube-apiserver/v1.33.1", "kube-apiserver/v1.32.9"],
+            "1.34.3, but the cluster runs 1.32.9",
+        ),
+    ],
+)
+def test_an_upgrade_may_neither_skip_a_minor_version_nor_go_back(tmp_path, running, problem):
+    with pytest.raises(UnusableProgram, match=problem) if problem else contextlib.nullcontext():
+        check_upgrade(install(tmp_path), running)
 
 
 def test_a_restore_keeps_the_former_data_and_renews_members_that_are_down(layout, tmp_path):

@@ -30,19 +30,27 @@ def test_only_components_that_read_a_changed_option_are_restarted(old, changes, 
     new = attrs.evolve(old, **changes)
     assert unchangeable(old, new) == []
     assert with_changeable(old, new) == new
-    assert tuple(role for role in ROLES if former_options(role, old, {}, new)) == roles
+    assert tuple(role for role in ROLES if former_options(role, old, new)) == roles
 
 
 def test_a_crashed_component_restarts_with_its_former_timers(tmp_path):
     child = SupervisedProcess(Component("raftkv", 1))
-    child.former_options = former_options("raftkv", OLD, {}, NEW)
+    child.former_options = former_options("raftkv", OLD, NEW)
     assert request_of(child, NEW, None, Layout(tmp_path)).spec == OLD
 
 
 def test_a_second_change_is_compared_with_what_the_component_still_runs():
-    former = former_options("raftkv", OLD, {}, NEW)
-    assert former_options("raftkv", NEW, former, NEW) == former
-    assert former_options("raftkv", NEW, former, OLD) == {}
+    former = former_options("raftkv", OLD, NEW)
+    running = attrs.evolve(NEW, **former)
+    assert former_options("raftkv", running, NEW) == former
+    assert former_options("raftkv", running, OLD) == {}
+
+
+def test_an_upgrade_restarts_only_the_components_whose_program_changes():
+    new = attrs.evolve(OLD, upstream_dir="/new")
+    assert unchangeable(OLD, new) == []
+    assert former_options("raftkv", OLD, new) == {}
+    assert former_options("scheduler", OLD, new, is_upgraded=True)["upstream_dir"] == ""
 
 
 @pytest.mark.parametrize("options", [{"store": "memory", "control_planes": 1}, {}])

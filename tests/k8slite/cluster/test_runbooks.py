@@ -1,10 +1,12 @@
 """Membership changes, recovery and the example runbooks on running clusters of both stores."""
 
 import json
+import os
 import shutil
 
 import pytest
 
+from k8slite.cluster.upstream.programs import PROGRAMS
 from tests.k8slite.cluster.real import cluster
 from tests.k8slite.cluster.test_realistic import EXAMPLES
 from tests.k8slite.cluster.test_upstream import real_programs
@@ -66,9 +68,62 @@ def test_etcd_keeps_an_object_through_every_procedure_and_each_prints_its_comman
 def test_the_example_runbooks_pass(local, flags):
     local.must("up", "--detach", "--nodes", "0", "--quota-backend-bytes", str(2**24), *flags)
     rehearse(local, "out-of-quota")
-    if flags:
-        assert "needs k8slite's own" in local.run("up", "--detach", "--election-timeout", "3s")[1]
-        return
+    assert "from a snapshot" in json.dumps(rehearse(local, "restore-snapshot"))
     failovers = rehearse(local, "change-timers")["failovers"]
     assert any(failover["cause"].startswith("pause") for failover in failovers)
     assert local.status()["spec"]["election_timeout"] == "3s"
+
+
+@real_programs
+def test_an_upgrade_keeps_the_old_program_until_a_restart_and_ends_with_the_new(local):
+    """The new etcd is a copy of the old one, so the versions are never mixed."""
+    new = local.home.parent / "new"
+    new.mkdir()
+    for name in PROGRAMS.values():
+        (new / name).symlink_to(shutil.which(name))
+    (new / "etcd").unlink()
+    shutil.copy(shutil.which("etcd"), new)
+
+    def upgraded():
+        rows = local.status()["components"]
+        programs = {name: os.readlink(f"/proc/{row['pid']}/exe") for name, row in rows.items()}
+        return sorted(name for name, path in programs.items() if path == str(new / "etcd"))
+
+    local.must("up", "--detach", "--upstream", "--nodes", "0")
+    local.write("kept")
+    servers = local.row("apiserver-1")["pid"]
+    printed = local.must("up", "--detach", "--upstream-dir", str(new), "--no-restart")
+    assert "restart them: raftkv-1, raftkv-2, raftkv-3." in printed
+    local.must("chaos", "kill", "raftkv-2", "--for", "1s")
+    eventually(local.all_run)
+    local.must("restart", "raftkv-1")
+    assert upgraded() == ["raftkv-1"]
+    local.must("up", "--detach", "--upstream-dir", str(new))
+    assert upgraded() == ["raftkv-1", "raftkv-2", "raftkv-3"]
+    assert local.row("apiserver-1")["pid"] == servers
+    eventually(lambda: local.has("kept"))
+
+
+@pytest.mark.tool("etcdctl")
+def test_a_snapshot_restores_a_stopped_cluster_whose_members_have_lost_all_data(local):
+    snapshot = str(local.home.parent / "snapshot.db")
+    local.must("up", "--detach", "--nodes", "0")
+    local.write("before")
+    local.must(
+        "store", "exec", "--member", "raftkv-1", "--", "etcdctl", "snapshot", "save", snapshot
+    )
+    local.write("after")
+    assert "add --in-place" in local.run("restore", snapshot)[1]
+    local.must("stop")
+    for number in (1, 2, 3):
+        shutil.rmtree(local.layout.data(f"raftkv-{number}"))
+    local.must("restore", snapshot, "--in-place")
+    local.must("start")
+    assert (local.has("before"), local.has("after")) == (True, False)
+
+    local.write("after")
+    local.must("chaos", "pause", "raft-leader", "--for", "inf")
+    assert "joins as a new member" in local.must("restore", snapshot, "--in-place")
+    local.must("chaos", "heal")
+    eventually(lambda: local.leader("raftkv") and len(voters(local)) == 3)
+    assert (local.has("before"), local.has("after")) == (True, False)

@@ -60,7 +60,7 @@ class Writes(Checker):
             Measurement(measures.LOST, len(lost), limit=0),
         ]
         if journal.of(QuorumForced):
-            claim = "no write that the survivor of the forced quorum had was lost"
+            claim = "no write was lost that the new quorum began with"
             measured.append(Measurement("lost by forcing a quorum", len(discarded)))
         if discarded and not found and not any(LostWrites.entries(journal)):
             found.append(loss_violation(journal, ": to allow that, expect `lostWrites`"))

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from k8slite.cluster.health.store import was_removed
 from k8slite.cluster.store.members import number_of
+from k8slite.cluster.upstream.programs import parse_reported
 from k8slite.lab.journal import (
     Checksum,
     Finding,
@@ -23,7 +24,12 @@ from k8slite.lab.journal import (
     RoleChanged,
 )
 from k8slite.lab.journal.cluster_records import QuorumForced
-from k8slite.lab.journal.component_records import MembershipProposed, MomentEnded, MomentHeld
+from k8slite.lab.journal.component_records import (
+    MembershipProposed,
+    MomentEnded,
+    MomentHeld,
+    ProgramSeen,
+)
 from k8slite.lab.journal.service_records import ContainerStopping, ServerStopped
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.world import Report
@@ -58,6 +64,7 @@ class Components:
         self._names: dict[int, str] = {}
         self._states: dict[str, Readiness] = {}
         self._members: dict[str, Member] = {}
+        self._programs: dict[str, str] = {}
         self._voters: set[str] | None = None
         """The voting members according to the latest leader, which also knows the dead ones."""
         self._hashed_from: dict[int, int] = {}
@@ -92,6 +99,7 @@ class Components:
             self._voters = {self._names.get(id_, f"raftkv-{number_of(id_)}") for id_ in ids}
         for name, row in rows.items():
             self._saw_row(t, name, row)
+            self._saw_program(t, name, row["status"].get("program", ""))
         for name, each in members.items():
             self._saw_member(t, name, each)
 
@@ -107,6 +115,12 @@ class Components:
         if name not in self._states or self._states[name].reason != reason:
             self._states[name] = state
             self._journal.write(state)
+
+    def _saw_program(self, t: float, name: str, reported: str) -> None:
+        if reported != self._programs.get(name) and (found := parse_reported(reported)):
+            self._programs[name] = reported
+            program, version = found
+            self._journal.write(ProgramSeen(t, name, program, ".".join(map(str, version))))
 
     def _saw_member(self, t: float, name: str, status: Mapping[str, Any]) -> None:
         last = self._members.get(name)

@@ -5,10 +5,12 @@ import io
 import pytest
 
 from k8slite.lab.checkers.loads import common_errors
+from k8slite.lab.checkers.scope import concerns_control_plane
 from k8slite.lab.checkers.verdicts import DATA_UNCHECKED
 from k8slite.lab.experiments.progress import RunProgress
-from k8slite.lab.journal import FaultStarted, Finding, LoadStarted, Op
+from k8slite.lab.journal import FaultStarted, Finding, Journal, LoadStarted, Op, Run
 from k8slite.lab.journal.service_records import PodSettings
+from k8slite.lab.journal.verdict import Check, Result, Subject, Verdict
 from k8slite.lab.objects.servers import has_data_volume
 from k8slite.lab.report.results import show_verdict
 from k8slite.lab.report.results.junit import junit_xml
@@ -42,6 +44,18 @@ def test_the_control_plane_takes_one_line_unless_it_was_hit_or_failed(target, re
     for text in (show_verdict(verdict), junit_xml([verdict]).decode()):
         assert ("linearizable" in text, "k8slite itself" not in text) == (is_listed, is_listed)
     assert "linearizable" in [check["name"] for check in verdict.to_json()["checks"]]
+
+
+@pytest.mark.parametrize(("spec", "is_listed"), [({"steps": []}, True), ({"setup": ["x"]}, False)])
+def test_a_run_without_faults_or_an_application_is_about_the_control_plane(spec, is_listed):
+    checks = [
+        Check("object", Result.PASS, "", subject=Subject.APPLICATION),
+        Check("writes", Result.PASS, "", subject=Subject.CONTROL_PLANE),
+    ]
+    journal = Journal([Run(scenario={"spec": spec})])
+    assert concerns_control_plane(journal, checks) == is_listed
+    verdict = Verdict("run", checks, concerns_control_plane=False, programs="etcd 3.7.1")
+    assert "1 checks of etcd 3.7.1 passed" in show_verdict(verdict)
 
 
 @pytest.mark.parametrize(("target", "count"), [(OLD, 1), ("apiserver-1", 2)])
