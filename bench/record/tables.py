@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.bench import startup
+from k8slite.bench import growth, startup
 from k8slite.bench.pods import requirements
 from k8slite.bench.rounds import K8SLITE, KUBERNETES
 from k8slite.codegen.comparisons import Comparison
@@ -150,7 +150,8 @@ TABLES: Final = {
         show=startup.show,
     ),
     "api": Table(
-        command="k8slite bench api --compare kubernetes --only create,read --seconds 2 --rounds 5",
+        command="k8slite bench api --compare kubernetes --etcd-members 3 --only create,read "
+        "--seconds 2 --rounds 5",
         trial="--seconds 1 --rounds 1",
         seconds=330,
         subject="API server",
@@ -158,12 +159,19 @@ TABLES: Final = {
         compare=_api,
     ),
     "scheduler": Table(
-        command="k8slite bench scheduler --compare kubernetes --nodes 100 --pods 1000 --rounds 5",
+        command="k8slite bench scheduler --compare kubernetes --members 3 --nodes 100 --pods 1000 "
+        "--rounds 5",
         trial="--pods 100 --rounds 1",
         seconds=110,
         subject="Scheduling",
         programs=CONTROL_PLANE,
         compare=_scheduler,
+    ),
+    "growth": Table(
+        command="k8slite bench nodes --growth --nodes 500 --pods 5000",
+        trial="--nodes 200 --pods 100",
+        seconds=700,
+        show=growth.show,
     ),
     "pods": Table(
         command="k8slite bench pods --compare kubernetes --only scale,exec,port-forward "

@@ -5,6 +5,7 @@ api.py api_load.py api_watchers.py  API server throughput, and its loads
 scheduler.py scheduler_decisions.py
                                     scheduling through the API, and decisions alone
 controllers.py nodes.py             scaling a Deployment, and many fake nodes
+growth.py growth_observer.py        how CPU time grows with the size of a cluster
 startup.py churn.py churn_load.py   start-up time, and memory when idle and after many tests
 kills.py realism/                   what clients see during faults
 

@@ -76,8 +76,9 @@ def open_cluster(
     nodes: int = 0,
     control_planes: int = 1,
     command: Sequence[str] = COMMAND,
+    flags: Sequence[str] = (),
 ) -> Iterator[Cluster]:
-    """Start a cluster, and delete it at the end. Raises BenchFailed."""
+    """Start a cluster, and delete it at the end. `flags` are for `up`. Raises BenchFailed."""
     with temporary_home(name) as home:
         environment = {**os.environ, "K8SLITE_HOME": str(home)}
 
@@ -86,7 +87,7 @@ def open_cluster(
 
         try:
             size = ["--control-planes", str(control_planes), "--nodes", str(nodes)]
-            k8slite("up", "--detach", *size, "--runtime", "fake", "--store", store)
+            k8slite("up", "--detach", *size, "--runtime", "fake", "--store", store, *flags)
             rows = json.loads(k8slite("status", "-o", "json"))["components"]
             pids = {own: row["pid"] for own, row in rows.items() if own.startswith(SHOWN)}
             yield Cluster(Api(_target(k8slite("kubeconfig"), home.parent)), pids, k8slite)

@@ -12,9 +12,12 @@ import argparse
 import json
 import sys
 import time
+from functools import partial
 from typing import Any
 
+from k8slite.bench import growth
 from k8slite.bench.clusters import Arrivals, open_cluster
+from raftkv.bench.command import conclude
 from raftkv.bench.processes import BenchFailed
 
 __all__ = ["add_arguments", "run", "run_nodes"]
@@ -37,11 +40,19 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         default="raftkv",
         help="storage backend (default: %(default)s)",
     )
+    add(
+        "--growth",
+        action="store_true",
+        help="compare each component's CPU time at this size and at a tenth of it, for creation, a "
+        "failover, the loss of a zone, a restart and deletion",
+    )
     add("-o", "--output", choices=("table", "json"), default="table", help="default: table")
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Run the command. Returns the exit code."""
+    if arguments.growth:
+        return conclude("nodes", partial(_run_growth, arguments), growth.show, arguments.output)
     try:
         found = run_nodes(arguments.nodes, arguments.pods, arguments.connections, arguments.store)
     except BenchFailed as error:
@@ -61,6 +72,14 @@ def run(arguments: argparse.Namespace) -> int:
     for name, seconds in found["processor_seconds"].items():
         print(f"{name:24}{seconds:8.1f}{found['memory_bytes'][name] / 1e6:8.0f}")
     return 0
+
+
+async def _run_growth(arguments: argparse.Namespace) -> dict[str, Any]:
+    nodes = growth.FACTOR * FEW
+    pods = growth.FACTOR * growth.REPLICAS
+    if arguments.nodes < nodes or arguments.pods < pods or arguments.store != "raftkv":
+        raise BenchFailed(f"--growth needs raftkv, and at least {nodes} nodes and {pods} pods")
+    return await growth.run_growth(arguments.nodes, arguments.pods)
 
 
 def run_nodes(nodes: int, pods: int, connections: int, store: str = "raftkv") -> dict[str, Any]:

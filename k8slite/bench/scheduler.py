@@ -1,11 +1,11 @@
 """Pods bound per second on fake nodes through the API, and the time of scheduling decisions alone.
 
-Each run starts a fresh cluster of one control plane, adds Node objects without kubelets, creates
-pods over several connections, and watches until every pod is bound. The rate is measured from the
-first request to the last binding. Decisions alone are measured in a separate process without a
-cluster (`k8slite.bench.scheduler_decisions`). With `--compare kubernetes`, runs alternate with a
-control plane of etcd, kube-apiserver, kube-scheduler and kube-controller-manager without rate
-limits.
+Each run starts a fresh control plane with one API server, adds Node objects without kubelets,
+creates pods over several connections, and watches until every pod is bound. The rate is measured
+from the first request to the last binding. Decisions alone are measured in a separate process
+without a cluster (`k8slite.bench.scheduler_decisions`). With `--compare kubernetes`, runs alternate
+with a control plane of etcd, kube-apiserver, kube-scheduler and kube-controller-manager without
+rate limits.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from functools import partial
 from itertools import product
 from typing import Any
 
+import attrs
 import trio
 
 from k8slite.bench.clusters import Api, Arrivals, Cluster, open_cluster, output_of
@@ -66,6 +67,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--pods", type=int, default=3000, help="number of pods (default: %(default)s)")
     add("--shape", type=names_among(SHAPES), default="plain", help=f"pod shape: {','.join(SHAPES)}")
     add("--compare", choices=(KUBERNETES,), help="compare with kube-scheduler from the PATH")
+    add("--members", type=int, default=1, metavar="N", help="of each side's store (default: 1)")
     add(
         "--rounds",
         type=int,
@@ -103,6 +105,7 @@ async def run_scheduler(options: argparse.Namespace) -> dict[str, Any]:
     if options.compare and not options.decisions_only:
         find_program("kube-scheduler")
         servers.append(KUBERNETES)
+    members = getattr(options, "members", 1)  # callers' own options may predate the flag
     steps = list(product(options.nodes, options.shape, range(options.rounds), servers))
     rows = []
     async with open_progress(len(steps) * STEP_SECONDS) as progress:
@@ -112,7 +115,7 @@ async def run_scheduler(options: argparse.Namespace) -> dict[str, Any]:
                 if server == K8SLITE:
                     row |= await trio.to_thread.run_sync(_decisions, nodes, options.pods, shape)
                 if not options.decisions_only:
-                    async with _open(server, options.store) as cluster:
+                    async with _open(server, options.store, members) as cluster:
                         load = (cluster, nodes, options.pods, shape, options.connections)
                         row |= await trio.to_thread.run_sync(
                             bind_pods, *load, abandon_on_cancel=True
@@ -123,13 +126,27 @@ async def run_scheduler(options: argparse.Namespace) -> dict[str, Any]:
 
 
 @asynccontextmanager
-async def _open(server: str, store: str) -> AsyncIterator[Cluster]:
+async def _open(server: str, store: str, members: int) -> AsyncIterator[Cluster]:
     if server == KUBERNETES:
-        async with open_kubernetes(1, COMPONENTS) as cluster:
+        async with open_kubernetes(members, COMPONENTS) as cluster:
             yield cluster
     else:
-        with open_cluster(NAME, store) as cluster:
-            yield cluster
+        with open_cluster(NAME, store, control_planes=members) as cluster:
+            yield _without_replicas(cluster)
+
+
+def _without_replicas(cluster: Cluster) -> Cluster:
+    """Keep the whole store, but only one of each other component, as on the side of Kubernetes."""
+    assert cluster.k8slite is not None
+    rows = json.loads(cluster.k8slite("status", "-o", "json"))["components"]
+    spare = []
+    for role in ("apiserver", *COMPONENTS):
+        replicas = [name for name, row in rows.items() if row["role"] == role]
+        spare += sorted(replicas, key=lambda name: not rows[name]["status"].get("leading"))[1:]
+    if spare:
+        cluster.k8slite("chaos", "kill", ",".join(spare), "--for", "inf", "--no-wait")
+    pids = {name: pid for name, pid in cluster.pids.items() if name not in spare}
+    return attrs.evolve(cluster, pids=pids)
 
 
 def _decisions(nodes: int, pods: int, shape: str) -> dict[str, int]:
