@@ -8,10 +8,11 @@ itself.
 This is only a shortcut. Each function here may return False at any time, and the caller then waits
 through trio as usual. Outside `direct_polling`, as in a simulation, they always do.
 
-Other tasks are protected in three ways:
+Other tasks are protected in four ways:
 
 - Polling stops as soon as any task is runnable, which a trio instrument reports.
-- trio gets to check its own sockets, timers and cancellations at least every `SLICE_SECONDS`.
+- It also stops at trio's next timer, and when a descriptor from `urgent` is readable.
+- trio gets to check its other sockets and its cancellations at least every `SLICE_SECONDS`.
 - Polling needs credit, which waits in quick succession earn and steps of other tasks use up. So
   work that needs other tasks, such as HTTP requests, turns it off, while an occasional timer does
   not. An idle process never polls.
@@ -47,6 +48,7 @@ class _DirectPoller(trio.abc.Instrument):
         self._waiter: Task | None = None
         self._slice_end = self._active_at = -inf
         self._credit = 0
+        self._knows_next_timer = False
 
     def task_scheduled(self, task: Task) -> None:
         self._runnable.add(task)
@@ -54,6 +56,7 @@ class _DirectPoller(trio.abc.Instrument):
     def before_task_step(self, task: Task) -> None:
         self._runnable.discard(task)
         self._running = task
+        self._knows_next_timer = False
         if task is not self._waiter and task not in self.reader_tasks:
             self._credit = max(self._credit - CREDIT_PER_STEP, 0)
 
@@ -70,15 +73,24 @@ class _DirectPoller(trio.abc.Instrument):
         while self._credit >= CREDIT_MIN and not self._runnable and now < self._slice_end:
             if is_done() or now >= deadline:
                 return True
+            if not self._knows_next_timer:
+                self._end_slice_at_next_timer(now)
             ready = self.poll.poll(1000 * (min(deadline, self._slice_end) - now))
             for fd, _ in ready:
                 if fd == awaited_fd:
                     return True
+                if fd not in self.readers:  # Another task waits for it through trio.
+                    return False
                 self.readers[fd]()
             now = self._now()
             if ready:
                 self._active_at = now
         return False
+
+    def _end_slice_at_next_timer(self, now: float) -> None:
+        seconds = trio.lowlevel.current_statistics().seconds_to_next_deadline
+        self._slice_end = min(self._slice_end, now + max(seconds, 0.0))
+        self._knows_next_timer = True
 
 
 _current: Final = trio.lowlevel.RunVar[_DirectPoller | None]("direct poller", None)
@@ -113,6 +125,20 @@ def delegated(fd: int, read: Callable[[], None]) -> Iterator[None]:
     finally:
         poller.reader_tasks.remove(task)
         del poller.readers[fd]
+        poller.poll.unregister(fd)
+
+
+@contextlib.contextmanager
+def urgent(fd: int) -> Iterator[None]:
+    """Stop any polling task as soon as `fd` is readable, since this task awaits it in the block."""
+    poller = _current.get()
+    if poller is None:
+        yield
+        return
+    poller.poll.register(fd, select.POLLIN)
+    try:
+        yield
+    finally:
         poller.poll.unregister(fd)
 
 

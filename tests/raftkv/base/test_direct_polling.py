@@ -66,6 +66,22 @@ async def test_it_stops_when_another_task_has_work_and_stays_off_afterwards():
         assert not may_skip_checkpoint()
 
 
+@pytest.mark.usefixtures("long_slices")
+async def test_it_stops_at_the_timer_of_another_task():
+    async with polled(lambda _: None) as (_, nursery):
+        nursery.start_soon(trio.sleep, 0.2)
+        while not may_skip_checkpoint():
+            await trio.lowlevel.checkpoint()
+        assert not poll_until(lambda: False, trio.current_time() + 20)
+
+
+@pytest.mark.usefixtures("long_slices")
+async def test_it_stops_when_the_descriptor_of_another_task_is_readable():
+    async with polled(lambda _: None):
+        with os.fdopen(os.eventfd(1), "rb") as ready, module.urgent(ready.fileno()):
+            assert not poll_until(lambda: False, trio.current_time() + 20)
+
+
 async def test_a_task_that_is_always_busy_can_still_be_cancelled():
     async with polled(lambda _: None):
         with pytest.raises(trio.TooSlowError), trio.fail_after(0.05):  # noqa: PT012
