@@ -23,6 +23,9 @@ def test_a_stream_with_one_renewal_runs_no_handler(member, monkeypatch):
             async with store.stream(member, PATH) as call:
                 await call.send(Renewal(ID=lease_id))
                 response = await anext(call)
+                if ttl:  # as Go's client does
+                    await call.end()
+                    assert not [more async for more in call]
             assert (lease_id, ttl, 2) == (response.ID, response.TTL, response.header.revision)
 
     simulate(story)
