@@ -41,7 +41,7 @@ SLOW_SECONDS = 0.002
 """Commits count as slow if the fastest of the last `COMMIT_SAMPLES` has taken longer."""
 COMMIT_SAMPLES = 16
 NEWS_SECONDS = 0.001
-STEADY_SECONDS = 0.005
+STEADY_SECONDS = 0.002
 
 
 class Traffic:

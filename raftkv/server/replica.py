@@ -251,9 +251,9 @@ class Replica:
         """Carry out one batch of effects. The safety of Raft depends on this order.
 
         A majority has stored committed entries, whatever this disk does. So a leader applies them
-        and answers clients while its disk syncs. A follower has no waiting clients, so it first
-        acknowledges the new entries to the leader. Messages that promise durability, and the
-        leader's own vote for its entries, wait for the sync.
+        and answers clients while its disk syncs. So does a follower with watches. Any other
+        follower first acknowledges the new entries to the leader. Messages that promise
+        durability, and the leader's own vote for its entries, wait for the sync.
         """
         node, wal = self.node, self._wal
         assert self._sync_since is None  # Only `run` calls this, so batches never overlap.
@@ -267,7 +267,8 @@ class Replica:
         self._roster.appended(effects.entries)
         self._roster.refresh(node.configuration, self.machine.members, node.leader)
         self._send(self._cold_log.completed(effects.messages_before_sync))
-        at_once = self.is_leader or not effects.must_sync
+        is_awaited = self.is_leader or bool(effects.committed and self.watches)
+        at_once = is_awaited or not effects.must_sync
         if at_once:
             if effects.must_sync:
                 wal.begin_sync()
