@@ -57,8 +57,10 @@ class Proposer:
 
     def _within_quota(self, proposals: list[Proposal], machine: Machine) -> list[Proposal]:
         """Refuse the proposals for which there is no room, and return the others."""
-        commands = (proposal.command for proposal in proposals)
         quota = self.quota_bytes
+        if self.alarm.has_ample_room(machine, quota):
+            return proposals
+        commands = (proposal.command for proposal in proposals)
         full_at = self.alarm.admit(commands, machine, self.node.term, self.unapplied(), quota)
         if full_at is None:
             return proposals

@@ -41,6 +41,10 @@ class SpaceAlarm:
         is_current = (raised.term, raised.compact_revision) == (term, machine.compact_revision)
         return is_current and _expected_size(machine, unapplied) >= raised.size
 
+    def has_ample_room(self, machine: Machine, quota: int) -> bool:
+        """Whether any write fits, so that `admit` need not measure it."""
+        return self._raised is None and quota - machine.size > AMPLE_BYTES
+
     def admit(
         self,
         commands: Iterable[Command],
@@ -50,8 +54,6 @@ class SpaceAlarm:
         quota: int,
     ) -> int | None:
         """Return the index of the first command that may not grow the store; None if all may."""
-        if self._raised is None and quota - machine.size > AMPLE_BYTES:
-            return None
         unapplied = list(unapplied)
         if self.is_active(machine, term, unapplied):
             return 0

@@ -14,6 +14,7 @@ from zlib import crc32
 from raftkv.raft.messages import Entry, SnapshotMeta
 from raftkv.wire.framing import pack
 
+QUEUED_MAX = 256
 ReadPart = Callable[[int, int, int], bytes]
 """Reads from the segment with a sequence number: at an offset, a number of bytes."""
 
@@ -29,7 +30,7 @@ class DamagedEntry(Exception):
 class Places:
     """The places of consecutive entries. Arrays keep them far smaller than the smallest entry."""
 
-    __slots__ = ("_checksums", "_first", "_offsets", "_sequences", "_totals")
+    __slots__ = ("_checksums", "_first", "_offsets", "_queued", "_sequences", "_totals")
 
     def __init__(self) -> None:
         self._first = 1
@@ -37,6 +38,7 @@ class Places:
         self._offsets = array("Q")
         self._checksums = array("I")
         self._totals = array("Q")  # a running sum of the sizes
+        self._queued: list[tuple[int, int, Sequence[Entry], SnapshotMeta | None]] = []
 
     def add(
         self, sequence: int, end: int, entries: Sequence[Entry], meta: SnapshotMeta | None
@@ -45,6 +47,19 @@ class Places:
 
         As in the log, they replace all entries from their first index on.
         """
+        # A client waits for this write, so the work is left to a later call, which does it in bulk.
+        self._queued.append((sequence, end, entries, meta))
+        if len(self._queued) >= QUEUED_MAX:
+            self._place_queued()
+
+    def _place_queued(self) -> None:
+        for record in self._queued:
+            self._place(*record)
+        self._queued.clear()
+
+    def _place(
+        self, sequence: int, end: int, entries: Sequence[Entry], meta: SnapshotMeta | None
+    ) -> None:
         kept = entries[0].index - self._first
         if not 0 <= kept <= len(self._totals):  # A snapshot covers the entries before them.
             self._first = entries[0].index
@@ -61,6 +76,7 @@ class Places:
 
     def release(self, index: int) -> None:
         """Forget the entries up to `index`."""
+        self._place_queued()
         if index >= self._first:
             self._delete(slice(index + 1 - self._first))
             self._first = index + 1
@@ -71,6 +87,7 @@ class Places:
 
     def last_before(self, size: int) -> int:
         """The index of the last entry after which at least `size` bytes of data follow, or 0."""
+        self._place_queued()
         count = bisect_right(self._totals, self._totals[-1] - size) if self._totals else 0
         return self._first + count - 1 if count else 0
 
@@ -79,6 +96,7 @@ class Places:
 
         Raises DamagedEntry, and the exceptions of `read_part`.
         """
+        self._place_queued()
         first = self._first
         offsets = self._offsets
         assert first <= entries[0].index, "entries were released"
