@@ -196,10 +196,10 @@ def remove_member(view: View, member: Process) -> Step | None:
 
 
 def remove_stranger(view: View) -> Step | None:
-    """Remove an id that no component has: one that joined just as it was stopped."""
+    """Remove an id that no component has: one added by hand, or just as it was stopped."""
     for id_ in view.member_ids:
         if all(member.id != id_ for member in view.members):
-            return RemoveMember(f"removing the former member {id_} from the store", id_)
+            return RemoveMember(f"removing member {id_}, which no control plane has", id_)
     return None
 
 
