@@ -8,6 +8,7 @@ outcome has been observed and no pod has changed for a while, so it includes som
 from __future__ import annotations
 
 import json
+import logging
 import sys
 import tempfile
 from collections import Counter
@@ -49,6 +50,8 @@ Row = dict[str, Any]
 
 async def run_growth(nodes: int, pods: int) -> dict[str, Any]:
     """Measure a tenth of this size, and then all of it. Raises BenchFailed."""
+    # The observer's watches break at the restart, as expected.
+    logging.getLogger("k8slite.client").setLevel(logging.ERROR)
     results = []
     for divisor in (FACTOR, 1):
         size = {"nodes": nodes // divisor, "pods": pods // divisor // REPLICAS * REPLICAS}
