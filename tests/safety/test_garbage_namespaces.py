@@ -25,12 +25,13 @@ def add(api, kind, name, **metadata):
     api.add(kind, {"metadata": {"name": name, "namespace": "n", **metadata}})
 
 
-async def reconcile(api, space=ENDING, definitions=()):
+async def reconcile(api, space=ENDING, definitions=(), cached_pods=()):
     """Reconcile the namespace "n" once. Return the delay until the next attempt, and the calls."""
     spaces, custom = (Mock(wait_synced=AsyncMock()) for _ in range(2))
     spaces.get.return_value = space and api.add(NAMESPACES, space)
     context = Mock(api=Mock(wraps=api), timings=ControllerTimings(), run_workers=AsyncMock())
-    context.informer = lambda kind: spaces if kind is NAMESPACES else custom
+    informers = {NAMESPACES: spaces, PODS: Mock(by_index=lambda index, value: cached_pods)}
+    context.informer = lambda kind, **indexes: informers.get(kind, custom)
     context.host.now.return_value = 0
     await namespaces.run_namespace_controller(context)
     for informer in (
@@ -105,6 +106,21 @@ async def test_objects_are_deleted_one_by_one_only_without_deletecollection(api,
     _, calls = await reconcile(api)
     expected = ["delete"] * 2 if verb == "delete" else ["delete_collection"]
     assert ([each for each in calls if "delete" in each], api.all(kind)) == (expected, [])
+
+
+async def test_pods_that_are_stopping_hold_the_namespace_without_being_listed(api):
+    stopping = {"metadata": {"name": "a", "namespace": "n", "finalizers": ["x"], **DELETING}}
+    delay, calls = await reconcile(api, cached_pods=[stopping])
+    assert delay
+    assert "list" not in calls
+    assert troubles(api) == ["pods. has 1 resource instances", "x in 1 resource instances"]
+
+
+@pytest.mark.parametrize("cached_pods", [[], [{"metadata": DELETING}, {"metadata": {}}]])
+async def test_pods_are_deleted_unless_the_cache_shows_that_all_are_stopping(api, cached_pods):
+    add(api, PODS, "a")
+    _, calls = await reconcile(api, cached_pods=cached_pods)
+    assert "delete_collection" in calls
 
 
 def test_finalizing_keeps_the_rest_of_the_spec():

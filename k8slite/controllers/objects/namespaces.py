@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from k8slite.api.kinds import KINDS, NAMESPACES, PODS, Kind
-from k8slite.api.meta import Obj, copy, deleting, format_time, name, set_condition
+from k8slite.api.meta import Obj, copy, deleting, format_time, name, namespace, set_condition
 from k8slite.api.status import ApiError
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Update
@@ -129,6 +129,15 @@ async def run_namespace_controller(context: Context) -> None:
     recorder = context.recorder("namespace-controller")
     spaces = context.informer(NAMESPACES)
     custom = CustomKinds(context)
+    pods = context.informer(PODS, namespace=lambda pod: [namespace(pod)])
+
+    async def delete_pods(space: str) -> tuple[list[Remaining], list[str]]:
+        # Many pods take long to stop, and listing them at each retry would be quadratic work. The
+        # cache only ever delays the namespace: the API server confirms that no pod is left.
+        cached = pods.by_index("namespace", space)
+        if cached and all(map(deleting, cached)):
+            return [_remaining(PODS, cached)], []
+        return await _delete_contents(context, [PODS], space)
 
     async def reconcile(key: str) -> float | None:
         space = spaces.get(key)
@@ -137,7 +146,7 @@ async def run_namespace_controller(context: Context) -> None:
         if FINALIZER not in ((space.get("spec") or {}).get("finalizers") or []):
             return None
         kinds = [*CONTENT_KINDS, *(kind for kind in custom.all() if kind.namespaced)]
-        remaining, failures = await _delete_contents(context, [PODS], name(space))
+        remaining, failures = await delete_pods(name(space))
         if not remaining and not failures:
             remaining, failures = await _delete_contents(context, kinds, name(space))
         now = context.host.now()
@@ -180,6 +189,10 @@ async def _delete_kind(context: Context, kind: Kind, space: str) -> Remaining:
             for item in items:
                 await context.api.delete(kind, name(item), space, propagation="Background")
         items = (await context.api.list(kind, space)).items
+    return _remaining(kind, items)
+
+
+def _remaining(kind: Kind, items: Sequence[Obj]) -> Remaining:
     finalizers: dict[str, int] = {}
     for item in items:
         for finalizer in item["metadata"].get("finalizers") or ():
