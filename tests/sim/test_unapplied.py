@@ -64,6 +64,24 @@ def test_a_new_leader_honors_a_renewal_that_it_had_not_applied_when_it_was_elect
     netsim.run(0, scenario)
 
 
+@pytest.mark.parametrize("has_watch", [False, True])
+def test_only_a_follower_with_a_watch_applies_a_commit_before_its_own_sync(has_watch):
+    async def scenario(world):
+        async with cluster(world) as (members, kv):
+            await kv.put(b"a", b"")
+            follower = members.running["m2"]
+            with follower.sessions.direct() as session, world.slow_disk("m2", 0.4):
+                if has_watch:
+                    await session.send([1, "watch", 1, b"a", None, 0, 0])
+                await kv.put(b"other", b"starts a sync")
+                await kv.put(b"a", b"arrives with its commit during that sync")
+                await trio.sleep(0.6)
+                assert follower.replica.sync_stall > 0
+                assert (follower.revision == members.running["m1"].revision) == has_watch
+
+    netsim.run(0, scenario)
+
+
 @pytest.mark.parametrize("old_ttl", [CHECKPOINT_SECONDS, TTL], ids=["expiry", "checkpoint"])
 @pytest.mark.parametrize("slow", ["network", "disk"])
 def test_a_lease_is_not_shortened_by_an_earlier_lease_with_its_id(old_ttl, slow):

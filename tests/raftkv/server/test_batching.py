@@ -65,8 +65,8 @@ def test_expectations_sink_when_the_crowd_has_gone() -> None:
 def test_commit_news_waits_longer_only_while_writes_follow_each_other() -> None:
     news = CommitNotifier()
     assert [news.due(now) for now in (1.0, 1.0011)] == [False, True]
-    news.proposed(1.002)
-    assert [news.due(now) for now in (1.003, 1.007, 1.0081)] == [False, False, True]
+    news.proposed(1.0015)
+    assert [news.due(now) for now in (1.003, 1.0045, 1.0051)] == [False, False, True]
     news.proposed(2.0)
     assert [news.due(now) for now in (2.001, 2.0021)] == [False, True]
 
