@@ -6,7 +6,7 @@ They run in the supervisor, one at a time, and are finished even if the command 
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import ExitStack, asynccontextmanager
 from typing import Final, get_args
 
@@ -280,7 +280,8 @@ class Requests:
     async def _configure(self, new: ClusterSpec) -> None:
         supervisor = self._supervisor
         old = supervisor.spec
-        programs = distribution_of(new).program_files()
+        if new.upstream_dir != old.upstream_dir:
+            distribution_of(new).program_files()  # The command may have had another PATH.
         await supervisor.publisher.publish(new)
         supervisor.layout.write(new, supervisor.place)
         supervisor.spec = new
@@ -289,7 +290,7 @@ class Requests:
             role = child.component.role
             if role in CONTROL_ROLES or child.alive:  # a dead node starts with the new options
                 running = attrs.evolve(old, **child.former_options)
-                is_upgraded = _has_other_program(running, role, programs)
+                is_upgraded = _has_other_program(role, running, new)
                 child.former_options = former_options(role, running, new, is_upgraded=is_upgraded)
         machines.write(supervisor.layout, new, supervisor.place, supervisor.deleted)
         numbers = kubelets_to_restart(old, new)
@@ -371,12 +372,15 @@ class Requests:
         return [child for child in self._of(*roles) if child.alive and not child.paused]
 
 
-def _has_other_program(running: ClusterSpec, role: str, programs: Mapping[str, str]) -> bool:
-    """Whether a component with the spec `running` has another program than the one for its role."""
+def _has_other_program(role: str, running: ClusterSpec, new: ClusterSpec) -> bool:
+    """Whether a component that was started with the spec `running` gets another program."""
+    if running.upstream_dir == new.upstream_dir:
+        return False
     try:
-        return distribution_of(running).program_files().get(role) != programs.get(role)
-    except ValueError:  # its program has been deleted
-        return role in programs
+        before = distribution_of(running).program_files()
+    except ValueError:  # the old programs have been deleted
+        before = {}
+    return before.get(role) != distribution_of(new).program_files().get(role)
 
 
 def _hosts(group: Iterable[SupervisedProcess]) -> set[str]:
