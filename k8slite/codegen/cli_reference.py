@@ -14,7 +14,8 @@ __all__ = ["reference"]
 INTRODUCTION = """\
 # Command reference
 
-Every command and flag of `k8slite` and `raftkv`. `make docs` writes this page from the parsers.
+Every command and flag of `k8slite` and `raftkv`, except the developers' benchmarks.
+`make docs` writes this page from the parsers.
 `--help` shows the same for one command.
 Options that many commands share are explained once, at the top of their program's section.
 """

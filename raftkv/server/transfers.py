@@ -48,7 +48,10 @@ class SnapshotEnds(Protocol):
 
 @attrs.frozen
 class WholeSnapshots:
-    """Implements `SnapshotEnds` for an owner that keeps its snapshots in memory."""
+    """Implements `SnapshotEnds` for an owner that keeps its snapshots in memory.
+
+    Like `Snapshots.save`, it serves only the disks and callers that do not stream.
+    """
 
     newest: Callable[[], Awaitable[Snapshot | None]]
     receive: Callable[[list[Message]], None]

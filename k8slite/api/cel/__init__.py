@@ -3,6 +3,11 @@
 An expression passes through `lexer`, `parser` (with `macros`), `checker` and `evaluator`. They are
 imported when the first expression is compiled, because the syntax tree needs protobuf.
 
+Compilation is limited to 100,000 characters, 100,000 syntax tree nodes after macro expansion, and a
+proportional number of type inference steps. When an expression is written, it gets the static types
+of its schema and the checks in `strict`. When it is evaluated, its variables are dynamic and those
+checks are skipped, so an expression that an earlier release stored keeps working.
+
 program.py library.py             compile and evaluate an expression in an environment; start here
 
 Parsing and checking:
