@@ -11,7 +11,9 @@ both versions of examples/service. That of db6b8a38 (1.5.0) has one test of each
 scenarios from `chaos leader --save`. That of 08f82261 has the same in `1.6/`, with failed tests,
 and also the scenarios from `chaos service --save`.
 
-The keys in the backup protect nothing. Its certificate authority expires in 2036.
+That of a9d31bca (1.7.0) has `backup-4.tar`, of a cluster whose only control plane is number 2.
+
+The keys in the backups protect nothing. Their certificate authorities expire in 2036 or later.
 """
 
 import json
@@ -35,7 +37,10 @@ from raftkv.cli.joining import read_joined
 from tests.k8slite.cluster.real import cluster
 from tests.ports import free_port
 
-ARCHIVES = ("data-of-464416b3", "journals-of-a6465597", "suites-of-db6b8a38", "suites-of-08f82261")
+ARCHIVES = (
+    "data-of-464416b3", "journals-of-a6465597", "suites-of-db6b8a38", "suites-of-08f82261",
+    "backup-of-a9d31bca",
+)  # fmt: skip
 
 
 @pytest.fixture(scope="module")
@@ -156,3 +161,12 @@ def test_a_backup_is_restored(old, tmp_path):
         made.must("restore", str(old / "backup-2.tar"))
         assert_whole(made)
         assert Path(made.layout.read()[0].token_auth_file).read_text().startswith("not-a-secret")
+
+
+@pytest.mark.long
+@pytest.mark.machine
+def test_a_backup_with_a_gap_among_its_control_planes_is_restored(old, tmp_path):
+    with cluster(tmp_path, "restored") as made:
+        made.must("restore", str(old / "backup-4.tar"))
+        assert made.has("from-format-4")
+        assert made.layout.read()[0].plane_numbers == [2]

@@ -39,6 +39,18 @@ def test_a_spec_is_accepted_again_and_a_wrong_one_refused_again() -> None:
     assert problems(wrong) == problems(wrong)
 
 
+def test_a_shared_part_is_refused_again_and_a_valid_one_still_serves_its_mounts() -> None:
+    def spec(number: int, volume: str, mount: str) -> Obj:
+        mounts = [{"name": mount, "mountPath": "/data"}]
+        container = {**SPEC["containers"][0], "name": f"c{number}", "volumeMounts": mounts}
+        return {**SPEC, "containers": [container], "volumes": [{"name": volume, "emptyDir": {}}]}
+
+    for number in range(2):
+        assert not problems(spec(number, "data", "data"))
+        assert len(problems(spec(number, "data", "other"))) == 1
+        assert len(problems(spec(number, "Data", "Data"))) == 2
+
+
 def test_owners_of_one_template_share_nothing() -> None:
     fields = []
     for name, labels in (("a", {"x": "1"}), ("b", {"y": "1"}), ("c", {"x": "1"})):

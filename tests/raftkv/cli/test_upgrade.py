@@ -1,8 +1,9 @@
-"""Rolling upgrades from releases 1.0 to 1.5, whose `raftkv/` are archives of `git archive`."""
+"""Rolling upgrades from earlier releases, whose `raftkv/` are archives of `git archive`."""
 
 import contextlib
 import itertools
 import json
+import re
 import shutil
 import signal
 import tarfile
@@ -21,11 +22,24 @@ from tests.waiting import eventually
 
 pytestmark = pytest.mark.long
 
+CHANGELOG = ROOT / "CHANGELOG.md"
+COMMITS = {
+    "1.1": "107bb467",
+    "1.2": "62dec9b9",
+    "1.3": "daa44686",
+    "1.4": "a6465597",
+    "1.5": "db6b8a38",
+    "1.7": "a9d31bca",
+}
+
 
 def unpacked(commit, directory):
     with tarfile.open(ROOT / f"tests/release/raftkv-of-{commit}.tar.xz") as archive:
         archive.extraction_filter = getattr(tarfile, "data_filter", None)
         archive.extractall(directory)
+    # Unreleased code still has the previous release's number, but the tests must tell them apart.
+    for file in directory.glob("raftkv/base/version.py"):
+        file.write_text(file.read_text().replace(f'"{VERSION}"', f'"{VERSION}+archive"'))
     return directory
 
 
@@ -126,18 +140,22 @@ def test_members_are_replaced_under_load_and_an_old_one_then_stops(tmp_path, old
         store.must("hash")
 
 
+def previous_release():
+    """The changelog's second section. Its first is unreleased, or is the release being made."""
+    _, heading, *_ = re.findall(r"^## (Unreleased|\d+\.\d+)", CHANGELOG.read_text(), re.MULTILINE)
+    return heading
+
+
 @pytest.mark.parametrize(
-    "commit",
+    "release",
     [
-        pytest.param("107bb467", id="1.1", marks=pytest.mark.campaign),
-        pytest.param("62dec9b9", id="1.2", marks=pytest.mark.campaign),
-        pytest.param("daa44686", id="1.3", marks=pytest.mark.campaign),
-        pytest.param("a6465597", id="1.4", marks=pytest.mark.campaign),
-        pytest.param("db6b8a38", id="1.5"),
+        *(pytest.param(r, marks=pytest.mark.campaign) for r in COMMITS if r != previous_release()),
+        previous_release(),
     ],
 )
-def test_members_with_users_are_replaced_under_load_and_can_come_back(tmp_path, commit):
-    old = unpacked(commit, tmp_path / "old")
+def test_members_with_users_are_replaced_under_load_and_can_come_back(tmp_path, release):
+    assert release in COMMITS, f"add the archive of {release} to tests/release"
+    old = unpacked(COMMITS[release], tmp_path / "old")
     with open_store(tmp_path, 3, "--snapshot-count", "100", started=False) as store:
         store.start(source=old)
         store.wait_healthy()
