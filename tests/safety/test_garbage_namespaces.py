@@ -123,6 +123,26 @@ async def test_pods_are_deleted_unless_the_cache_shows_that_all_are_stopping(api
     assert "delete_collection" in calls
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "is_news"),
+    [
+        (None, ENDING, True),
+        (ENDING | {"metadata": {"name": "n"}}, ENDING, True),
+        (ENDING | {"spec": {}}, ENDING, True),
+        (ENDING, ENDING | {"metadata": {"name": "n", "uid": "another", **DELETING}}, True),
+        (ENDING, ENDING | {"status": {"phase": "Terminating"}}, False),
+    ],
+)
+async def test_its_own_status_update_does_not_start_the_next_pass(monkeypatch, old, new, is_news):
+    queue = Mock()
+    monkeypatch.setattr(namespaces, "WorkQueue", lambda: queue)
+    spaces = Mock(wait_synced=AsyncMock())
+    context = Mock(run_workers=AsyncMock(), informer=lambda kind, **indexes: spaces)
+    await namespaces.run_namespace_controller(context)
+    spaces.add_handler.call_args.args[0](old, new)
+    assert queue.add.called == is_news
+
+
 def test_finalizing_keeps_the_rest_of_the_spec():
     (update,) = namespaces.plan(ENDING, [], 0)
     assert update.obj == ENDING | {"spec": {"finalizers": [], "a": "b"}}

@@ -11,11 +11,11 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from k8slite.api.kinds import KINDS, NAMESPACES, PODS, Kind
-from k8slite.api.meta import Obj, copy, deleting, format_time, name, namespace, set_condition
+from k8slite.api.meta import Obj, copy, deleting, format_time, name, namespace, set_condition, uid
 from k8slite.api.status import ApiError
 from k8slite.client.workqueue import WorkQueue
 from k8slite.controllers.actions import Action, Update
-from k8slite.controllers.context import Context, enqueue_to
+from k8slite.controllers.context import Context
 from k8slite.controllers.custom_kinds import CustomKinds
 from k8slite.controllers.execute import carry_out
 
@@ -153,10 +153,21 @@ async def run_namespace_controller(context: Context) -> None:
         await carry_out(context.api, recorder, plan(space, remaining, now, failures))
         return context.timings.namespace_retry if remaining or failures else None
 
-    spaces.add_handler(enqueue_to(queue))
+    def on_namespace(old: Obj | None, new: Obj | None) -> None:
+        # Each pass writes how many objects are left. If that write started the next pass, the
+        # controller would run without a pause until all pods have stopped.
+        if new is not None and (old is None or _deletion_state(old) != _deletion_state(new)):
+            queue.add(name(new))
+
+    spaces.add_handler(on_namespace)
     await spaces.wait_synced()
     await custom.definitions.wait_synced()
     await context.run_workers("namespace", queue, reconcile, object_of=spaces.get)
+
+
+def _deletion_state(space: Obj) -> tuple[object, ...]:
+    """The fields that decide whether a namespace has to be emptied."""
+    return uid(space), deleting(space), space.get("spec")
 
 
 async def _delete_contents(
