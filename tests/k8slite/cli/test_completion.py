@@ -71,7 +71,7 @@ def offers(line: str) -> list[str]:
         ("k8slite sta", ["start", "status"]),
         ("k8slite chaos par", ["partition"]),
         ("k8slite bench sch", ["scheduler"]),
-        ("k8slite up --no", ["--nodes", "--node-cidr"]),
+        ("k8slite up --no", ["--nodes", "--node-cidr", "--no-restart"]),
         ("k8slite up --proxy ip", ["iptables", "ipvs"]),
         ("k8slite up --runtime f", ["fake"]),
         ("k8slite up --store=m", ["--store=memory"]),
