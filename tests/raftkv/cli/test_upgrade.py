@@ -188,6 +188,8 @@ def test_no_request_is_passed_to_another_store_at_an_old_leader_s_address(
         ours.start("m2", flags=["--election-timeout", "5000", "--log-level", "debug"])
         with EtcdClient(ours.clients["m2"]) as client:
             eventually(lambda: client.call("Maintenance/Status").leader == 1)
+            # The member has now reported a revision, but still cannot ask its leader for one.
+            assert client.call("Maintenance/Status").leader == 1
             with pytest.raises(Refused):
                 client.call("KV/Put", key=b"order")
         assert "a member of another store answers" in ours.log("m2")
