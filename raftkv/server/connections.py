@@ -192,31 +192,32 @@ class Sessions:
         self._handlers[name] = handler
 
     async def serve(self, listener: Listener) -> None:
-        try:
-            await self._accept(listener)
-        finally:
-            self._stopped = True
-            for session in self._direct:
-                session.outbox.add(())
-
-    async def _accept(self, listener: Listener) -> None:
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
             nursery.start_soon(self._flusher.run)
-            context = self._tls.server if self._tls else None
-            while True:
-                try:
-                    stream = await listener.accept()
-                except OSError as error:  # out of file descriptors, or the client has disconnected
-                    log.warning("accept failed error=%s", error)
-                    await trio.sleep(0.1)  # Do not spin while no file descriptor is free.
-                    continue
-                if self._count >= SESSIONS_MAX:
-                    log.warning("connection refused sessions=%d", self._count)
-                    await trio.aclose_forcefully(stream)
-                    continue
-                self._count += 1
-                nursery.start_soon(self._serve_one, secured(stream, context))
+            try:
+                await self._accept(listener, nursery)
+            finally:
+                # This must precede the end of the nursery, in which `attach` starts tasks.
+                self._stopped = True
+                for session in self._direct:
+                    session.outbox.add(())
+
+    async def _accept(self, listener: Listener, nursery: trio.Nursery) -> None:
+        context = self._tls.server if self._tls else None
+        while True:
+            try:
+                stream = await listener.accept()
+            except OSError as error:  # out of file descriptors, or the client has disconnected
+                log.warning("accept failed error=%s", error)
+                await trio.sleep(0.1)  # Do not spin while no file descriptor is free.
+                continue
+            if self._count >= SESSIONS_MAX:
+                log.warning("connection refused sessions=%d", self._count)
+                await trio.aclose_forcefully(stream)
+                continue
+            self._count += 1
+            nursery.start_soon(self._serve_one, secured(stream, context))
 
     def attach(self, stream: trio.abc.Stream, first: bytes = b"") -> None:
         """Serve a connection from elsewhere, of which `first` has been read. Raises OSError."""

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import itertools
 from pathlib import Path
 from typing import Any
 
 import pytest
 import trio
+import trio.testing
 
 from raftkv.base.host import Address
 from raftkv.base.linux.host import OsHost
@@ -142,3 +144,20 @@ async def test_full_store_takes_deletes_only(tmp_path: Path) -> None:
         assert await kv.delete(b"\0", b"\0") > 5
         await kv.compact(revision + 1)
         assert await kv.put(b"k", b"v") == revision + 2
+
+
+async def test_a_local_connection_is_served_or_refused_at_each_step_of_a_stop(
+    tmp_path: Path,
+) -> None:
+    for steps in itertools.count():
+        async with open_cluster(tmp_path, 1) as cluster, trio.open_nursery() as nursery:
+            server = cluster.servers[1]
+            await trio.testing.wait_all_tasks_blocked()
+            nursery.start_soon(cluster.stop, 1)
+            for _ in range(steps):
+                await trio.lowlevel.checkpoint()
+            try:
+                cluster.streams.append(server.open_local())
+            except ConnectionRefusedError:
+                break
+    assert steps > 0
