@@ -116,6 +116,8 @@ class ApplicationObserver:
         """When all loads were seen to work again after healing."""
         self._steady_at = math.inf
         """When the first of the workloads that are settling will have stayed ready long enough."""
+        self._unready_at: dict[str, float] = {}
+        """When a list last showed that each workload was not ready."""
         self._rates: dict[str, float] = {}
         self._last_success: dict[str, float] = {}
         self._after_healing: dict[str, list[Op]] = {}
@@ -305,11 +307,14 @@ class ApplicationObserver:
         if not problem and lost_condition:
             problem = "it is not ready"
         if problem:
+            self._unready_at[workload.name] = self._journal.now()
             waiting = [each for pod in pods for each in _waiting(pod)]
             waiting.sort(key=lambda each: each[0] not in BROKEN)
             reason, text = waiting[0] if waiting else ("", "")
             return "unready", problem + text, Cause.BROKEN.value if reason in BROKEN else ""
         changes = [self._pods.changed.get(meta.key(pod), 0.0) for pod in pods]
+        # The list can show a restart before the watch of pods has reported it.
+        changes.append(self._unready_at.get(workload.name, 0.0))
         disturbed = max([*changes, self._healed if self._was_hit(workload) else 0.0])
         lives = list(self._crash_lives(pods))
         if not self._lease_holders.isdisjoint(map(meta.key, pods)):

@@ -4,6 +4,7 @@ import pytest
 
 from k8slite.experiments import Invalid, run_scenario
 from k8slite.lab.journal import PodEvent, Probe
+from k8slite.lab.runner.observers.pods import PodObserver
 from tests.k8slite.lab.journals import troubles
 
 pytestmark = [pytest.mark.slow, pytest.mark.simulated]
@@ -26,6 +27,10 @@ def pod(restart="Always", **notes):
         "metadata": {"name": "a", "labels": {"app": "a"}, "annotations": annotations},
         "spec": {"restartPolicy": restart, "containers": [{"name": "c", "image": "x"}]},
     }
+
+
+def restarts(pod):
+    return sum(status["restartCount"] for status in pod["status"].get("containerStatuses", ()))
 
 
 def job():
@@ -67,6 +72,24 @@ def test_no_pass_if_a_pod_of_the_setup(step, setup, words):
     verdict = run(step, setup=[setup]).verdict
     assert troubles(verdict) == {"appReady": "fail"}
     assert (words in verdict.headline, "of the application" in verdict.headline) == (True, True)
+
+
+@pytest.mark.long
+def test_a_crash_loop_fails_even_if_a_list_shows_a_restart_before_the_watch_does(monkeypatch):
+    saw_pod = PodObserver.saw_pod
+    withheld = []
+
+    def lagging(self, old, new, deleted):
+        is_restart = old and restarts(new) > restarts(old) > 0
+        if is_restart:
+            withheld.append(new)
+        else:
+            saw_pod(self, old, new, deleted)
+
+    monkeypatch.setattr(PodObserver, "saw_pod", lagging)
+    verdict = run({"wait": "5s"}, setup=[pod(run_seconds="2", exit_code="1")]).verdict
+    assert withheld
+    assert troubles(verdict) == {"appReady": "fail"}
 
 
 @pytest.mark.long
