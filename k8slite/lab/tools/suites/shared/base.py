@@ -93,9 +93,11 @@ class BaseSuite(SuiteFlags, ABC):
                 clusters.deploy(layout, self.title)
                 subject, tests = self.discover(layout)
             except NotReady as error:
+                clusters.check_operator_images(layout, images)
                 tests = [SuiteTest(name, self.row.kind_of(name)) for name in self.kinds]
                 why = str(error)
                 return self._show([self.row.not_run(t, Result.INCONCLUSIVE, why) for t in tests])
+            clusters.check_operator_images(layout, images)
             losses = self.losses(layout, [t for t in tests if not t.skipped]) if self.name else {}
             if self.save:
                 return save_tests(clusters, tests, self.save, losses)

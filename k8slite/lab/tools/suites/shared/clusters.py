@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping
 from functools import cached_property, partial
 from typing import Any, TypeVar
 
 import attrs
 import trio
 
+from k8slite.api.kinds import PODS
+from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.host import requirements
 from k8slite.cluster.layout import Layout, find
 from k8slite.cluster.spec import ClusterSpec
@@ -136,10 +138,24 @@ class SuiteClusters:
             for archive in self.flags.archives:
                 say(f"loading {'standard input' if archive.is_stdin else archive.path}")
                 images.load(archive)
-            for warning in images.warnings(() if self.flags.commands else self.deployment.images):
+            are_known = not (self.flags.commands or self.deployment.custom_resources)
+            self._warn_about(images, self.deployment.images if are_known else ())
+            yield images
+
+    def check_operator_images(self, layout: Layout, images: SharedImages | None) -> None:
+        """Warn of unused images once an operator, which may choose its own, has created pods."""
+        if not (images and self.deployment and self.deployment.custom_resources):
+            return
+        if self.flags.archives and not self.flags.commands:
+            with contextlib.suppress(*REQUEST_ERRORS):
+                running = self.in_world(layout, _images_of_pods)
+                self._warn_about(images, self.deployment.images | running)
+
+    def _warn_about(self, images: SharedImages, wanted: Collection[str]) -> None:
+        for warning in images.warnings(wanted):
+            if warning not in self.warnings:
                 warn(warning)
                 self.warnings.append(warning)
-            yield images
 
     @contextlib.contextmanager
     def open(
@@ -200,6 +216,13 @@ class SuiteClusters:
                 return trio.run(main, world)
             except BaseExceptionGroup as group:
                 raise first_error(group) from None
+
+
+async def _images_of_pods(world: World) -> set[str]:
+    async with world.open_api() as client:
+        specs = [pod["spec"] for pod in (await client.list(PODS)).items]
+    containers = (c for s in specs for c in (*s.get("initContainers", ()), *s["containers"]))
+    return {container["image"] for container in containers}
 
 
 def _spec_of(experiment: Experiment) -> ClusterSpec:

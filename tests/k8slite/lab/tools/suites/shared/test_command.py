@@ -4,11 +4,13 @@ import json
 import os
 import signal
 import subprocess
+from functools import partial
 from pathlib import Path
 
 import pytest
 import yaml
 
+from k8slite.api.kinds import PODS
 from k8slite.cli import chaos_suites
 from k8slite.cli.main import main
 from k8slite.cluster.host import user_namespace
@@ -18,6 +20,7 @@ from k8slite.kubelet.images.store import ImageStore
 from k8slite.lab.tools.suites.shared.images import ImageArchive, image_names_in, open_shared_images
 from k8slite.lab.tools.suites.shared.plans import SuiteTest
 from k8slite.lab.tools.suites.shared.saving import save_tests
+from k8slite.lab.worlds.simulation.world import ClusterConfig, SimWorld, run_cluster
 from raftkv.base.python import module_command
 from tests.k8slite.kubelet.archives import docker_archive, member, tar
 from tests.k8slite.lab.tools.suites.service.test_simulated import manifests
@@ -96,10 +99,7 @@ def test_an_image_that_a_custom_resource_names_is_not_called_unused(spec, is_use
         assert bool(list(images.warnings(set(image_names_in(spec))))) != is_used
 
 
-def test_an_operator_may_get_its_default_image_from_a_config_map(monkeypatch):
-    Path("db.yaml").write_text("""
-{apiVersion: v1, kind: ConfigMap, metadata: {name: defaults}, data: {IMAGE: "app:1"}}
----
+DATABASE = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: databases.example.com}
@@ -110,9 +110,41 @@ spec:
   versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
 ---
 {apiVersion: example.com/v1, kind: Database, metadata: {name: db}}
-""")
+"""
+
+
+def test_an_operator_may_get_its_default_image_from_a_config_map(monkeypatch):
+    config = '{apiVersion: v1, kind: ConfigMap, metadata: {name: images}, data: {DB: "app:1"}}'
+    Path("db.yaml").write_text(f"{config}\n---{DATABASE}")
     suite = suite_of(monkeypatch, "-f", "db.yaml")
     assert "app:1" in suite.clusters.deployment.images
+
+
+@pytest.mark.parametrize(("image", "is_used"), [("app:1", True), ("app:2", False)])
+def test_an_image_that_no_manifest_names_is_judged_by_the_operators_pods(
+    image, is_used, monkeypatch
+):
+    Path("db.yaml").write_text(DATABASE)
+    clusters = suite_of(monkeypatch, "-f", "db.yaml", "--load-image", "my app.tar").clusters
+
+    async def create_pod_and(work, cluster):
+        world = SimWorld(cluster)
+        async with world.open_api() as client:
+            spec = {"containers": [{"name": "db", "image": image}]}
+            await client.create(
+                PODS, {"metadata": {"name": "db", "namespace": "default"}, "spec": spec}
+            )
+        return await work(world)
+
+    def in_simulation(layout, work):
+        config = ClusterConfig.like_up(control_planes=1, nodes=0)
+        return run_cluster(0, partial(create_pod_and, work), config).result
+
+    monkeypatch.setattr(clusters, "in_world", in_simulation)
+    with open_shared_images(uses_user_namespace=False) as images:
+        images.load(ImageArchive.parse("my app.tar"))
+        clusters.check_operator_images(None, images)
+    assert len(clusters.warnings) == (0 if is_used else 1)
 
 
 def test_the_files_are_unpacked_for_a_rootless_cluster_too(home):
