@@ -37,6 +37,7 @@ from k8slite.cli import (
     up,
     version,
 )
+from k8slite.cli.examples import ARGUMENTS
 from k8slite.cli.help_groups import group_commands
 from k8slite.cli.output import CommandFailed, Parser, UsageError, error_message
 from k8slite.cli.spellings import add_spellings
@@ -44,6 +45,7 @@ from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.layout import NoSuchCluster
 from k8slite.cluster.spec import InvalidSpec
 from raftkv.base.cli import completion
+from raftkv.base.cli.guidance import add_examples
 
 __all__ = ["main"]
 
@@ -101,6 +103,7 @@ def parser(called: str = "bench") -> argparse.ArgumentParser:
         group.add_commands(commands)
     bench.add_commands(commands, called=called == "bench")
     completion.add_command(commands, "k8slite")
+    add_examples(made, ARGUMENTS)
     group_commands(made, commands, GROUPS, rest="other commands")
     add_spellings(made)
     return made

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 
 import trio
 
+from raftkv.base.cli.guidance import add_examples
 from raftkv.base.programs import drop_forbidden_directories
 from raftkv.base.version import VERSION
 from raftkv.cli import (
@@ -29,6 +30,7 @@ from raftkv.cli import (
     transactions,
     users,
 )
+from raftkv.cli.examples import ARGUMENTS
 from raftkv.cli.flags import Parser
 from raftkv.cli.output import UsageError, keep_bytes
 from raftkv.errors import (
@@ -97,6 +99,7 @@ def build_parser() -> argparse.ArgumentParser:
     snapshots.add_commands(commands)
     recovery.add_command(commands)
     completion.add_command(commands)
+    add_examples(parser, ARGUMENTS)
     return parser
 
 

@@ -1,14 +1,16 @@
-"""Words a parser's short usage line, and its suggestions for mistyped commands and flags. Pure."""
+"""Words a parser's usage line and examples, and its suggestions for mistyped commands and flags."""
 
 from __future__ import annotations
 
 import argparse
 import difflib
-from collections.abc import Iterable, Sequence
+import textwrap
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 EXAMPLES: Final = "examples:\n"
 SIMILARITY_MIN: Final = 0.65
+WIDTH: Final = 100
 
 
 def _suggestion(word: str, known: Iterable[str]) -> str:
@@ -63,6 +65,28 @@ def short_usage(parser: argparse.ArgumentParser) -> str:
             required.append(f"({' | '.join(map(spelled, group._group_actions))})")
     positional = [spelled(action) for action in shown if not action.option_strings]
     return " ".join([parser.prog, *required, "[options]", *positional]).replace("%", "%%")
+
+
+def add_examples(parser: argparse.ArgumentParser, arguments: Mapping[str, Sequence[str]]) -> None:
+    """Add examples to the help of subcommands, given the `arguments` for each, as in "user add"."""
+    for action in parser._actions:
+        if not isinstance(action, argparse._SubParsersAction):
+            continue
+        purposes = {choice.dest: choice.help or "" for choice in action._choices_actions}
+        for word, purpose in purposes.items():
+            command = action.choices[word]
+            command.description = command.description or f"{purpose[:1].upper()}{purpose[1:]}."
+            if examples := arguments.get(command.prog.partition(" ")[2]):
+                _show_examples(command, examples)
+            add_examples(command, arguments)
+
+
+def _show_examples(parser: argparse.ArgumentParser, examples: Sequence[str]) -> None:
+    if parser.formatter_class is argparse.HelpFormatter:  # It would join the examples' lines.
+        parser.formatter_class = argparse.RawDescriptionHelpFormatter
+        parser.description = textwrap.fill(parser.description or "", WIDTH)
+    lines = "\n".join(f"  {parser.prog} {words}".rstrip() for words in examples)
+    parser.epilog = f"{EXAMPLES}{lines}\n\n{parser.epilog or ''}".rstrip()
 
 
 def examples_first(description: str | None, epilog: str | None) -> tuple[str, str]:

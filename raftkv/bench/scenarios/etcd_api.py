@@ -1,5 +1,9 @@
 """Compare raftkv's etcd API with etcd, under the same gRPC load spread over all members.
 
+examples:
+  raftkv bench etcd-api --seconds 3 --rounds 5
+  raftkv bench etcd-api --sustained
+
 Each round starts fresh members of both stores in turn, and measures their memory after 156,000 puts
 to 10,000 keys. It then measures puts with many clients, linearizable gets, ranges, transactions,
 lease keep-alives, the puts of a single client at each member, and watches. Rows show the median of

@@ -1,5 +1,9 @@
 """Measure how maintenance operations affect a large store, compared with etcd.
 
+examples:
+  raftkv bench large
+  raftkv bench large --keys 100000 --alone
+
 Three members of each store are filled with keys, and then serve a steady load of puts. `etcdctl`
 adds a member, saves a snapshot, asks for a checksum, lists all keys, deletes them by their prefix,
 and compacts. All requests go to the leader. For each of these, a row shows the time, the worst put

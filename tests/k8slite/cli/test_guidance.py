@@ -1,15 +1,18 @@
 """Both programs suggest what a user meant, and open their help with the purpose."""
 
+import re
 import shlex
 
 import pytest
 
 from k8slite.cli.chaos_faults import fault_of
 from k8slite.cli.command import parser as k8slite_parser
+from k8slite.cli.examples import ARGUMENTS as K8SLITE_EXAMPLES
 from k8slite.cli.fault_examples import ARGUMENTS
-from k8slite.codegen.cli_reference import _commands
+from k8slite.codegen.cli_reference import _commands, _subcommands
 from raftkv.bench.__main__ import build_parser as bench_parser
 from raftkv.cli.command import build_parser as raftkv_parser
+from raftkv.cli.examples import ARGUMENTS as RAFTKV_EXAMPLES
 
 
 @pytest.fixture(scope="module")
@@ -60,6 +63,27 @@ def test_every_help_has_one_line_of_usage_and_its_examples_before_the_options(pa
             text = command.parser.format_help()
             assert text.splitlines()[1] == "", command.name
             assert text.find("\nexamples:") < text.find("\noptions:"), command.name
+
+
+def test_every_listed_command_shows_its_purpose_and_an_example(parsers):
+    without = []
+    for program in ("k8slite", "raftkv"):
+        for command in _commands(parsers[program], program):
+            opening = command.parser.format_help().split("\noptions:")[0]
+            has_example = re.search(r"^  .*\b(k8slite|raftkv) ", opening, re.MULTILINE)
+            is_runnable = command.purpose and not _subcommands(command.parser)
+            if is_runnable and not (command.parser.description and has_example):
+                without.append(command.name)
+    assert without == []
+
+
+@pytest.mark.parametrize(
+    ("program", "table"), [("k8slite", K8SLITE_EXAMPLES), ("raftkv", RAFTKV_EXAMPLES)]
+)
+def test_the_examples_are_accepted_by_their_commands(parsers, program, table):
+    for command, examples in table.items():
+        for words in examples:
+            parsers[program].parse_args(shlex.split(f"{command} {re.split('[<>]', words)[0]}"))
 
 
 @pytest.mark.parametrize("action", sorted(ARGUMENTS.keys() - {"heal", "resume"}))

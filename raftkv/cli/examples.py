@@ -1,0 +1,51 @@
+"""The examples in the help of the commands whose descriptions have none."""
+
+from __future__ import annotations
+
+from typing import Final
+
+ARGUMENTS: Final = {
+    "serve": (
+        "--data-dir /tmp/kv",
+        "--name m1 --data-dir /tmp/m1 --peers m1=kv1:2380,m2=kv2:2380,m3=kv3:2380",
+    ),
+    "get": ("greeting", "/config/ --prefix --keys-only"),
+    "put": ("greeting hello", "owner host-1 --lease 694d77aa9e38260f"),
+    "del": ("greeting", "/config/ --prefix"),
+    "watch": ("/config/ --prefix", "greeting --revision 12"),
+    "compact": ("1000",),
+    "lease grant": ("60",),
+    "lease list": ("",),
+    "lease revoke": ("694d77aa9e38260f",),
+    "lease keep-alive": ("694d77aa9e38260f",),
+    "lease ttl": ("694d77aa9e38260f",),
+    "elect": ("scheduler host-1", "scheduler --observe"),
+    "status": ("", "--endpoints kv1:2379,kv2:2379,kv3:2379"),
+    "member list": ("",),
+    "member add": ("m4 kv4:2380",),
+    "member update": ("m2 kv5:2380",),
+    "member remove": ("m2",),
+    "member promote": ("m4",),
+    "member move-leader": ("m3",),
+    "auth enable": ("",),
+    "auth disable": ("--user root",),
+    "auth status": ("",),
+    "user add": ("app", "backup --no-password"),
+    "user passwd": ("app",),
+    "user delete": ("app",),
+    "user list": ("",),
+    "user get": ("app",),
+    "user grant-role": ("app writer",),
+    "user revoke-role": ("app writer",),
+    "role add": ("writer",),
+    "role delete": ("writer",),
+    "role list": ("",),
+    "role get": ("writer",),
+    "role grant-permission": ("writer readwrite /app/ --prefix",),
+    "role revoke-permission": ("writer /app/ --prefix",),
+    "hash": ("",),
+    "snapshot save": ("kv.backup",),
+    "snapshot status": ("kv.backup",),
+    "snapshot export": ("kv.backup etcd.db",),
+    "wal verify": ("--data-dir /tmp/kv",),
+}
