@@ -248,7 +248,7 @@ def _killed(shutdown: Shutdown, stop: Stop, later: Sequence[Op]) -> Diagnosis:
 
 def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, requests: Sequence[Op]) -> Diagnosis:
     """Tell a pod that proxies still chose after SIGTERM from one that failed open connections."""
-    later = (other for other in requests if stop.signal < other.sent < shutdown.until)
+    later = [other for other in requests if stop.signal < other.sent < shutdown.until]
     # Closing a port also resets the newest connections, which are still in its backlog.
     was_chosen = any(other.outcome != "ok" and not other.reused for other in later)
     was_queued = was_chosen and op.sent > stop.signal - REACTION_SECONDS
@@ -260,7 +260,10 @@ def _stopped_early(shutdown: Shutdown, stop: Stop, op: Op, requests: Sequence[Op
     text = f"requests reached {shutdown.name} while it was terminating"
     if stop.has_hook and stop.container:
         text += f", after a preStop hook of {seconds(stop.hook_seconds)}"
-    is_slow = stop.hook_seconds > shutdown.delay or (stop.has_hook and not stop.container)
+    # A server may also wait for the proxies by itself, in its handler of SIGTERM.
+    accepted = [other.sent for other in later if other.outcome == "ok" and not other.reused]
+    waited = stop.hook_seconds + max(accepted, default=stop.signal) - stop.signal
+    is_slow = waited > shutdown.delay if stop.container else stop.has_hook
     return Diagnosis("terminatingPod", text, _more_sleep(shutdown, stop), is_slow)
 
 

@@ -215,3 +215,14 @@ def test_a_stuck_rollout_names_the_volume_of_its_own_new_pod(name, expected):
     waits = [pod(31, name, "unready"), PodEvent(31, name, NOT_ATTACHED, "Multi-Attach error")]
     verdict = judged(*stuck, *waits)
     assert causes(verdict.check("run").violation.diagnoses) == expected
+
+
+@pytest.mark.parametrize(("serves_until", "needs_sleep"), [(30.5, True), (33, False)])
+def test_a_last_pod_that_waits_for_the_proxies_by_itself_needs_no_sleep(serves_until, needs_sleep):
+    ops = [op.delivered_to(A) for op in REQUESTS if op.t < serves_until + 1]
+    ops = [op._replace(outcome="fail", error=REFUSED) if op.t > serves_until else op for op in ops]
+    records = [endpoints(0, A), PodSettings(0, A, servers=["web"]), PodTerminating(30, A, True)]
+    records += [*gap(), *stopping(signal=30, exit=serves_until), *ops]
+    found = check_of("errors", {"load": "http", "max": "0%"}, records).violation.diagnoses
+    assert found[0].cause != "terminatingPod"
+    assert ("terminatingPod" in causes(found)) == needs_sleep
