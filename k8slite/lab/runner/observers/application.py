@@ -56,6 +56,8 @@ LIST_SECONDS: Final = 10.0
 STEADY_SECONDS: Final = 5.0
 """How long a workload that was disturbed must stay ready."""
 STEADY_SECONDS_MAX: Final = 30.0
+BACKOFF_SECONDS_MAX: Final = 300.0
+"""The kubelet's longest delay before it restarts a container."""
 KILLED: Final = 137
 BROKEN: Final = ("CrashLoopBackOff", "ImagePullBackOff", "ErrImagePull", "ErrImageNeverPull")
 """The reasons for which a container waits that no lack of a CPU explains."""
@@ -263,9 +265,13 @@ class ApplicationObserver:
         deadline = trio.current_time() + seconds
         recorded = dict[str, tuple[object, ...]]()
         note_at = trio.current_time() + NOTE_SECONDS
+        latest = deadline + BACKOFF_SECONDS_MAX
         # One that gets ready just in time may still show that it stays so.
-        with trio.move_on_at(deadline + STEADY_SECONDS_MAX + LIST_SECONDS):
+        with trio.move_on_at(deadline + STEADY_SECONDS_MAX + LIST_SECONDS) as scope:
             while self._workloads:
+                if any(map(self._has_inherited_backoff, self._workloads)):
+                    deadline = min(trio.current_time() + seconds, latest)
+                    scope.deadline = deadline + STEADY_SECONDS_MAX + LIST_SECONDS
                 with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(LIST_SECONDS):
                     for state in await self._states():
                         if recorded.get(state.name) != state[2:]:
@@ -281,6 +287,24 @@ class ApplicationObserver:
                         return
                 left = self._steady_at - self._journal.now()
                 await trio.sleep(min(POLL_SECONDS, max(left, POLL_SECONDS / 50)))
+
+    def _has_inherited_backoff(self, workload: _Workload) -> bool:
+        """Whether a container has not run since healing, and had restarted before the first step.
+
+        Each restart doubles the kubelet's delay, also if an earlier test has caused it.
+        """
+        for listed in workload.pods:
+            pod = self._pods.pods.get(meta.key(listed))
+            if pod is None or meta.uid(pod) != meta.uid(listed):
+                continue
+            restarted = {c["name"] for c in containers_of(listed) if c.get("restartCount")}
+            for container in (c for c in containers_of(pod) if c["name"] in restarted):
+                reason = container.get("state", {}).get("waiting", {}).get("reason")
+                started = container.get("lastState", {}).get("terminated", {}).get("startedAt")
+                is_waiting = reason == "CrashLoopBackOff" and started
+                if is_waiting and self._pods.time_of(started) < self._recovering:
+                    return True
+        return False
 
     async def _states(self) -> list[WorkloadState]:
         self._steady_at = math.inf

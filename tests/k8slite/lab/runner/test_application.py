@@ -3,7 +3,8 @@
 import pytest
 
 from k8slite.experiments import Invalid, run_scenario
-from k8slite.lab.journal import PodEvent, Probe
+from k8slite.lab.journal import FaultStarted, PodEvent, Probe, WorkloadState
+from k8slite.lab.runner.observers.application import ApplicationObserver
 from k8slite.lab.runner.observers.pods import PodObserver
 from tests.k8slite.lab.journals import troubles
 
@@ -90,6 +91,24 @@ def test_a_crash_loop_fails_even_if_a_list_shows_a_restart_before_the_watch_does
     verdict = run({"wait": "5s"}, setup=[pod(run_seconds="2", exit_code="1")]).verdict
     assert withheld
     assert troubles(verdict) == {"appReady": "fail"}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_inherited", [True, False])
+def test_a_restart_delay_from_before_the_scenario_is_waited_for(is_inherited, monkeypatch):
+    saw_record = ApplicationObserver.saw_record
+
+    def list_again(self, record):
+        """Let the first three kills count as those of earlier tests on the same cluster."""
+        if is_inherited and isinstance(record, FaultStarted) and record.id == 4:
+            self._workloads = [w._replace(pods=self._pods_of(w.obj)) for w in self._workloads]
+        saw_record(self, record)
+
+    monkeypatch.setattr(ApplicationObserver, "saw_record", list_again)
+    kills = [step for wait in ("5s", "15s", "25s") for step in ({"kill": PODS}, {"wait": wait})]
+    outcome = run(*kills, {"kill": PODS}, setup=[pod()])
+    assert any("CrashLoopBackOff" in state.problem for state in outcome.journal.of(WorkloadState))
+    assert troubles(outcome.verdict) == ({} if is_inherited else {"appReady": "fail"})
 
 
 @pytest.mark.long
