@@ -1,7 +1,7 @@
 """Follows the lessons of the manual as a reader would, and compares what their commands print.
 
 A block of YAML, sh or Python that begins with `# NAME` is saved under that name, and one with
-`# append to NAME` is added to it.
+`# append to NAME` is added to it. Other such blocks are only illustrations.
 In a console block, `$ ` begins a command, and `...` stands for any text.
 """
 
@@ -65,9 +65,9 @@ def commands_of(lesson, home):
     """Yield each command with the output that the lesson shows, and save the files before it."""
     for language, block in BLOCK.findall((DOCS / lesson).read_text()):
         if language != "console":
-            append, name = re.match(r"# (append to )?(\S+)\n", block).groups()
-            with open(home / name, "a" if append else "w") as file:
-                file.write(block)
+            if named := re.match(r"# (append to )?(\S+)\n", block):
+                with open(home / named[2], "a" if named[1] else "w") as file:
+                    file.write(block)
         else:
             for part in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
                 command, _, shown = part.partition("\n")
@@ -82,12 +82,18 @@ def shows(shown, printed, *, same_numbers):
     return re.fullmatch(".*".join(parts), " ".join(printed.split())) is not None
 
 
-def follow(lesson, terminal, *, same_numbers=False):
+def follow(lesson, terminal, *, same_numbers=False, before=()):
+    """Run a page's commands. `before` maps a command to what the page assumes to have happened."""
+    before = dict(before)
     for command, shown in commands_of(lesson, terminal.home):
+        if preparation := before.pop(command, None):
+            said = terminal.run(preparation)
+            assert terminal.code == 0, f"$ {preparation}\n{said}"
         printed = terminal.run(command)
         print(f"$ {command}", *re.findall("^(?:PASS|FAIL) .*", printed, re.MULTILINE), sep="\n")
         exact = same_numbers or command == "echo $?"
         assert shows(shown, printed, same_numbers=exact), f"$ {command}\n{printed}"
+    assert not before, "the page no longer has these commands"
 
 
 def test_output_is_compared_by_its_words_and_their_order():
@@ -195,9 +201,7 @@ def test_first_quorum_benchmark(terminal):
     assert terminal.code == 0, printed
     # The estimate is left out on a machine with enough cores.
     label = re.compile(r"^  (?!on separate hosts)(\S.*?)  ", re.MULTILINE)
-    rows = iter(label.findall(printed))  # Newer releases may print rows that the recording lacks.
-    assert label.findall(shown)
-    assert all(row in rows for row in label.findall(shown))
+    assert label.findall(printed) == label.findall(shown) != []
     assert "Recommended for raftkv" in printed
     assert printed.count("Going from") == 2
 
@@ -224,3 +228,48 @@ def test_first_search(terminal):
 @pytest.mark.campaign  # three runs on real clusters take minutes
 def test_first_operator(terminal):
     follow("first-operator.md", terminal)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.campaign
+@pytest.mark.parametrize("page", ["realism.md", "quorums.md"])
+def test_the_simulated_samples_have_the_figures_that_they_show(page, terminal):
+    follow(page, terminal, same_numbers=True)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.campaign
+def test_drills(terminal):
+    before = {
+        "k8slite chaos run kill-during-membership-change --name local": "k8slite up --detach",
+        "k8slite up --detach --fast --nodes 0": "k8slite down",
+    }
+    follow("drills.md", terminal, before=before)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+@pytest.mark.machine
+@pytest.mark.root
+@pytest.mark.tool("runc")
+@pytest.mark.tool("kubectl")
+@pytest.mark.campaign
+def test_operating(terminal):
+    terminal.run("export KUBECONFIG=~/.local/share/k8slite/local/kubeconfig")
+    move_leader = "k8slite store exec -- raftkv member move-leader"
+    before = {
+        "k8slite status": (
+            f"k8slite up --detach && {move_leader} raftkv-3"
+            " && k8slite chaos kill raftkv-1 --for 5m --no-wait"
+        ),
+        "k8slite node rules node-1 | grep default/web": (
+            f"k8slite chaos heal && kubectl apply -f {DOCS.with_name('examples')}/web.yaml"
+            " && kubectl rollout status deployment/web && k8slite wait"
+        ),
+        "k8slite store exec -- raftkv status": f"{move_leader} raftkv-1",
+        "k8slite chaos kill raftkv-3 --for inf": "k8slite scale --control-planes 3 && k8slite wait",
+    }
+    follow("operating.md", terminal, before=before)
