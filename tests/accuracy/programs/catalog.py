@@ -34,20 +34,22 @@ class Program(NamedTuple):
 
 
 FIXES = {
-    "WATCHDOG": ("stopsLate", "exit from a timer when no renewal has succeeded"),
-    "SUFFIX": ("workWithoutLease", "add a random suffix to the identity"),
-    "CAMPAIGN": ("standbyIdle", "retry the election every few seconds"),
-    "PATIENT": ("givesUpEarly", "retry failed renewals until the renew deadline"),
-    "STOP_FIRST": (
-        "releasesEarly",
-        "wait for the workers to stop, and only then release the Lease",
-    ),
+    "WATCHDOG": {"stopsLate": "exit from a timer when no renewal has succeeded"},
+    "SUFFIX": {"workWithoutLease": "add a random suffix to the identity"},
+    "CAMPAIGN": {
+        "standbyIdle": "retry the election every few seconds",
+        "standbyQuit": "retry the election after any error",
+    },
+    "PATIENT": {"givesUpEarly": "retry failed renewals until the renew deadline"},
+    "STOP_FIRST": {
+        "releasesEarly": "wait for the workers to stop, and only then release the Lease"
+    },
 }
 
 
 def with_fixed_variant(program, *switches):
     fixed = program._replace(name=f"{program.name}-fixed", switches=program.switches + switches)
-    advice = tuple(FIXES[switch] for switch in switches)
+    advice = tuple(fix for switch in switches for fix in FIXES[switch].items())
     return program._replace(fixed_by=fixed.name, advice=advice), fixed
 
 

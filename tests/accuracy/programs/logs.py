@@ -3,6 +3,7 @@
 Each pod appends to POD.log. A driver's line is a Unix time and one of these words:
 
     started     the process started
+    asked       the process is about to read the Lease (only in the driver for Node.js)
     renewed     a request that acquires or renews the Lease succeeded
     released    a request that clears the Lease's holder succeeded
     working     the process is about to send an API write as the leader

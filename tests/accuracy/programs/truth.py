@@ -47,12 +47,16 @@ def _foreign_releases(events, lease_seconds):
             yield write.t, "releasesOthersLease", held.t + lease_seconds - write.t
 
 
+def _takeover_limit(lease_seconds):
+    return lease_seconds + max(lease_seconds, 10)
+
+
 def _vacancies(events, lease_seconds, test, end):
     """Yield the takeovers that exceeded the documented limit.
 
     All programs exit when they lose the Lease, so the cause is never `leftElection`.
     """
-    limit = lease_seconds + max(lease_seconds, 10)
+    limit = _takeover_limit(lease_seconds)
     # A test first waits for a leader, which is no takeover: its pods may have just been replaced.
     times = [*(event.t for event in events if event.kind == "renewed" and event.t > 0), end]
     # Nobody can lead while the API is down or too slow, so only the end of those tests counts.
@@ -69,12 +73,22 @@ def _early_losses(events, lease_seconds, latencies):
             yield lost.t, "givesUpEarly", lease_seconds - latency
 
 
+def _longest_silence(events, end):
+    """Return how long ago a standby last asked for the Lease, if it has logged nothing since."""
+    last = {event.pod: event for event in events if event.t >= 0}
+    return max((end - event.t for event in last.values() if event.kind == "asked"), default=0)
+
+
 def truth_of(events, test, lease_seconds, end, latencies=()):
     """Judge the test that lasted from time 0 until `end`.
 
     `latencies` has the start and the latency of each step of `slow-api`.
     """
     events = [event for event in events if event.t <= end]
+    overdue = _longest_silence(events, end) - _takeover_limit(lease_seconds)
+    # A standby may watch the Lease instead of polling it, so its silence alone is no failure.
+    silence = {"standbyQuit": round(overdue, 2)} if overdue > 0 else {}
+    events = [event for event in events if event.kind != "asked"]
     findings = [*_foreign_releases(events, lease_seconds)]
     findings += _vacancies(events, lease_seconds, test, end)
     findings += _early_losses(events, lease_seconds, latencies)
@@ -87,6 +101,6 @@ def truth_of(events, test, lease_seconds, end, latencies=()):
             causes[cause] = round(seconds, 2)
     for cause, seconds in causes.items():
         if seconds > (CLOSE_VACANCY_SECONDS if cause == "standbyIdle" else CLOSE_SECONDS):
-            return Truth("fail", causes)
+            return Truth("fail", causes | silence)
     has_worked = any(event.kind == "working" and event.t >= 0 for event in events)
     return Truth("pass" if has_worked and not causes else "unknown", causes)

@@ -74,6 +74,11 @@ for (const method of ["createNamespacedLease", "replaceNamespacedLease"]) {
     return lease;
   };
 }
+const read = elector.client.readNamespacedLease.bind(elector.client);
+elector.client.readNamespacedLease = (request) => {
+  record("asked");
+  return read(request);
+};
 // The elector gives up at its first failed renewal. This leaves that decision to the watchdog.
 if (PATIENT) elector.loseLeadership = () => elector.scheduleLeaseRenewal();
 elector.on(EVENTS.LEADERSHIP_ACQUIRED, () => {
