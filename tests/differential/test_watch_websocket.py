@@ -25,6 +25,9 @@ pytestmark = [
     pytest.mark.tool("etcd"),
 ]
 TEXT = "Grüße, 世界 🎉"
+# Without this version, kube-apiserver on etcd 3.4 fails a watch if the last write was to another
+# resource, because its cache cannot learn that it is up to date.
+CACHED = "resourceVersion=0"
 
 
 @asynccontextmanager
@@ -64,14 +67,15 @@ async def observe(api):
             seen[number] = [watch.headers.get(f"sec-websocket-{name}") for name in names]
     body = orjson.dumps(config_map("a", text=TEXT))
     await trio.to_thread.run_sync(api.fetch, "POST", MAPS, body)
+    briefly = f"{CACHED}&timeoutSeconds=1"
     for name, path, headers in (
-        ("json", f"{WATCH}&timeoutSeconds=1", None),
-        ("protobuf", f"{WATCH}&timeoutSeconds=1", {"Accept": PROTOBUF}),
-        ("old path", "/api/v1/watch/namespaces/default/configmaps/a?timeoutSeconds=1", None),
+        ("json", f"{WATCH}&{briefly}", None),
+        ("protobuf", f"{WATCH}&{briefly}", {"Accept": PROTOBUF}),
+        ("old path", f"/api/v1/watch/namespaces/default/configmaps/a?{briefly}", None),
     ):
         async with watching(api.target, path, headers) as watch:
             seen[name] = await until_closed(watch)
-    async with watching(api.target, f"{WATCH}&labelSelector=none") as watch:
+    async with watching(api.target, f"{WATCH}&{CACHED}&labelSelector=none") as watch:
         await watch.send(TextMessage("ignored"))
         await watch.send(Ping(b"there?"))
         await watch.send(CloseConnection(1000))
