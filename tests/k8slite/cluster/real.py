@@ -209,3 +209,8 @@ def cluster(home: Path, name: str, prefix: tuple[str, ...] = ()) -> Iterator[Clu
         assert not left
         assert not layout.root.exists()
         assert not failed, failed[0]
+
+
+def json_in(output: str) -> Any:
+    """Parse the JSON in a command's combined output, which has messages before and after it."""
+    return json.JSONDecoder().raw_decode(output, output.index("\n{") + 1)[0]

@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from k8slite.cluster.upstream.programs import PROGRAMS
-from tests.k8slite.cluster.real import cluster
+from tests.k8slite.cluster.real import cluster, json_in
 from tests.k8slite.cluster.test_realistic import EXAMPLES
 from tests.k8slite.cluster.test_upstream import real_programs
 from tests.ordinary import make_home
@@ -32,7 +32,7 @@ def voters(local):
 
 def rehearse(local, name):
     printed = local.must("chaos", "run", str(EXAMPLES / "runbooks" / f"{name}.yaml"), "-o", "json")
-    verdict = json.loads(printed[printed.index("\n{") :])
+    verdict = json_in(printed)
     results = {check["name"]: check["result"] for check in verdict["checks"]}
     assert results["writes"] == results["checksums"] == "pass"
     return verdict

@@ -23,7 +23,7 @@ from k8slite.lab.injection.processes.program_delays import delays_in
 from k8slite.lab.scenario.files import scenario_in
 from k8slite.lab.targets.tasks import CLUSTER_TASKS
 from k8slite.lab.worlds.processes.clusters import check
-from tests.k8slite.cluster.real import cluster
+from tests.k8slite.cluster.real import cluster, json_in
 from tests.k8slite.cluster.test_realistic import EXAMPLES, kubectl
 from tests.ordinary import as_user, make_home
 from tests.waiting import eventually
@@ -216,7 +216,7 @@ def test_faults_depose_the_real_leaders_and_unobservable_checks_do_not_pass(upst
     file.write_text(json.dumps({**HEADER, "spec": spec}))
     upstream.must("up", "--detach", "--upstream", "--nodes", "1")
     printed = upstream.must("chaos", "run", str(file), "-o", "json")
-    verdict = json.loads(printed[printed.index("\n{") :])
+    verdict = json_in(printed)
     results = {each["name"]: each["result"] for each in verdict["checks"]}
     assert [results[name] for name in ("writes", "linearizable", "watches")] == ["pass"] * 3
     assert (results["checksums"], results["leases"]) == ("pass", "skipped")
