@@ -221,8 +221,13 @@ SITUATIONS = [
 
 
 def everything(cluster):
-    objects = (obj for kind in KINDS.split() for obj in cluster.list(kind, namespace=None))
-    return {meta.uid(obj): obj for obj in objects if meta.name(obj) != "kube-root-ca.crt"}
+    """Return all objects, except those that the cluster may still be creating for itself."""
+    return {
+        meta.uid(obj): obj
+        for kind in KINDS.split()
+        for obj in cluster.list(kind, namespace=None)
+        if meta.name(obj) != "kube-root-ca.crt" and meta.namespace(obj) != "kube-system"
+    }
 
 
 def run_beside(user, situations, directory):
