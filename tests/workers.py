@@ -27,7 +27,7 @@ REPORTERS = ("terminalreporter", "lfplugin", "nfplugin", "failures", "progress",
 """Plugins that report on the whole run or clean up after it, which only the main process may do."""
 
 
-def _can_isolate():
+def can_isolate():
     return subprocess.run([ISOLATE, "true"], stderr=subprocess.DEVNULL).returncode == 0
 
 
@@ -101,7 +101,7 @@ class Workers:
     def pytest_runtestloop(self, session):
         if session.testsfailed or session.config.option.collectonly:
             return None  # pytest handles errors of collection
-        batches = batches_of(session.items, isolates=_can_isolate())
+        batches = batches_of(session.items, isolates=can_isolate())
         if worker := self._fork(session.config, batches):
             worker.serve(batches)
             return True

@@ -4,13 +4,18 @@ import json
 import os
 import shutil
 import subprocess
+from collections import Counter
 from pathlib import Path
 
 import pytest
 
+from k8slite.cli.chaos_leader import TESTS
+from tests.workers import ISOLATE, can_isolate
+
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
-pytestmark = [pytest.mark.campaign, pytest.mark.slow]
+# Go and Maven download the dependencies at the first build, and so need the host's network.
+pytestmark = [pytest.mark.campaign, pytest.mark.slow, pytest.mark.host_network]
 
 
 def commands_of(directory):
@@ -40,8 +45,9 @@ def built(request, tmp_path_factory):
 def run_chaos(directory, tool, home):
     """Run the README's command for a tool, and return its exit code and its JSON output."""
     (command,) = [line for line in commands_of(directory) if f"k8slite chaos {tool} " in line]
+    isolation = [ISOLATE] if can_isolate() else []
     ran = subprocess.run(
-        ["sh", "-c", f"exec {command} -o json"],
+        [*isolation, "sh", "-c", f"exec {command} -o json"],
         cwd=directory,
         env={**os.environ, "K8SLITE_HOME": str(home)},
         stdout=subprocess.PIPE,
@@ -53,9 +59,17 @@ def run_chaos(directory, tool, home):
 @pytest.mark.tool("runc")
 def test_the_operator_passes_the_leader_tests(built, tmp_path):
     code, result = run_chaos(built, "leader", tmp_path / "home")
-    assert code == 0, result
+    for test in result["tests"]:
+        print(test["name"], test["result"], test["reason"])
+    # The exit code would also be 0 if tests were skipped.
+    assert {test["name"]: test["result"] for test in result["tests"]} == dict.fromkeys(
+        TESTS, "pass"
+    )
+    assert code == 0
 
 
 def test_the_operator_survives_api_faults(built, tmp_path):
     code, result = run_chaos(built, "operator", tmp_path / "home")
+    print(Counter((plan["perturbation"], plan["result"]) for plan in result["plans"]))
     assert code == 0, result
+    assert any(plan["result"] == "pass" for plan in result["plans"])
