@@ -20,6 +20,10 @@ NUMBER = re.compile(r"\d+(?:[.,]\d+)*(?:m(?=s\b))?")
 """Includes the prefix of `ms`, because a duration's unit depends on its value."""
 FAILOVER = re.compile(r"\b1\.\d s\b")
 """Simulated failovers depend on random timeouts, which any change to the server draws anew."""
+WHEN_BUSY = re.compile(
+    r"^.*(?:note: this machine is busy|still running the steps).*\n", re.MULTILINE
+)
+"""These progress lines can come between any two others."""
 
 
 class Terminal:
@@ -77,7 +81,7 @@ def commands_of(lesson, home):
 def shows(shown, printed, *, same_numbers):
     """Whether the output is as shown. The widths of columns may differ."""
     varying = FAILOVER if same_numbers else NUMBER
-    shown, printed = varying.sub("0", shown), varying.sub("0", printed)
+    shown, printed = varying.sub("0", shown), varying.sub("0", WHEN_BUSY.sub("", printed))
     parts = (re.escape(" ".join(part.split())) for part in shown.split("..."))
     return re.fullmatch(".*".join(parts), " ".join(printed.split())) is not None
 
@@ -104,6 +108,7 @@ def test_output_is_compared_by_its_words_and_their_order():
     assert not shows(shown, "FAIL x\nerrors fail 31%\n", same_numbers=False)
     assert shows("outage 1.18s", "outage 412ms", same_numbers=False)
     assert not shows("outage 1.18s", "outage 412", same_numbers=False)
+    assert shows("a\nb\n", "a\n  still running the steps (4s)\nb\n", same_numbers=False)
     assert not shows("", "error: no such cluster\n", same_numbers=False)
 
 
