@@ -78,7 +78,7 @@ def test_a_replacement_that_only_restarts_the_dead_machine_fails(tmp_path):
 
 @pytest.mark.campaign
 def test_a_forced_quorum_that_reports_more_than_it_has_fails(tmp_path):
-    bug = ("cluster/store/recovery.py", "forced.old_revision", "forced.old_revision + 10")
+    bug = ("cluster/store/recovery.py", "revisions.last", "revisions.last + 10")
     code, verdict = run(tmp_path, "recover-quorum", bug)
     assert (code, check(verdict, "linearizable")["result"]) == (1, "fail"), verdict["reason"]
 
@@ -93,7 +93,8 @@ def test_a_forced_quorum_that_reads_dead_disks_fails(tmp_path):
     starts = (
         "cluster/supervision/changes.py",
         "        renewed = [",
-        "        await supervisor.faults.heal([m.name for m in store])\n        renewed = [",
+        "        await self._supervisor.faults.heal([m.name for m in view.members])\n"
+        "        renewed = [",
     )
     code, verdict = run(tmp_path, "recover-quorum", reads, starts)
     assert (code, check(verdict, "object")["result"]) == (1, "fail"), verdict["reason"]
