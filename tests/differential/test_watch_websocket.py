@@ -25,8 +25,8 @@ pytestmark = [
     pytest.mark.tool("etcd"),
 ]
 TEXT = "Grüße, 世界 🎉"
-# Without this version, kube-apiserver on etcd 3.4 fails a watch if the last write was to another
-# resource, because its cache cannot learn that it is up to date.
+# Without a resource version, kube-apiserver on etcd 3.4 fails a watch if the last write was to
+# another resource, because its cache cannot learn that it is up to date.
 CACHED = "resourceVersion=0"
 
 

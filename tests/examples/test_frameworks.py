@@ -62,9 +62,8 @@ def test_the_operator_passes_the_leader_tests(built, tmp_path):
     for test in result["tests"]:
         print(test["name"], test["result"], test["reason"])
     # The exit code would also be 0 if tests were skipped.
-    assert {test["name"]: test["result"] for test in result["tests"]} == dict.fromkeys(
-        TESTS, "pass"
-    )
+    passed = {test["name"] for test in result["tests"] if test["result"] == "pass"}
+    assert passed == set(TESTS)
     assert code == 0
 
 
