@@ -12,7 +12,7 @@ from typing import Any
 from k8slite.api.meta import Obj
 from k8slite.apiserver.auth.jose import PublicKey, read_key_set
 from k8slite.cluster.nodes.settings import use_cluster_mirrors
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.kubelet.eviction.ranking import Using, Verdict, exceeded_limit
 from k8slite.kubelet.images.credentials import BadCredentials, Credential, parse_config
 from k8slite.kubelet.images.helpers import helper_for

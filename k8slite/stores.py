@@ -23,7 +23,7 @@ if TYPE_CHECKING:
         Write,
         prefix_end,
     )
-    from k8slite.cluster.store_backends import StoreBackend, StoreSettings
+    from k8slite.cluster.settings.store_backends import StoreBackend, StoreSettings
     from k8slite.testing.store_suite import StoreSuite
     from raftkv.errors import Compacted, FutureRevision, NotApplied, UnknownOutcome
 else:

@@ -99,7 +99,7 @@ def accepts(read, text, same):
 
 def test_flags_that_their_commands_read(capsys, tmp_path, monkeypatch):
     from k8slite.cli.command import main
-    from k8slite.cluster.etcd import compaction_seconds
+    from k8slite.cluster.store.etcd import compaction_seconds
     from k8slite.lab.tools.explorer.subject import Subject
 
     monkeypatch.setenv("K8SLITE_HOME", str(tmp_path))

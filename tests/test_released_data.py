@@ -25,9 +25,9 @@ import pytest
 import yaml
 
 from k8slite.cli.main import main
-from k8slite.cluster import config_files
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.options.description import document_of
+from k8slite.cluster.state import config_files
+from k8slite.cluster.state.layout import Layout
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal import read_journal
 from k8slite.lab.report.updates import whole_run

@@ -22,8 +22,8 @@ import attrs
 import yaml
 
 from k8slite.bench.connections import Target, closed_loop
-from k8slite.cluster.janitor import deleted_if_killed
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.launcher.janitor import deleted_if_killed
+from k8slite.cluster.state.layout import Layout
 from raftkv.base.python import module_command
 from raftkv.bench.processes import BenchFailed, processor_seconds, resident_bytes
 

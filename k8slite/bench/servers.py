@@ -14,10 +14,10 @@ import trio
 
 from k8slite.bench.clusters import Api, Cluster
 from k8slite.bench.connections import Target
-from k8slite.cluster.address_ranges import DEFAULT_SERVICES
 from k8slite.cluster.identity.kubeconfig import kubeconfig
 from k8slite.cluster.identity.pki import identities
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.address_ranges import DEFAULT_SERVICES
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.cluster.upstream import commands, programs
 from k8slite.cluster.upstream.credentials import make_credentials
 from raftkv.base.host import Address

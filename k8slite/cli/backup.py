@@ -18,8 +18,8 @@ import attrs
 from k8slite.cli.common import add_command, add_name, add_output, running
 from k8slite.cli.output import CommandFailed, pluralize, print_json
 from k8slite.cli.version import own_version
-from k8slite.cluster.layout import Layout, home, locate
-from k8slite.cluster.spec import PROXIES, ClusterSpec, Place, check_name
+from k8slite.cluster.settings.spec import PROXIES, ClusterSpec, Place, check_name
+from k8slite.cluster.state.layout import Layout, home, locate
 from k8slite.cluster.store import runbook
 from raftkv.base.cli.colour import colour
 
@@ -225,7 +225,7 @@ def _spec(
 ) -> ClusterSpec:
     """The options of the original, as far as this machine and the flags allow."""
     from k8slite.cluster.backup.restoring import on_raftkv
-    from k8slite.cluster.spec import CONTAINERS
+    from k8slite.cluster.settings.spec import CONTAINERS
 
     old = manifest.spec
     choice, endpoint = _runtime(arguments, old, layout)

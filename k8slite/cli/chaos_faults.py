@@ -21,9 +21,9 @@ from k8slite.cli.common import add_name, ask, running
 from k8slite.cli.fault_examples import with_examples
 from k8slite.cli.output import CommandFailed, UsageError, print_json, print_table
 from k8slite.cli.target_help import narrowed, targets_help
+from k8slite.cluster.control_socket.messages import Json, Request, to_json
+from k8slite.cluster.control_socket.requests import Status
 from k8slite.cluster.health.reasons import fault_words, listed
-from k8slite.cluster.messages import Json, Request, to_json
-from k8slite.cluster.requests import Status
 from k8slite.grammar.fields import Invalid, duration_text
 from k8slite.lab.faults.effects import Effect, Killed, ShutDown
 from k8slite.lab.faults.injection import Injection

@@ -197,7 +197,7 @@ def _settings(arguments: argparse.Namespace) -> dict[str, str]:
 
 
 def _run(arguments: argparse.Namespace) -> int:
-    from k8slite.cluster.layout import NoSuchCluster
+    from k8slite.cluster.state.layout import NoSuchCluster
     from k8slite.grammar.documents import BadFile
     from k8slite.grammar.fields import Invalid
     from k8slite.lab.journal.verdict import overall

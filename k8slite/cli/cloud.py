@@ -59,7 +59,7 @@ def _list(arguments: argparse.Namespace) -> int:
 
 
 def _change(arguments: argparse.Namespace) -> int:
-    from k8slite.cluster.messages import to_json
+    from k8slite.cluster.control_socket.messages import to_json
     from k8slite.lab.injection.requests import DeleteMachine, RestoreMachine
 
     request = DeleteMachine if arguments.action == "delete" else RestoreMachine

@@ -42,8 +42,8 @@ from k8slite.cli.help_groups import group_commands
 from k8slite.cli.output import CommandFailed, Parser, UsageError, error_message
 from k8slite.cli.spellings import add_spellings
 from k8slite.cluster.host.environment import add_system_directories
-from k8slite.cluster.layout import NoSuchCluster
-from k8slite.cluster.spec import InvalidSpec
+from k8slite.cluster.settings.spec import InvalidSpec
+from k8slite.cluster.state.layout import NoSuchCluster
 from raftkv.base.cli import completion
 from raftkv.base.cli.guidance import add_examples
 

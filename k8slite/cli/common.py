@@ -9,8 +9,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from k8slite.cli.output import CommandFailed
-from k8slite.cluster.layout import Layout, find, known
-from k8slite.cluster.running_code import why_outdated
+from k8slite.cluster.control_socket.running_code import why_outdated
+from k8slite.cluster.state.layout import Layout, find, known
 
 __all__ = [
     "DEFAULT_NAME", "add_command", "add_name", "add_output", "ask", "existing", "note_if_stopped",
@@ -114,7 +114,7 @@ def note_if_stopped(name: str) -> None:
 
 def ask(name: str, request: dict[str, Any]) -> dict[str, Any]:
     """Send a request to the supervisor; return its response. Raises CommandFailed."""
-    from k8slite.cluster import control
+    from k8slite.cluster.control_socket import control
 
     # A backup after an upgrade may need faults to be healed. `heal --id` inspects its fault first.
     is_undo = request.get("op") in ("heal", "resume", "inspect")

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Final
 
 from k8slite.cli.common import DEFAULT_NAME
-from k8slite.cluster.layout import Layout, NoSuchCluster, find, known
 from k8slite.cluster.nodes.machines import node_names, zone_of
-from k8slite.cluster.spec import LEADERS, RUNTIMES, ClusterSpec, components
-from k8slite.cluster.store_backends import find_store, store_names
+from k8slite.cluster.settings.spec import LEADERS, RUNTIMES, ClusterSpec, components
+from k8slite.cluster.settings.store_backends import find_store, store_names
+from k8slite.cluster.state.layout import Layout, NoSuchCluster, find, known
 from raftkv.base.cli.completion import paths
 
 __all__ = ["values"]

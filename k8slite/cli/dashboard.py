@@ -16,7 +16,7 @@ from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, running
 from k8slite.cli.output import CommandFailed, UsageError, pluralize
 
 if TYPE_CHECKING:
-    from k8slite.cluster.layout import Layout
+    from k8slite.cluster.state.layout import Layout
     from k8slite.lab.scenario.values import Scenario
     from k8slite.lab.workloads.workload import Workload
 

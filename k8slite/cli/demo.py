@@ -58,7 +58,7 @@ def add_commands(commands: Any) -> None:
 
 
 def run(arguments: argparse.Namespace) -> int:
-    from k8slite.cluster.spec import ClusterSpec
+    from k8slite.cluster.settings.spec import ClusterSpec
     from k8slite.demo.story import run_demo
 
     ClusterSpec(control_planes=arguments.control_planes, nodes=arguments.nodes)  # checks both

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from k8slite.cli.common import add_command, add_name, existing, note_if_stopped
 from k8slite.cli.output import print_json
-from k8slite.cluster.layout import home
+from k8slite.cluster.state.layout import home
 
 __all__ = ["add_commands"]
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from k8slite.cli.common import add_command, add_output
 from k8slite.cli.output import print_json, print_table
-from k8slite.cluster.layout import home
+from k8slite.cluster.state.layout import home
 
 if TYPE_CHECKING:
     from k8slite.cluster.host.doctor import Finding

@@ -8,7 +8,7 @@ from typing import Any, Final
 from k8slite.cli.common import add_command, add_name, existing, start_command
 from k8slite.cli.output import CommandFailed
 from k8slite.cluster.launcher import stop
-from k8slite.cluster.layout import Layout, NoSuchCluster, find, home, unregister
+from k8slite.cluster.state.layout import Layout, NoSuchCluster, find, home, unregister
 
 __all__ = ["add_commands"]
 

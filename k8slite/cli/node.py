@@ -10,7 +10,7 @@ from typing import Any, Final
 from k8slite.cli.common import add_command, add_name, ask, running
 from k8slite.cli.executing import ProgramParser, add_program, enter_network, execute
 from k8slite.cli.output import CommandFailed
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
 
 RULES: Final = """\
 Print the rules that implement Services on a node, as the kernel has them. The format follows the

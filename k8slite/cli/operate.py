@@ -20,9 +20,9 @@ from k8slite.cli.common import (
     running,
 )
 from k8slite.cli.output import CommandFailed, UsageError, pluralize, print_json
-from k8slite.cluster import lock
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state import lock
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import runbook
 from raftkv.base.cli.colour import colour
 from raftkv.base.cli.parser import seconds

@@ -14,12 +14,12 @@ from k8slite.cli.output import CommandFailed
 from k8slite.cluster.changes.actions import LiveCluster
 from k8slite.cluster.changes.configuring import unchangeable
 from k8slite.cluster.changes.runner import Runner
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.node_numbers import resized
+from k8slite.cluster.forwarding.publishing import PortTaken, held, published
 from k8slite.cluster.options.description import KEYS
 from k8slite.cluster.options.reading import new_spec
-from k8slite.cluster.publishing import PortTaken, held, published
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.settings.node_numbers import resized
+from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream import programs
 
 __all__ = ["apply", "check_whole", "refuse_unchangeable", "wanted_spec"]

@@ -15,10 +15,10 @@ from k8slite.cli.operate import (
     plane_names,
 )
 from k8slite.cli.output import CommandFailed, UsageError, error_message, pluralize
-from k8slite.cluster import lock
 from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state import lock
+from k8slite.cluster.state.layout import Layout
 
 if TYPE_CHECKING:
     from k8slite.cluster.changes.actions import LiveCluster

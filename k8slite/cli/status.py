@@ -20,11 +20,11 @@ from k8slite.cli.output import (
     print_json,
     print_table,
 )
+from k8slite.cluster.control_socket.running_code import why_outdated
+from k8slite.cluster.forwarding.publishing import published, target_of
 from k8slite.cluster.health.reasons import fault_words
-from k8slite.cluster.layout import NoSuchCluster, find, known
-from k8slite.cluster.publishing import published, target_of
-from k8slite.cluster.running_code import why_outdated
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import NoSuchCluster, find, known
 from raftkv.base.cli.colour import colour
 
 __all__ = ["STOPPED", "add_commands", "leads", "read_status"]
@@ -127,9 +127,9 @@ def read_status(
 
 
 def _ask_for_status(name: str, memory: bool, seconds: float) -> dict[str, Any]:
-    from k8slite.cluster import control
+    from k8slite.cluster.control_socket import control
+    from k8slite.cluster.control_socket.requests import Status
     from k8slite.cluster.health.verdict import UNAVAILABLE, Health, judge
-    from k8slite.cluster.requests import Status
 
     layout = existing(name)
     try:

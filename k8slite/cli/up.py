@@ -17,10 +17,10 @@ import attrs
 
 from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, existing
 from k8slite.cli.output import CommandFailed, pluralize
-from k8slite.cluster import running_code
 from k8slite.cluster.changes.configuring import ROLLING, with_ports_of, with_rolling_of
+from k8slite.cluster.control_socket import running_code
 from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.layout import Layout, locate
+from k8slite.cluster.forwarding.publishing import PortTaken, held, published, target_of
 from k8slite.cluster.options.flags import add_flags, flag_of
 from k8slite.cluster.options.reading import (
     absolute,
@@ -30,9 +30,9 @@ from k8slite.cluster.options.reading import (
     new_spec,
     parse_options,
 )
-from k8slite.cluster.ports import with_ports
-from k8slite.cluster.publishing import PortTaken, held, published, target_of
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec, Place
+from k8slite.cluster.settings.ports import with_ports
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, Place
+from k8slite.cluster.state.layout import Layout, locate
 from raftkv.base.cli.colour import colour
 
 if TYPE_CHECKING:

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from k8slite.cluster import monitoring, tuning
-from k8slite.cluster.context import Context, Running
-from k8slite.cluster.layout import NoSuchCluster
+from k8slite.cluster.components import monitoring, tuning
+from k8slite.cluster.components.context import Context, Running
 from k8slite.cluster.nodes.machines import provider_prefix
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import NoSuchCluster
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import FORCE_INTERRUPTED
 from k8slite.cluster.store.opening import open_cluster_store
@@ -102,7 +102,7 @@ def apiserver_config(context: Context) -> ApiserverConfig:
     from k8slite.apiserver.admission_plugins import names_in
     from k8slite.apiserver.config import COMPACT_SECONDS, ApiserverConfig, EtcdConfig, StoreConfig
     from k8slite.apiserver.features import enabled_by
-    from k8slite.cluster.etcd import compaction_seconds, etcd_config
+    from k8slite.cluster.store.etcd import compaction_seconds, etcd_config
 
     spec, place, number = context.spec, context.place, context.component.number
     store: StoreConfig | EtcdConfig = StoreConfig()

@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import attrs
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
+from k8slite.cluster.state.layout import Layout
 
 if TYPE_CHECKING:
-    from k8slite.cluster.context import Context, Running
+    from k8slite.cluster.components.context import Context, Running
     from k8slite.cluster.store.interface import StoreAdmin, StoreData
     from k8slite.network.topology import Switch
 

@@ -25,10 +25,10 @@ from k8slite.apiserver.auth.token_file import tokens_in
 from k8slite.apiserver.objects import parse_key
 from k8slite.apiserver.store.encryption import Encryption, Undecipherable, read_encryption
 from k8slite.cluster.backup.reading import CannotRead, read_objects
-from k8slite.cluster.config_files import in_use, read_option
 from k8slite.cluster.health.redaction import Redactor, secret_values, without_user_text
-from k8slite.cluster.layout import Layout, NoSuchCluster
-from k8slite.cluster.spec import ROLES
+from k8slite.cluster.settings.spec import ROLES
+from k8slite.cluster.state.config_files import in_use, read_option
+from k8slite.cluster.state.layout import Layout, NoSuchCluster
 from raftkv.base.own_files import ForeignFile, OwnFiles, head_of
 from raftkv.base.text_files import decode_text
 

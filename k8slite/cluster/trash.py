@@ -32,7 +32,7 @@ import attrs
 from k8slite.api.meta import Obj
 from k8slite.cloud import disks
 from k8slite.cluster.host.user_namespace import as_root
-from k8slite.cluster.layout import Layout, write_file
+from k8slite.cluster.state.layout import Layout, write_file
 
 if TYPE_CHECKING:
     from cryptography.fernet import Fernet

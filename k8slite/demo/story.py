@@ -14,9 +14,9 @@ import attrs
 from k8slite.cluster.host.environment import own_script
 from k8slite.cluster.host.requirements import Problem, install_command
 from k8slite.cluster.launcher.cleanup import leftovers
-from k8slite.cluster.layout import find
 from k8slite.cluster.options.reading import parse_flags
-from k8slite.cluster.spec import InvalidSpec
+from k8slite.cluster.settings.spec import InvalidSpec
+from k8slite.cluster.state.layout import find
 from k8slite.demo.rules import rules_of_ours
 from k8slite.grammar.fields import Invalid
 from k8slite.kubelet.images.builtin import find_busybox

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raftkv.base.python import collect_less_often
 
 if TYPE_CHECKING:
-    from k8slite.cluster.messages import Json
+    from k8slite.cluster.control_socket.messages import Json
     from k8slite.cluster.processes.launch import ZygoteMain
     from k8slite.cluster.supervision.supervisor import Supervisor
 

@@ -10,10 +10,10 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from k8slite.cluster import running_code
-from k8slite.cluster.layout import MARK, Layout
+from k8slite.cluster.control_socket import running_code
 from k8slite.cluster.processes.proc_self import set_title
 from k8slite.cluster.processes.zygote import main
+from k8slite.cluster.state.layout import MARK, Layout
 
 
 def _load(role: str) -> None:

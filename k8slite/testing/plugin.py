@@ -142,7 +142,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 
 
 def _has_faults(cluster: ServedCluster) -> bool:
-    from k8slite.cluster.control import NotRunning
+    from k8slite.cluster.control_socket.control import NotRunning
 
     try:
         status = cluster.status()
@@ -218,7 +218,7 @@ def _given_options(config: pytest.Config) -> dict[str, Any]:
 def _explained() -> Iterator[None]:
     """Report why a cluster cannot start, without a traceback through k8slite."""
     from k8slite.cluster.launcher.start import CannotStart
-    from k8slite.cluster.spec import InvalidSpec
+    from k8slite.cluster.settings.spec import InvalidSpec
 
     try:
         yield

@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from k8slite.apiserver.store.base import ANY, Changed, Item, Store, Write
-from k8slite.cluster.store_backends import StoreBackend, StoreSettings
+from k8slite.cluster.settings.store_backends import StoreBackend, StoreSettings
 from raftkv.base.linux.host import OsHost
 from raftkv.errors import Compacted
 

@@ -19,14 +19,14 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from k8slite.apiserver.objects import encode
 from k8slite.apiserver.store.base import ANY, Item, Write
 from k8slite.apiserver.store.memory import MemoryStore
-from k8slite.cluster import config_files, lock
 from k8slite.cluster.backup import archive, objects, restoring, saving, sparse
 from k8slite.cluster.backup.archive import BadBackup
 from k8slite.cluster.backup.contents import encryption_in, read_contents
 from k8slite.cluster.backup.manifest import FORMAT, Manifest
-from k8slite.cluster.layout import Layout, known
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.spec import ClusterSpec, Component, Place
+from k8slite.cluster.settings.spec import ClusterSpec, Component, Place
+from k8slite.cluster.state import config_files, lock
+from k8slite.cluster.state.layout import Layout, known
 from raftkv.storage import backup
 from tests.k8slite.cluster.test_backup_configuration import encryption
 from tests.safety.test_backup_archive import entry

@@ -8,8 +8,8 @@ import trio
 
 import netsim
 from k8slite.apiserver.availability import Availability
-from k8slite.cluster.balancer import balance
-from k8slite.cluster.timings import DEFAULT, FAST, WITHDRAWAL_SECONDS_MAX
+from k8slite.cluster.forwarding.balancer import balance
+from k8slite.cluster.settings.timings import DEFAULT, FAST, WITHDRAWAL_SECONDS_MAX
 from raftkv.base.alarm import Alarm, until_beat
 from raftkv.base.starvation import stretching
 from raftkv.server.replica import Replica

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from k8slite.api.kinds import LEASES, NODES
-from k8slite.cluster.timings import FAST
+from k8slite.cluster.settings.timings import FAST
 from k8slite.lab.worlds.simulation.cluster import ClusterConfig, run_cluster
 from raftkv.base.starvation import stretching
 

@@ -37,8 +37,8 @@ from k8slite.bench.pods.requirements import search_path
 from k8slite.bench.pods.transfers import Transfers
 from k8slite.bench.pods.usage import Meter, Process, process_tree
 from k8slite.bench.rounds import KUBERNETES
-from k8slite.cluster import janitor
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.launcher import janitor
+from k8slite.cluster.state.layout import Layout
 from raftkv.base.linux.syscalls import PR_SET_CHILD_SUBREAPER, libc, pidfd_open
 from raftkv.base.nursery import first_leaf
 from raftkv.bench.children import tell

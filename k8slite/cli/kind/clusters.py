@@ -16,13 +16,13 @@ from typing import Any, Final
 from k8slite.api.encoding import yaml_codec
 from k8slite.cli.common import note_if_stopped, start_command
 from k8slite.cli.output import CommandFailed, UsageError
+from k8slite.cluster.forwarding.publishing import published, target_of
 from k8slite.cluster.identity import user_kubeconfig
 from k8slite.cluster.launcher import start, stop
-from k8slite.cluster.layout import Layout, find, known, locate
 from k8slite.cluster.nodes.machines import node_names
-from k8slite.cluster.ports import APISERVER, LOOPBACK
-from k8slite.cluster.publishing import published, target_of
-from k8slite.cluster.spec import NAME_LENGTH, ClusterSpec, InvalidSpec, check_name
+from k8slite.cluster.settings.ports import APISERVER, LOOPBACK
+from k8slite.cluster.settings.spec import NAME_LENGTH, ClusterSpec, InvalidSpec, check_name
+from k8slite.cluster.state.layout import Layout, find, known, locate
 
 __all__ = [
     "DEFAULT_NAME", "create", "delete", "delete_several", "export_kubeconfig", "export_logs",

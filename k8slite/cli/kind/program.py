@@ -18,8 +18,8 @@ from k8slite.cli.output import CommandFailed, UsageError, error_message
 from k8slite.cli.version import own_version
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.identity.user_kubeconfig import BadKubeconfig
-from k8slite.cluster.layout import NoSuchCluster
-from k8slite.cluster.spec import InvalidSpec
+from k8slite.cluster.settings.spec import InvalidSpec
+from k8slite.cluster.state.layout import NoSuchCluster
 from raftkv.base.cli.parser import seconds
 
 __all__ = ["main", "parse"]

@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 import attrs
 
 from k8slite.cluster.backup.archive import MANIFEST, BadBackup
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.settings.spec import ClusterSpec, Place
 
 __all__ = ["FORMAT", "Manifest"]
 

@@ -9,13 +9,13 @@ import trio
 
 from k8slite.apiserver.config import EtcdConfig, StoreConfig
 from k8slite.apiserver.store.base import Item
-from k8slite.cluster import control
 from k8slite.cluster.backup import objects
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.requests import SaveEtcdSnapshot
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.requests import SaveEtcdSnapshot
+from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.store_backends import find_store
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store.opening import open_cluster_store
-from k8slite.cluster.store_backends import find_store
 from raftkv.base.linux.host import OsHost, load_tls
 from raftkv.errors import KvError
 from raftkv.recovery import summarize_etcd
@@ -73,7 +73,7 @@ def _unreadable(spec: ClusterSpec, why: str) -> CannotRead:
 
 def _store_config(layout: Layout, spec: ClusterSpec, place: Place) -> StoreConfig | EtcdConfig:
     if spec.backend.has_etcd_options:
-        from k8slite.cluster.etcd import etcd_config
+        from k8slite.cluster.store.etcd import etcd_config
 
         return etcd_config(spec)
     if not spec.backend.has_members:

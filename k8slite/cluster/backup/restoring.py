@@ -20,16 +20,23 @@ from typing import IO, Any
 import attrs
 import trio
 
-from k8slite.cluster import lock
 from k8slite.cluster.backup import archive, settings, trees
 from k8slite.cluster.backup.contents import Contents
 from k8slite.cluster.backup.relocation import Site
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host import user_namespace
 from k8slite.cluster.launcher import allocate, cleanup, stop
-from k8slite.cluster.layout import Layout, NoSuchCluster, known, register, unregister, write_file
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.spec import ETCD_FILES, ClusterSpec, InvalidSpec, Place
+from k8slite.cluster.settings.spec import ETCD_FILES, ClusterSpec, InvalidSpec, Place
+from k8slite.cluster.state import lock
+from k8slite.cluster.state.layout import (
+    Layout,
+    NoSuchCluster,
+    known,
+    register,
+    unregister,
+    write_file,
+)
 from k8slite.cluster.store.snapshots import restore_snapshot
 from raftkv import recovery
 from raftkv.base.linux.host import OsDisk

@@ -20,16 +20,16 @@ import attrs
 
 from k8slite.apiserver.store.base import Item
 from k8slite.cloud import disks
-from k8slite.cluster import lock
 from k8slite.cluster.backup import archive, objects, settings, trees
 from k8slite.cluster.backup.contents import encryption_in, read_contents, unreadable
 from k8slite.cluster.backup.manifest import Manifest
 from k8slite.cluster.backup.reading import CannotRead, read_objects, read_snapshot
-from k8slite.cluster.config_files import ConfigFile
 from k8slite.cluster.host import user_namespace
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.state import lock
+from k8slite.cluster.state.config_files import ConfigFile
+from k8slite.cluster.state.layout import Layout
 from raftkv.base.own_files import ForeignFile, check_replaceable, head_of
 
 __all__ = ["CannotSave", "Saved", "save"]

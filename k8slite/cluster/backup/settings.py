@@ -14,9 +14,15 @@ import attrs
 
 from k8slite.apiserver.checks import check_file
 from k8slite.cluster.backup.archive import BadBackup
-from k8slite.cluster.config_files import READERS, ConfigFile, in_use, read_option, with_references
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.config_files import (
+    READERS,
+    ConfigFile,
+    in_use,
+    read_option,
+    with_references,
+)
+from k8slite.cluster.state.layout import Layout
 from raftkv.base.text_files import decode_text
 
 __all__ = ["choose", "gather", "install"]

@@ -21,18 +21,18 @@ from k8slite.api.status import CONFLICT, NOT_FOUND, ApiError, ignoring
 from k8slite.client.client import Client, open_client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cloud.nodes import marks_on
-from k8slite.cluster import control, requests
 from k8slite.cluster.changes import steps
 from k8slite.cluster.changes.configuring import capacity_of
 from k8slite.cluster.changes.node_plan import DRAINING, node_of, pod_of
 from k8slite.cluster.changes.runner import NotChanged, NotYet, Unfinished
 from k8slite.cluster.changes.view import Node, View, view_of
-from k8slite.cluster.context import Context
+from k8slite.cluster.components.context import Context
+from k8slite.cluster.control_socket import control, requests
+from k8slite.cluster.control_socket.messages import Request
 from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Request
 from k8slite.cluster.nodes.machines import marks_of
-from k8slite.cluster.spec import ClusterSpec, Component
+from k8slite.cluster.settings.spec import ClusterSpec, Component
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store.interface import StoreAdmin
 from raftkv.base.linux.host import OsHost
 from raftkv.base.starvation import stretched

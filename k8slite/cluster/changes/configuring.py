@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 
 __all__ = [
     "capacity_of", "kubelets_to_restart", "staying", "unchangeable", "with_changeable",

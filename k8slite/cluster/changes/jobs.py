@@ -8,9 +8,15 @@ import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from k8slite.cluster.control_socket.messages import Json
+from k8slite.cluster.control_socket.requests import (
+    ForceQuorumWithout,
+    MoveEtcdLeader,
+    RemoveEtcdMember,
+    RestoreSnapshotWithout,
+    SaveEtcdSnapshot,
+)
 from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Json
 from k8slite.cluster.nodes.system_pods import withdraw_stale_pods
 from k8slite.cluster.processes.protocol import (
     AddNodes,
@@ -20,17 +26,11 @@ from k8slite.cluster.processes.protocol import (
     Survey,
     SurveyStore,
 )
-from k8slite.cluster.requests import (
-    ForceQuorumWithout,
-    MoveEtcdLeader,
-    RemoveEtcdMember,
-    RestoreSnapshotWithout,
-    SaveEtcdSnapshot,
-)
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 
 if TYPE_CHECKING:
-    from k8slite.cluster.context import Context, Jobs
+    from k8slite.cluster.components.context import Context, Jobs
     from k8slite.cluster.store.interface import StoreData
     from k8slite.cluster.upstream.etcd_members import EtcdMembers
 

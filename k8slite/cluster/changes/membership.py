@@ -20,8 +20,8 @@ from k8slite.cluster.changes.steps import (
     Wait,
 )
 from k8slite.cluster.changes.view import Process, View
-from k8slite.cluster.node_numbers import resized
-from k8slite.cluster.spec import CONTROL_ROLES
+from k8slite.cluster.settings.node_numbers import resized
+from k8slite.cluster.settings.spec import CONTROL_ROLES
 from k8slite.cluster.store.advice import FORCE_ADVICE, FORCE_INTERRUPTED
 
 

@@ -25,7 +25,7 @@ from k8slite.cluster.changes.steps import (
 )
 from k8slite.cluster.changes.survivors import why_not_force
 from k8slite.cluster.changes.view import Process, View
-from k8slite.cluster.spec import CONTROL_ROLES, ROLES
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ROLES
 from k8slite.cluster.store.advice import FORCE_ADVICE, FORCE_INTERRUPTED
 
 __all__ = ["plan_control_planes", "plan_repair", "plan_restart"]

@@ -15,7 +15,7 @@ from k8slite.cluster.changes.configuring import ROLLING, STORE_SETTINGS
 from k8slite.cluster.changes.plans import plan_restart
 from k8slite.cluster.changes.steps import Step
 from k8slite.cluster.changes.view import Process, View
-from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec
 
 STORE_TIMINGS: Final = ("raft_tick", "raft_election_ticks", "raft_heartbeat_ticks")
 

@@ -23,8 +23,8 @@ from k8slite.cluster.changes.steps import (
     Wait,
 )
 from k8slite.cluster.changes.view import View
-from k8slite.cluster.node_numbers import resized
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.node_numbers import resized
+from k8slite.cluster.settings.spec import ClusterSpec
 
 __all__ = ["Cluster", "NotChanged", "NotYet", "Runner"]
 

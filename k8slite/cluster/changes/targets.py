@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 
 from k8slite.cluster.changes.view import View
-from k8slite.cluster.spec import CONTROL_ROLES, LEADERS
+from k8slite.cluster.settings.spec import CONTROL_ROLES, LEADERS
 
 __all__ = ["NoTarget", "components_of"]
 

@@ -8,10 +8,10 @@ from typing import Any, Final
 import attrs
 
 from k8slite.cluster.changes.steps import Pod
+from k8slite.cluster.control_socket.requests import Observation
 from k8slite.cluster.health.store import Faults, disk_faults, is_cut, needs_repair
-from k8slite.cluster.node_numbers import numbers_of
-from k8slite.cluster.requests import Observation
-from k8slite.cluster.spec import CONTROL_ROLES
+from k8slite.cluster.settings.node_numbers import numbers_of
+from k8slite.cluster.settings.spec import CONTROL_ROLES
 from k8slite.cluster.store.advice import cause_of
 
 __all__ = ["Node", "Process", "View", "view_of"]

@@ -21,14 +21,13 @@ from typing import Any, Final
 import attrs
 import trio
 
-from k8slite.cluster.context import Context, Hooks, Jobs, Running
+from k8slite.cluster.components.context import Context, Hooks, Jobs, Running
+from k8slite.cluster.control_socket.messages import Json, Request, as_line, from_json, parse
 from k8slite.cluster.distribution import Opener, distribution_of
 from k8slite.cluster.forked import components
 from k8slite.cluster.forked.jobs import JOBS
 from k8slite.cluster.health import dns
 from k8slite.cluster.health.crashes import HelperCrashes
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Json, Request, as_line, from_json, parse
 from k8slite.cluster.processes.forking import redirect_output
 from k8slite.cluster.processes.logs import open_log
 from k8slite.cluster.processes.proc_self import set_title
@@ -41,6 +40,7 @@ from k8slite.cluster.processes.protocol import (
     SetRotation,
     Spawn,
 )
+from k8slite.cluster.state.layout import Layout
 from k8slite.network import namespaces
 from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.linux.host import OsHost

@@ -14,11 +14,12 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final
 
-from k8slite.cluster import config_files, control_plane
-from k8slite.cluster.context import Context, Running
+from k8slite.cluster import control_plane
+from k8slite.cluster.components.context import Context, Running
 from k8slite.cluster.distribution import Opener
 from k8slite.cluster.identity.key_exchange import allowed_groups
 from k8slite.cluster.nodes import kubelet, network, system_pods
+from k8slite.cluster.state import config_files
 from raftkv.errors import KvError
 
 __all__ = ["EXPECTED", "load", "open_component"]
@@ -41,10 +42,10 @@ MODULES: Final[Mapping[str, tuple[str, ...]]] = {
         "k8slite.apiserver.store.raftkv",
         "k8slite.apiserver.auth.token_file",
         "k8slite.apiserver.watchdog",
-        "k8slite.cluster.etcd",
+        "k8slite.cluster.store.etcd",
         "k8slite.cluster.health.probe",
     ),
-    "etcd": ("k8slite.cluster.etcd", "k8slite.apiserver.store.etcd.store"),
+    "etcd": ("k8slite.cluster.store.etcd", "k8slite.apiserver.store.etcd.store"),
     "scheduler": ("k8slite.scheduler.scheduler",),
     "controller-manager": (
         "k8slite.controllers.manager",

@@ -13,7 +13,7 @@ import attrs
 import trio
 
 from k8slite.cluster.changes import jobs as changes
-from k8slite.cluster.context import Context, Jobs
+from k8slite.cluster.components.context import Context, Jobs
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.processes.protocol import (
     ClaimEtcd,
@@ -32,7 +32,7 @@ BACKLOG: Final = 1024
 
 
 def _etcd(context: Context, job: ClaimEtcd) -> None:
-    from k8slite.cluster.etcd import claim_objects
+    from k8slite.cluster.store.etcd import claim_objects
 
     claim_objects(context.spec, context.layout)
 

@@ -17,7 +17,7 @@ from k8slite.api.status import ApiError
 from k8slite.apiserver.server import Apiserver
 from k8slite.cluster.health import dns
 from k8slite.cluster.nodes.machines import node_names
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
 from raftkv.base.starvation import stretched
 
 __all__ = ["node_problem", "probe"]

@@ -15,7 +15,7 @@ import attrs
 
 from k8slite.cluster.health.reasons import Row, fault_words, process_problem, sentences, shortened
 from k8slite.cluster.health.store import StoreHealth, judge_store
-from k8slite.cluster.store_backends import find_store
+from k8slite.cluster.settings.store_backends import find_store
 
 __all__ = ["DEGRADED", "HEALTHY", "UNAVAILABLE", "Health", "judge", "of_role"]
 

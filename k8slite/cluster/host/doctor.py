@@ -14,12 +14,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
-from k8slite.cluster import address_ranges
 from k8slite.cluster.host import file_systems, requirements, user_namespace
 from k8slite.cluster.host.capabilities import AS_PROCESSES, why_no_ipvs
 from k8slite.cluster.host.environment import add_system_directories, own_script
 from k8slite.cluster.host.problem import AppArmorProblem, HostCheck
 from k8slite.cluster.host.requirements import Problem, install_command
+from k8slite.cluster.settings import address_ranges
 from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.images.builtin import find_busybox
 from k8slite.network import firewall

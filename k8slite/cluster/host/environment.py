@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
-from k8slite.cluster.layout import MARK, Layout
+from k8slite.cluster.state.layout import MARK, Layout
 from raftkv.base.programs import drop_forbidden_directories
 
 __all__ = ["UMASK", "add_system_directories", "cluster_environment"]

@@ -16,8 +16,8 @@ from typing import Final
 from k8slite.cluster.host import file_systems, systemd, user_namespace
 from k8slite.cluster.host.problem import AppArmorProblem, Problem
 from k8slite.cluster.host.user_namespace import KernelFeature
-from k8slite.cluster.layout import Layout, NoSuchCluster
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout, NoSuchCluster
 from k8slite.kubelet.runtime.local.oci.delegated import delegated_group, is_containers_root
 from k8slite.network import firewall, namespaces
 from k8slite.text_files import read_host_file

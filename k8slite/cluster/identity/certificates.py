@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from k8slite.cluster.layout import Layout, write_file
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.state.layout import Layout, write_file
 
 if TYPE_CHECKING:
     from k8slite.cluster.identity.pki import Identity

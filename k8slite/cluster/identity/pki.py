@@ -20,9 +20,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from k8slite.cluster.layout import write_file
-from k8slite.cluster.ports import ETCD_HOST
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.ports import ETCD_HOST
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import write_file
 
 __all__ = [
     "Authority",

@@ -22,10 +22,10 @@ from typing import Final
 import attrs
 
 from k8slite.api.values.cidrs import first_range
-from k8slite.cluster.address_ranges import DEFAULT_PODS, node_subnet
-from k8slite.cluster.layout import Layout, NoSuchCluster, home, known
-from k8slite.cluster.publishing import PortTaken, held, published
-from k8slite.cluster.spec import PORTS_PER_CLUSTER, ClusterSpec, Place
+from k8slite.cluster.forwarding.publishing import PortTaken, held, published
+from k8slite.cluster.settings.address_ranges import DEFAULT_PODS, node_subnet
+from k8slite.cluster.settings.spec import PORTS_PER_CLUSTER, ClusterSpec, Place
+from k8slite.cluster.state.layout import Layout, NoSuchCluster, home, known
 from k8slite.network.addresses import host_interface
 from k8slite.network.host_routes import host_routes
 

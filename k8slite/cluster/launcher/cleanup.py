@@ -18,7 +18,7 @@ from typing import Final
 
 from k8slite.cloud import disks
 from k8slite.cluster.host import user_namespace
-from k8slite.cluster.layout import MARK, Layout
+from k8slite.cluster.state.layout import MARK, Layout
 
 __all__ = ["clean", "clean_network", "clean_nodes", "delete", "delete_files", "leftovers", "strays"]
 

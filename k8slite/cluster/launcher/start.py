@@ -16,18 +16,18 @@ from collections.abc import Callable
 
 import attrs
 
-from k8slite.cluster import lock
+from k8slite.cluster.control_socket.messages import from_json
+from k8slite.cluster.control_socket.running_code import why_outdated
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host import requirements, systemd
 from k8slite.cluster.host.environment import add_system_directories
 from k8slite.cluster.launcher import allocate, cleanup
 from k8slite.cluster.launcher import stop as ending
-from k8slite.cluster.layout import Layout, NoSuchCluster, register, unregister
-from k8slite.cluster.messages import from_json
 from k8slite.cluster.processes import launch
-from k8slite.cluster.running_code import why_outdated
-from k8slite.cluster.spec import ClusterSpec
-from k8slite.cluster.store_backends import find_store
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.settings.store_backends import find_store
+from k8slite.cluster.state import lock
+from k8slite.cluster.state.layout import Layout, NoSuchCluster, register, unregister
 from k8slite.pinned_code import CodeChanged
 
 __all__ = ["CannotStart", "Started", "running_already", "start"]

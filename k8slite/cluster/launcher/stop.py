@@ -9,9 +9,9 @@ import time
 from typing import Final
 
 from k8slite.cloud import disks
-from k8slite.cluster import lock
 from k8slite.cluster.launcher import cleanup
-from k8slite.cluster.layout import Layout, NoSuchCluster, unregister
+from k8slite.cluster.state import lock
+from k8slite.cluster.state.layout import Layout, NoSuchCluster, unregister
 
 __all__ = ["CannotEnd", "delete", "end"]
 
@@ -50,7 +50,7 @@ def forget_objects(layout: Layout) -> None:
         raise CannotEnd(str(error)) from error
     if not spec.backend.has_etcd_options:
         return
-    from k8slite.cluster.etcd import delete_objects  # with an event loop
+    from k8slite.cluster.store.etcd import delete_objects  # with an event loop
     from raftkv.errors import KvError
 
     try:
@@ -85,8 +85,10 @@ def _stop_supervisor(layout: Layout) -> bool:
     """Stop the supervisor, and return whether there was one. Raises CannotEnd."""
     if not layout.is_running():
         return False
-    from k8slite.cluster import control  # with an event loop, which most commands do without
-    from k8slite.cluster.requests import Stop
+    from k8slite.cluster.control_socket import (
+        control,  # with an event loop, which most commands do without
+    )
+    from k8slite.cluster.control_socket.requests import Stop
 
     began = time.monotonic()
     ask_until, kill_at = began + ANSWER_SECONDS, began + STOP_SECONDS

@@ -17,7 +17,7 @@ from typing import Final
 import trio
 
 from k8slite.client.sockets import MakeSocket, connect
-from k8slite.cluster.context import Context
+from k8slite.cluster.components.context import Context
 from k8slite.network.netlink import Rtnl
 from k8slite.proxy.modes.userspace.relay import TcpRelay
 from k8slite.proxy.table import Endpoint

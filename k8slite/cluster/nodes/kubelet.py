@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 import attrs
 
 from k8slite.api.values.cidrs import addresses_of, first_range
-from k8slite.cluster import tuning
-from k8slite.cluster.context import Context, Running
+from k8slite.cluster.components import tuning
+from k8slite.cluster.components.context import Context, Running
 from k8slite.cluster.nodes.machines import labels_of
 from k8slite.cluster.nodes.settings import configured, prepare_files
 from k8slite.cluster.nodes.system_pods import withdraw_stale_pods

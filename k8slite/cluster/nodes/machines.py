@@ -10,8 +10,8 @@ from __future__ import annotations
 import json
 from typing import Any, Final
 
-from k8slite.cluster.layout import Layout, write_file
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.state.layout import Layout, write_file
 
 __all__ = ["deleted", "labels_of", "marks_of", "node_names", "provider_prefix", "write"]
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import trio
 
-from k8slite.cluster.context import Context, Running
+from k8slite.cluster.components.context import Context, Running
 from raftkv.base.host import Address
 
 if TYPE_CHECKING:

@@ -22,9 +22,9 @@ from k8slite.api.meta import Obj
 from k8slite.api.values.cidrs import addresses_of
 from k8slite.client.client import open_client
 from k8slite.client.informer import open_informers
-from k8slite.cluster.context import Context
-from k8slite.cluster.ports import APISERVER, Port
-from k8slite.cluster.publishing import first_unprivileged
+from k8slite.cluster.components.context import Context
+from k8slite.cluster.forwarding.publishing import first_unprivileged
+from k8slite.cluster.settings.ports import APISERVER, Port
 from k8slite.network.addresses import second_subnet
 from k8slite.proxy.modes.userspace.relay import TcpRelay, UdpRelay
 from k8slite.proxy.modes.userspace.writer import PRIVILEGED_OFFSET

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 import attrs
 
 from k8slite.cluster.nodes.machines import marks_of, provider_prefix
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
 
 if TYPE_CHECKING:
     from k8slite.kubelet.config import KubeletConfig

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import attrs
 
-from k8slite.cluster.option_types import FILE
 from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, flag_of
-from k8slite.cluster.spec import ADMISSION_PLUGINS, APISERVER_FILES
-from k8slite.cluster.up_options import UpOptions
+from k8slite.cluster.settings.option_types import FILE
+from k8slite.cluster.settings.spec import ADMISSION_PLUGINS, APISERVER_FILES
+from k8slite.cluster.settings.up_options import UpOptions
 from k8slite.text_files import read_config
 
 __all__ = ["BadConfiguration", "check_configuration"]

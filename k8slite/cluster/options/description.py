@@ -1,6 +1,6 @@
 """The cluster config format, used by `up --config`, scenarios and fixtures (pure).
 
-Its fields are the options of `cluster/up_options.py`, and take the same values as their flags. Only
+Its fields are the options of `UpOptions`, and take the same values as their flags. Only
 `nodes` says more than its flag: it may be a list, with the settings of each node.
 """
 
@@ -11,11 +11,11 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.node_settings import NODE, NodeSettings
-from k8slite.cluster.option_types import FILE, PATH
 from k8slite.cluster.options.flags import DIRECTORY_HELP
-from k8slite.cluster.spec import ClusterSpec, check_name
-from k8slite.cluster.up_options import FAKE_NODES_MAX, UpOptions
+from k8slite.cluster.settings.node_settings import NODE, NodeSettings
+from k8slite.cluster.settings.option_types import FILE, PATH
+from k8slite.cluster.settings.spec import ClusterSpec, check_name
+from k8slite.cluster.settings.up_options import FAKE_NODES_MAX, UpOptions
 from k8slite.grammar.fields import (
     TEXT,
     Invalid,

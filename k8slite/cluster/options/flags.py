@@ -1,4 +1,4 @@
-"""Makes the flags of `k8slite up` from the declarations in `cluster/up_options.py`."""
+"""Makes the flags of `k8slite up` from the declarations in `cluster/settings/up_options.py`."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.option_types import FILE, PATH
-from k8slite.cluster.up_options import PLUGIN_DIRECTORIES, UpOptions
+from k8slite.cluster.settings.option_types import FILE, PATH
+from k8slite.cluster.settings.up_options import PLUGIN_DIRECTORIES, UpOptions
 from k8slite.grammar.fields import BOOLEAN, Type
 
 __all__ = ["DIRECTORY_HELP", "PLUGIN_DIRECTORIES", "add_flags", "flag_of"]

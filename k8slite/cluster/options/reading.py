@@ -13,9 +13,9 @@ import attrs
 
 from k8slite.cluster.options.checks import BadConfiguration, check_configuration
 from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, add_flags, flag_of
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec
-from k8slite.cluster.store_backends import DEFAULT_STORE, find_store, why_no_store
-from k8slite.cluster.up_options import UpOptions
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.settings.store_backends import DEFAULT_STORE, find_store, why_no_store
+from k8slite.cluster.settings.up_options import UpOptions
 
 __all__ = [
     "absolute", "check_store", "given_options", "new_spec", "parse_flags", "parse_options",
@@ -174,6 +174,6 @@ def absolute(path: Path | None) -> str:
 def check_store(spec: ClusterSpec) -> None:
     """Check the options of an external etcd. Raises InvalidSpec."""
     if spec.backend.has_etcd_options:
-        from k8slite.cluster.etcd import check_etcd
+        from k8slite.cluster.store.etcd import check_etcd
 
         check_etcd(spec)

@@ -13,11 +13,11 @@ from typing import Final
 
 import attrs
 
-from k8slite.cluster.node_numbers import numbered
-from k8slite.cluster.node_settings import NodeSettings
-from k8slite.cluster.ports import APISERVER, Port, check_distinct, parse_ports
-from k8slite.cluster.publishing import PortTaken, bind, held, published
-from k8slite.cluster.spec import ROLES, ClusterSpec, InvalidSpec
+from k8slite.cluster.forwarding.publishing import PortTaken, bind, held, published
+from k8slite.cluster.settings.node_numbers import numbered
+from k8slite.cluster.settings.node_settings import NodeSettings
+from k8slite.cluster.settings.ports import APISERVER, Port, check_distinct, parse_ports
+from k8slite.cluster.settings.spec import ROLES, ClusterSpec, InvalidSpec
 
 __all__ = ["mirrors_of", "settled", "with_numbered_nodes", "without_taken_ports"]
 

@@ -14,12 +14,12 @@ from typing import TypeAlias
 import attrs
 
 from k8slite.cluster.host.environment import UMASK, cluster_environment
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.lock import Lock
 from k8slite.cluster.processes.forking import Process, fork, redirect_output
 from k8slite.cluster.processes.template import ForkedSupervisor, fork_supervisor
 from k8slite.cluster.processes.zygote import IN_USER_NAMESPACE, ON_MACHINE
-from k8slite.cluster.spec import ClusterSpec, components
+from k8slite.cluster.settings.spec import ClusterSpec, components
+from k8slite.cluster.state.layout import Layout
+from k8slite.cluster.state.lock import Lock
 from k8slite.pinned_code import require_unchanged
 from raftkv.base.python import module_command
 

@@ -19,7 +19,7 @@ from typing import Any, Final, TypeVar
 import attrs
 import trio
 
-from k8slite.cluster.messages import Request, as_line, from_json, to_json
+from k8slite.cluster.control_socket.messages import Request, as_line, from_json, to_json
 from k8slite.cluster.processes.forking import Process
 from k8slite.cluster.processes.protocol import Reply, Spawn
 from k8slite.cluster.processes.zygote import CREDENTIALS, PACKET_BYTES

@@ -11,8 +11,8 @@ from typing import Any
 
 import attrs
 
-from k8slite.cluster.messages import Json, Request
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.control_socket.messages import Json, Request
+from k8slite.cluster.settings.spec import ClusterSpec, Place
 
 __all__ = [
     "AddNodes", "ClaimEtcd", "Clean", "GetStatus", "JobResult", "MakeCertificates", "MakeNetwork",

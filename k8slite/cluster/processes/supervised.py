@@ -16,13 +16,13 @@ from typing import Any, Final, TypeVar
 import attrs
 import trio
 
+from k8slite.cluster.control_socket.messages import Json, Request
 from k8slite.cluster.health.crashes import CrashHistory
 from k8slite.cluster.health.store import needs_repair
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Json, Request
 from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.protocol import GetStatus, Spawn
-from k8slite.cluster.spec import NODE_ROLES, ClusterSpec, Component, Place
+from k8slite.cluster.settings.spec import NODE_ROLES, ClusterSpec, Component, Place
+from k8slite.cluster.state.layout import Layout
 from raftkv.base.starvation import stretched
 
 __all__ = ["StartFailed", "SupervisedProcess", "how_ended", "next_pause", "request_of", "too_few"]

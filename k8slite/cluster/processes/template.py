@@ -35,8 +35,8 @@ import attrs
 
 from k8slite import pinned_code
 from k8slite.cluster.host.environment import UMASK, cluster_environment
-from k8slite.cluster.layout import MARK, Layout
 from k8slite.cluster.processes import forking, proc_self
+from k8slite.cluster.state.layout import MARK, Layout
 from raftkv.base.linux.syscalls import PR_SET_NAME, libc, pidfd_open
 from raftkv.base.python import module_command
 

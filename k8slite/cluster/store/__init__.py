@@ -9,4 +9,5 @@ raftkv_data.py  raftkv's side of that interface
 snapshots.py  puts the store back to a snapshot
 runbook.py    records the equivalent commands of etcd
 recovery.py   examines the members' directories, and forces a new quorum
+etcd.py       an external etcd, in place of these members
 """

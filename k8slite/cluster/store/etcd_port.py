@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from k8slite.cluster.ports import ETCD_HOST
+from k8slite.cluster.settings.ports import ETCD_HOST
 from raftkv.base.host import Address, Host
 from raftkv.base.linux.host import TcpListener
 

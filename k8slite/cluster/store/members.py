@@ -19,8 +19,8 @@ from typing import Final
 
 import attrs
 
-from k8slite.cluster.layout import Layout, write_file
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout, write_file
 
 __all__ = [
     "Members",

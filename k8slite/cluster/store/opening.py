@@ -5,9 +5,9 @@ from __future__ import annotations
 from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec
-from k8slite.cluster.store_backends import StoreSettings
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.settings.store_backends import StoreSettings
+from k8slite.cluster.state.layout import Layout
 from raftkv.base.host import Host
 
 if TYPE_CHECKING:

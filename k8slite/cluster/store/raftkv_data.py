@@ -11,8 +11,8 @@ from pathlib import Path
 import attrs
 import trio
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import members
 from k8slite.cluster.store.interface import Revisions
 from raftkv import recovery

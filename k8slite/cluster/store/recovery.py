@@ -7,8 +7,8 @@ from typing import Any
 
 import attrs
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import (
     FORCE_ADVICE,

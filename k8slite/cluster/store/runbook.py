@@ -10,7 +10,7 @@ import contextlib
 import shlex
 from pathlib import Path
 
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 
 
 def path_of(layout: Layout) -> Path:

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import members
 from k8slite.cluster.store.interface import StoreData
 from raftkv import recovery

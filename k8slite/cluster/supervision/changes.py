@@ -13,25 +13,14 @@ from typing import Final, get_args
 import attrs
 import trio
 
-from k8slite.cluster import control
 from k8slite.cluster.changes.configuring import kubelets_to_restart, with_changeable
 from k8slite.cluster.changes.jobs import surplus
 from k8slite.cluster.changes.rollout import former_options
 from k8slite.cluster.changes.survivors import is_usable, why_not_force, within_reach
 from k8slite.cluster.changes.view import view_of
-from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.health.store import is_isolated
-from k8slite.cluster.messages import Json, Request
-from k8slite.cluster.nodes import machines
-from k8slite.cluster.processes.protocol import (
-    AddNodes,
-    ExtendNetwork,
-    MakeCertificates,
-    RemoveSurplus,
-)
-from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.publishing import PortTaken
-from k8slite.cluster.requests import (
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.messages import Json, Request
+from k8slite.cluster.control_socket.requests import (
     Configure,
     ForceQuorum,
     ForceQuorumFrom,
@@ -50,12 +39,23 @@ from k8slite.cluster.requests import (
     SetControlPlanes,
     SetNodes,
 )
-from k8slite.cluster.spec import CONTROL_ROLES, ROLES, ClusterSpec, components
+from k8slite.cluster.distribution import distribution_of
+from k8slite.cluster.forwarding.publishing import PortTaken
+from k8slite.cluster.health.store import is_isolated
+from k8slite.cluster.nodes import machines
+from k8slite.cluster.processes.protocol import (
+    AddNodes,
+    ExtendNetwork,
+    MakeCertificates,
+    RemoveSurplus,
+)
+from k8slite.cluster.processes.supervised import SupervisedProcess
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ROLES, ClusterSpec, components
+from k8slite.cluster.settings.timings import timings_of
 from k8slite.cluster.store import members
 from k8slite.cluster.supervision.making_network import place_in_network
 from k8slite.cluster.supervision.observing import rows_of
 from k8slite.cluster.supervision.supervisor import StartFailed, Supervisor
-from k8slite.cluster.timings import timings_of
 from raftkv.base.reports import report
 
 __all__ = ["Requests", "remove_surplus"]

@@ -17,14 +17,14 @@ import socket
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from k8slite.cluster import running_code
+from k8slite.cluster.control_socket import running_code
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.identity.certificates import begin_certificates
-from k8slite.cluster.layout import Layout, NoSuchCluster
-from k8slite.cluster.lock import Lock
 from k8slite.cluster.processes.launch import Progress, ZygoteMain, start_zygote
 from k8slite.cluster.processes.logs import open_log
 from k8slite.cluster.processes.proc_self import set_title
+from k8slite.cluster.state.layout import Layout, NoSuchCluster
+from k8slite.cluster.state.lock import Lock
 from k8slite.cluster.supervision.reporter import Reporter
 from raftkv.base.linux.syscalls import PR_SET_NAME, libc
 

@@ -12,11 +12,11 @@ from collections.abc import Callable, Collection, Iterable
 
 import trio
 
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.spec import Place
+from k8slite.cluster.settings.spec import Place
+from k8slite.cluster.settings.timings import Timings
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.rotation import balance_apiservers
-from k8slite.cluster.timings import Timings
 from raftkv.base.host import Address
 
 Components = Callable[[], Iterable[SupervisedProcess]]

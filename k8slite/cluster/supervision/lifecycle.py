@@ -10,16 +10,16 @@ from typing import Final
 
 import trio
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.distribution import distribution_of
+from k8slite.cluster.forwarding.publishing import PortTaken
 from k8slite.cluster.identity.certificates import FAILED, Certificates
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.processes.forking import Process
 from k8slite.cluster.processes.launch import Progress
 from k8slite.cluster.processes.protocol import ClaimEtcd, Clean, WaitReady
-from k8slite.cluster.publishing import PortTaken
-from k8slite.cluster.spec import NODE_ROLES, ROLES, ClusterSpec, Place
+from k8slite.cluster.settings.spec import NODE_ROLES, ROLES, ClusterSpec, Place
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.changes import remove_surplus
 from k8slite.cluster.supervision.making_network import make_network
 from k8slite.cluster.supervision.operations import Extension, handler_of

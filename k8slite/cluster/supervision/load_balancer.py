@@ -18,7 +18,7 @@ from typing import Final
 import attrs
 import trio
 
-from k8slite.cluster.relaying import copy_both_ways
+from k8slite.cluster.forwarding.relaying import copy_both_ways
 from raftkv.base.host import Address, Net
 from raftkv.base.http.client import Connection, ConnectionLost
 from raftkv.base.streams import GONE, secured

@@ -13,7 +13,7 @@ from typing import Final, Protocol
 
 from k8slite.cluster.processes.protocol import MakeNetwork, Network
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.settings.spec import ClusterSpec, Place
 from k8slite.network.netns_thread import HERE
 
 __all__ = ["make_network", "place_in_network"]

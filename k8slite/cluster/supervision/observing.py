@@ -15,7 +15,7 @@ from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.memory import pss_bytes
 from k8slite.cluster.processes.protocol import Probe, QueryDns
 from k8slite.cluster.processes.supervised import STATUS_SECONDS, SupervisedProcess, how_ended
-from k8slite.cluster.spec import CONTROL_ROLES
+from k8slite.cluster.settings.spec import CONTROL_ROLES
 from k8slite.cluster.supervision.supervisor import Supervisor
 from raftkv.base.starvation import stretched
 

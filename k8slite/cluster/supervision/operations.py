@@ -7,9 +7,9 @@ from functools import partial
 
 import trio
 
-from k8slite.cluster import control
-from k8slite.cluster.messages import Json
-from k8slite.cluster.requests import Status, Stop
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.messages import Json
+from k8slite.cluster.control_socket.requests import Status, Stop
 from k8slite.cluster.supervision import changes
 from k8slite.cluster.supervision.observing import observe
 from k8slite.cluster.supervision.supervisor import Supervisor

@@ -15,11 +15,11 @@ from typing import Final
 
 import trio
 
-from k8slite.cluster.ports import Port
+from k8slite.cluster.forwarding.publishing import PortTaken, bind, published
 from k8slite.cluster.processes.protocol import Publish
 from k8slite.cluster.processes.supervised import StartFailed
-from k8slite.cluster.publishing import PortTaken, bind, published
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.ports import Port
+from k8slite.cluster.settings.spec import ClusterSpec
 
 __all__ = ["Publisher"]
 

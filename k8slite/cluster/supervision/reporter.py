@@ -11,7 +11,7 @@ import logging
 import socket
 import time
 
-from k8slite.cluster.messages import as_line
+from k8slite.cluster.control_socket.messages import as_line
 from k8slite.cluster.processes.launch import Progress
 
 __all__ = ["Reporter"]

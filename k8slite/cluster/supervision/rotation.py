@@ -19,10 +19,10 @@ from typing import Any
 import attrs
 import trio
 
-from k8slite.cluster.balancer import balance
+from k8slite.cluster.forwarding.balancer import balance
 from k8slite.cluster.processes.protocol import SetRotation
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.timings import Timings
+from k8slite.cluster.settings.timings import Timings
 from raftkv.base.linux.syscalls import SYS_PIDFD_GETFD, pidfd_open, syscall
 
 __all__ = ["balance_apiservers"]

@@ -23,10 +23,9 @@ from typing import Any, Final, Protocol, TypeVar
 
 import trio
 
+from k8slite.cluster.control_socket.messages import Request, from_json
 from k8slite.cluster.health.crashes import HelperCrashes
 from k8slite.cluster.health.store import needs_repair
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Request, from_json
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.processes.forking import Process
 from k8slite.cluster.processes.launch import start_zygote
@@ -40,13 +39,14 @@ from k8slite.cluster.processes.supervised import (
     request_of,
     too_few,
 )
-from k8slite.cluster.spec import ClusterSpec, Place, components
+from k8slite.cluster.settings.spec import ClusterSpec, Place, components
+from k8slite.cluster.settings.timings import timings_of
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import members
 from k8slite.cluster.store.advice import cause_of
 from k8slite.cluster.supervision.endpoint import BalancedEndpoint, Endpoint
 from k8slite.cluster.supervision.making_network import make_network
 from k8slite.cluster.supervision.publisher import Publisher
-from k8slite.cluster.timings import timings_of
 
 __all__ = ["StartFailed", "Supervisor", "open_supervisor"]
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.processes.logs import end_of, last_error
 from k8slite.cluster.processes.supervised import SupervisedProcess
+from k8slite.cluster.state.layout import Layout
 
 __all__ = ["Waiting"]
 

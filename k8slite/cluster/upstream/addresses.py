@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, Place, components
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Place, components
 
 ETCD_CLIENT_PORT, ETCD_PEER_PORT = 2379, 2380
 SECURE_PORTS: Final = {"controller-manager": 10257, "scheduler": 10259}

@@ -12,11 +12,17 @@ from typing import Final
 
 import attrs
 
-from k8slite.cluster import creation_log, pod_audit
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.options.flags import flag_of
-from k8slite.cluster.spec import ADMISSION_PLUGINS, APISERVER_FILES, ClusterSpec, Component, Place
-from k8slite.cluster.timings import REALISTIC, store_timers
+from k8slite.cluster.settings.spec import (
+    ADMISSION_PLUGINS,
+    APISERVER_FILES,
+    ClusterSpec,
+    Component,
+    Place,
+)
+from k8slite.cluster.settings.timings import REALISTIC, store_timers
+from k8slite.cluster.state import creation_log, pod_audit
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream.addresses import (
     ETCD_CLIENT_PORT,
     ETCD_PEER_PORT,

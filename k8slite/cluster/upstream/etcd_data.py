@@ -16,8 +16,8 @@ from typing import Final
 
 import attrs
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import members, runbook
 from k8slite.cluster.store.interface import Revisions
 from k8slite.cluster.upstream import programs

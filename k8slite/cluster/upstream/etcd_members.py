@@ -14,11 +14,11 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster import control
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Request
-from k8slite.cluster.requests import MoveEtcdLeader, RemoveEtcdMember
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.messages import Request
+from k8slite.cluster.control_socket.requests import MoveEtcdLeader, RemoveEtcdMember
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import members, runbook
 from k8slite.cluster.upstream.addresses import ETCD_PEER_PORT, etcd_url
 from k8slite.cluster.upstream.etcd_api import EtcdMember, EtcdRefused, leader_among

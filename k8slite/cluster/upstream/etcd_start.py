@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import members, runbook
 from k8slite.cluster.store.advice import FORCE_INTERRUPTED
 from k8slite.cluster.upstream import output

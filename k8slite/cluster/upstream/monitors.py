@@ -29,8 +29,8 @@ from k8slite.api.meta import name
 from k8slite.client.client import Client, ClientConfig, error_of, open_client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster import control_plane
-from k8slite.cluster.context import Context, InheritingNet, Running
-from k8slite.cluster.relaying import copy_both_ways
+from k8slite.cluster.components.context import Context, InheritingNet, Running
+from k8slite.cluster.forwarding.relaying import copy_both_ways
 from k8slite.cluster.store import members
 from k8slite.cluster.upstream.addresses import (
     ETCD_CLIENT_PORT,

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from itertools import pairwise
 from typing import Final
 
-from k8slite.cluster.timings import REALISTIC
+from k8slite.cluster.settings.timings import REALISTIC
 from k8slite.lab.checkers.limits.failover import LEASES
 from k8slite.lab.checkers.loads import load_subject
 from k8slite.lab.journal import FaultSpan, Journal, LoadStarted, PodEvent, Readiness, Step

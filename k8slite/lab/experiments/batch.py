@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 
 import attrs
 
-from k8slite.cluster.layout import NoSuchCluster
+from k8slite.cluster.state.layout import NoSuchCluster
 from k8slite.grammar.documents import BadFile, Document
 from k8slite.lab.experiments.capacity import Admission
 from k8slite.lab.experiments.comparison.results import label_of

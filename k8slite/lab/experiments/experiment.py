@@ -21,9 +21,9 @@ import trio
 
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host.capabilities import what_containers_lack
-from k8slite.cluster.layout import NoSuchCluster, find
-from k8slite.cluster.lock import holder
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import NoSuchCluster, find
+from k8slite.cluster.state.lock import holder
 from k8slite.grammar.documents import BadFile
 from k8slite.grammar.fields import Invalid, key_of
 from k8slite.lab.base.table import extended

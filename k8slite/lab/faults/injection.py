@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.messages import from_json, to_json
+from k8slite.cluster.control_socket.messages import from_json, to_json
 from k8slite.lab.faults.points import CallsSeen
 from k8slite.lab.faults.values import Fault, Resolved
 from k8slite.lab.faults.vocabulary import parse_step, write_step

@@ -10,7 +10,7 @@ from typing import Any, Final, Literal, TypeAlias, get_args
 
 import attrs
 
-from k8slite.cluster.messages import from_json, to_json
+from k8slite.cluster.control_socket.messages import from_json, to_json
 from k8slite.lab.faults.effect_values import (
     ClockOffset,
     Deleted,

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from k8slite.cluster.messages import Json
+from k8slite.cluster.control_socket.messages import Json
 from k8slite.lab.faults.kinds.disks import Fill
 from k8slite.lab.faults.kinds.network import Delay, Drop, Partition
 from k8slite.lab.faults.kinds.processes import Kill, Pause

@@ -7,8 +7,8 @@ from typing import Any
 import attrs
 import trio
 
-from k8slite.cluster import control
-from k8slite.cluster.messages import Json
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.messages import Json
 from k8slite.cluster.processes.supervised import StartFailed
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.faults.effects import DiskLoss, ProcessEffect

@@ -7,7 +7,7 @@ from typing import Any
 
 import attrs
 
-from k8slite.cluster.messages import Json, Request
+from k8slite.cluster.control_socket.messages import Json, Request
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.former_requests import former_form

@@ -15,7 +15,7 @@ from typing import Any, Generic, TypeVar
 
 import trio
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.processes.supervised import StartFailed
 from k8slite.lab.faults.effects import DiskLoss
 from k8slite.lab.faults.injection import SCRIPTED, Evidence, Injection

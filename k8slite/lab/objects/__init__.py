@@ -17,7 +17,7 @@ volume_origins.py older_volumes.py
 programs.py               finds programs such as kubectl
 
 In a user's cluster, deleting needs proof. The run has its own credentials, and the API servers log
-who creates and changes each object (`cluster/creation_log.py`). From that log, `provenance.py`
+who creates and changes each object (`cluster/state/creation_log.py`). From it, `provenance.py`
 derives the run's objects, and `impact.py` what it did to others. After any such change,
 `cleanup_plan.py` keeps everything. k8slite's own actions use `open_own_api`, so they do not count.
 Nothing can tell what the user needs, so `cleanup.py` moves the rest to the cluster's trash

@@ -21,7 +21,7 @@ from k8slite.api.kinds import by_gvk
 from k8slite.api.meta import Obj
 from k8slite.api.status import CONFLICT, NOT_FOUND, ignoring
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.trash import Keeper, holds_files
 from k8slite.lab.objects.cleanup_plan import (
     DEFINITION,

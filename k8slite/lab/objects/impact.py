@@ -13,7 +13,7 @@ import attrs
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
-from k8slite.cluster.creation_log import contents_of
+from k8slite.cluster.state.creation_log import contents_of
 from k8slite.lab.objects.ownership import Inventory, Ref, is_of_the_cluster
 from k8slite.lab.objects.provenance import Change, Provenance, owner_uids
 from k8slite.lab.objects.templates import of_kind

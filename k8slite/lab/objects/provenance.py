@@ -22,7 +22,7 @@ import orjson
 from k8slite.api import meta
 from k8slite.api.kinds import Kind
 from k8slite.api.meta import Obj
-from k8slite.cluster.creation_log import POD_UID
+from k8slite.cluster.state.creation_log import POD_UID
 from k8slite.lab.objects.ownership import Inventory, Ref, claim_patterns, ref_of
 from k8slite.lab.objects.templates import of_kind
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.cloud.volumes import VALID_NAME
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.trash import Origin
 from k8slite.controllers.storage.volume_snapshots import HANDLE_PREFIX, is_ours
 from k8slite.controllers.volume_provider import NAME

@@ -17,7 +17,7 @@ from typing import Any, Final
 import attrs
 import trio
 
-from k8slite.cluster.timings import Timings
+from k8slite.cluster.settings.timings import Timings
 from k8slite.lab.base.user_code import first_error, user_error
 from k8slite.lab.checkers.table import CHECKERS, always_applied
 from k8slite.lab.faults.world import FaultWorld

@@ -6,8 +6,8 @@ from typing import Final
 
 import attrs
 
-from k8slite.cluster.node_settings import NodeSettings
 from k8slite.cluster.options.description import NODES, Description
+from k8slite.cluster.settings.node_settings import NodeSettings
 from k8slite.grammar.fields import (
     BOOLEAN,
     POSITIVE_DURATION,

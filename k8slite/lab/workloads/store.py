@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 
 import trio
 
-from k8slite.cluster.store_backends import find_store
+from k8slite.cluster.settings.store_backends import find_store
 from k8slite.lab.workloads.api import ApiLoad
 from k8slite.lab.workloads.registers import HistoryGone, Items, OnChange, RegisterLoad, Registers
 from k8slite.lab.workloads.workload import Abilities, Failed

@@ -13,8 +13,8 @@ import attrs
 from k8slite.apiserver.config import ApiserverConfig
 from k8slite.apiserver.server import Apiserver
 from k8slite.cloud.volumes import LocalVolumes
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec, Component, components
+from k8slite.cluster.settings.spec import ClusterSpec, Component, components
+from k8slite.cluster.state.layout import Layout
 from k8slite.controllers.manager import ControllerManagerConfig, open_controller_manager
 from k8slite.controllers.table import selected
 from k8slite.lab.injection.processes.faulty_host import FaultyHost

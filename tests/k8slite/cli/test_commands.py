@@ -15,8 +15,8 @@ import pytest
 from k8slite.cli import command as program
 from k8slite.cli.logs import follow
 from k8slite.cli.output import age, bytes_of, pluralize
-from k8slite.cluster.layout import find
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.state.layout import find
 from tests.k8slite.kubelet import archives
 
 STOPPED_NOTE = "note: cluster 'a' is not running: start it with `k8slite start --name a`\n"

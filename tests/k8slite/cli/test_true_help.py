@@ -9,7 +9,7 @@ import pytest
 
 from k8slite.cli.chaos_faults import fault_of
 from k8slite.cli.command import parser
-from k8slite.cluster.spec import ClusterSpec, components
+from k8slite.cluster.settings.spec import ClusterSpec, components
 from k8slite.grammar.fields import Invalid
 from k8slite.kubelet.images.logins import login_sources
 from k8slite.lab.faults import pods

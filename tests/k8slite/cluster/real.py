@@ -23,9 +23,9 @@ from typing import Any, Final
 import attrs
 import yaml
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.launcher.cleanup import leftovers, strays
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from tests.ports import free_port
 from tests.waiting import eventually
 

@@ -15,7 +15,7 @@ from k8slite.cli import command, operate
 from k8slite.cli.output import CommandFailed
 from k8slite.cluster.changes import actions, steps
 from k8slite.cluster.changes.runner import NotYet
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
 from tests.k8slite.cluster.test_membership import Model
 
 PLANES = [1, 2, 3, 4, 5]

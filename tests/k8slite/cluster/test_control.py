@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import trio
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 
 
 async def handle(request: dict[str, Any]) -> dict[str, Any]:

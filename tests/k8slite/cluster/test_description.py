@@ -14,13 +14,13 @@ from k8slite.cli.main import main
 from k8slite.cloud.machines import VirtualMachine
 from k8slite.cloud.nodes import UNINITIALIZED, metadata_patch
 from k8slite.cluster.changes.configuring import kubelets_to_restart, unchangeable, with_changeable
-from k8slite.cluster.node_settings import NodeSettings
 from k8slite.cluster.nodes.machines import marks_of, node_names, zone_of
 from k8slite.cluster.nodes.publishing import Objects, destinations
 from k8slite.cluster.options.description import KEYS, document_of, json_schema
 from k8slite.cluster.options.reading import new_spec, parse_flags, parse_options
-from k8slite.cluster.ports import check_distinct, parse_port, parse_ports
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
+from k8slite.cluster.settings.node_settings import NodeSettings
+from k8slite.cluster.settings.ports import check_distinct, parse_port, parse_ports
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, components
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.faults.kinds.network import Partition
 from k8slite.lab.faults.values import resolve

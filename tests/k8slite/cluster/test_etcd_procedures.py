@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.store import members, runbook
 from k8slite.cluster.store.members import Members
 from k8slite.cluster.store.raftkv_data import RaftkvData

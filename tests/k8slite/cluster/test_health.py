@@ -10,7 +10,7 @@ import pytest
 from k8slite.cluster.health.probe import node_problem
 from k8slite.cluster.health.reasons import listed
 from k8slite.cluster.health.verdict import judge
-from k8slite.cluster.spec import ClusterSpec, components
+from k8slite.cluster.settings.spec import ClusterSpec, components
 from k8slite.lab.injection.entries import FaultEntry as Fault
 
 

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from k8slite.testing import ProcessCluster
 from tests.k8slite.cluster.real import cluster

@@ -13,7 +13,7 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.logs import end_of, last_error
 from k8slite.cluster.processes.supervised import SupervisedProcess, how_ended, next_pause, too_few
-from k8slite.cluster.spec import ClusterSpec, components
+from k8slite.cluster.settings.spec import ClusterSpec, components
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ from typing import Final
 
 import pytest
 
-from k8slite.cluster.control import NotRunning
+from k8slite.cluster.control_socket.control import NotRunning
 from tests.k8slite.cluster.real import Cluster, cluster
 from tests.waiting import eventually
 

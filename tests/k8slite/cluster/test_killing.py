@@ -15,11 +15,11 @@ import trio
 import trio.lowlevel
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from k8slite.cluster.control import Refused
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.control_socket.control import Refused
 from k8slite.cluster.processes.link import SIGKILLED, Link, Spawned
 from k8slite.cluster.processes.protocol import Spawn
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision import supervisor
 from k8slite.cluster.supervision.supervisor import Supervisor
 from k8slite.lab.faults.vocabulary import make_fault

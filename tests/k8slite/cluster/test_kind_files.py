@@ -15,7 +15,7 @@ from k8slite.cluster.identity import user_kubeconfig
 from k8slite.cluster.identity.user_kubeconfig import BadKubeconfig, edit, edited, paths_of
 from k8slite.cluster.options.files import read_config
 from k8slite.cluster.options.kind.cluster import KUBERNETES
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.lab.faults.values import Resolved
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.targets import limits_of

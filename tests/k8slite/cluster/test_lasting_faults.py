@@ -11,9 +11,9 @@ from k8slite.cluster.changes.plans import plan_repair
 from k8slite.cluster.changes.survivors import within_reach
 from k8slite.cluster.changes.targets import split_targets
 from k8slite.cluster.changes.view import view_of
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.requests import Observation
-from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, Place
+from k8slite.cluster.control_socket.requests import Observation
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Place
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.supervisor import Supervisor
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.vocabulary import parse_step

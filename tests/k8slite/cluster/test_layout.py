@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from k8slite.cluster.layout import (
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, Place
+from k8slite.cluster.state.layout import (
     FORMAT,
     Layout,
     NewerFormat,
@@ -19,7 +20,6 @@ from k8slite.cluster.layout import (
     register,
     unregister,
 )
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec, Place
 
 PLACE = Place(port=6443, slot=0, first_port=20_000)
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from k8slite.cluster import lock
+from k8slite.cluster.state import lock
 
 
 def test_one_has_it_and_others_are_told_who(tmp_path: Path) -> None:

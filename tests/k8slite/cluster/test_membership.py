@@ -15,7 +15,7 @@ from k8slite.cluster.changes.runner import NotChanged, Runner
 from k8slite.cluster.changes.targets import NoTarget, control_plane_of
 from k8slite.cluster.changes.view import Process, View
 from k8slite.cluster.options.description import document_of, options_from
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, components
 from k8slite.cluster.store.members import Members
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.worlds.fixtures.cluster import CommandError

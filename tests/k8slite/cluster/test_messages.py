@@ -8,9 +8,9 @@ import math
 import attrs
 import pytest
 
-from k8slite.cluster import control, requests
-from k8slite.cluster.messages import Request, as_line, parse
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.control_socket import control, requests
+from k8slite.cluster.control_socket.messages import Request, as_line, parse
+from k8slite.cluster.settings.spec import ClusterSpec
 
 
 @attrs.frozen

@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from k8slite.cluster.host import doctor
-from k8slite.cluster.spec import InvalidSpec
+from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.demo import story
 from tests.ordinary import as_user
 from tests.waiting import eventually

@@ -12,12 +12,12 @@ from k8slite.cluster.changes import steps
 from k8slite.cluster.changes.configuring import with_changeable, with_ports_of
 from k8slite.cluster.changes.runner import Runner
 from k8slite.cluster.changes.view import Node, View
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.forwarding.publishing import published
 from k8slite.cluster.nodes.machines import node_names
 from k8slite.cluster.options.description import NODES, document_of
 from k8slite.cluster.options.settling import settled, with_numbered_nodes
-from k8slite.cluster.publishing import published
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, components
+from k8slite.cluster.state.layout import Layout
 from tests.k8slite.cluster.real import cluster
 
 TWINS = Path(__file__).parent / "data" / "format-2-twins.json"

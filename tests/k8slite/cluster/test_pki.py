@@ -26,7 +26,7 @@ from k8slite.cluster.identity.pki import (
     make_service_account_key,
     pem_of,
 )
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
 from raftkv.base.host import Address
 
 EC_LABEL = b"-----BEGIN EC PRIVATE KEY-----"

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from k8slite.cluster.launcher.allocate import Held, PortTaken, make_place, refresh_place
-from k8slite.cluster.layout import find
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import find
 
 
 @pytest.fixture(autouse=True)

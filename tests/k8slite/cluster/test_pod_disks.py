@@ -14,7 +14,8 @@ import pytest
 import yaml
 
 from k8slite.cloud import disks
-from k8slite.cluster import control, lock
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.state import lock
 from k8slite.lab.faults.vocabulary import parse_step
 from tests.k8slite.cluster.test_pod_faults import PODS, open_lab
 from tests.needs import is_privileged

@@ -16,7 +16,7 @@ import urllib.request
 import pytest
 import yaml
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.injection.processes.remote import RemoteFaults
 from tests.k8slite.cluster.real import cluster

@@ -6,7 +6,7 @@ import socket
 
 import pytest
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from tests.k8slite.cluster.test_pod_faults import CLIENT, PODS, PROCESSES, ROOTLESS, WEB, on
 from tests.k8slite.cluster.test_pod_faults import lab as lab
 from tests.k8slite.cluster.test_pod_faults import shared as shared

@@ -5,7 +5,7 @@ import socket
 import pytest
 
 from k8slite.cluster.nodes.publishing import Objects, destinations
-from k8slite.cluster.ports import parse_port
+from k8slite.cluster.settings.ports import parse_port
 from tests.k8slite.cluster.real import cluster
 from tests.k8slite.cluster.test_user_namespace import fetch, pod
 from tests.ports import free_port

@@ -8,8 +8,8 @@ import pytest
 
 from k8slite.cli.command import parser
 from k8slite.cluster.options.reading import new_spec, parse_options
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec
-from k8slite.cluster.timings import REALISTIC
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.settings.timings import REALISTIC
 from k8slite.controllers.storage.volume_provisioner import STANDARD, ZONE, volume_for
 from k8slite.experiments import Invalid
 from k8slite.lab.scenario.values import Scenario, WantedCluster

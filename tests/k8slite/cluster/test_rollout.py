@@ -8,9 +8,9 @@ from k8slite.cluster.changes.configuring import unchangeable, with_changeable
 from k8slite.cluster.changes.rollout import former_options
 from k8slite.cluster.changes.runner import NotChanged, Runner
 from k8slite.cluster.changes.view import Process, View
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.processes.supervised import SupervisedProcess, request_of
-from k8slite.cluster.spec import ROLES, ClusterSpec, Component, InvalidSpec
+from k8slite.cluster.settings.spec import ROLES, ClusterSpec, Component, InvalidSpec
+from k8slite.cluster.state.layout import Layout
 from tests.k8slite.cluster.test_upstream import UPSTREAM
 
 OLD = ClusterSpec(**UPSTREAM, nodes=1)

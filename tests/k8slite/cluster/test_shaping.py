@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair, wait_all_tasks_blocked
 
-from k8slite.cluster.messages import to_json
+from k8slite.cluster.control_socket.messages import to_json
 from k8slite.lab.faults.pod_faults import Chance, PodFault, Shaping
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.lab.injection.processes.pods.relayed_net import RelayedNet

@@ -8,8 +8,8 @@ import json
 import attrs
 import pytest
 
-from k8slite.cluster.spec import ClusterSpec, Component, InvalidSpec, Place, components
-from k8slite.cluster.timings import ALONE, DEFAULT, FAST, Timings, timings_of
+from k8slite.cluster.settings.spec import ClusterSpec, Component, InvalidSpec, Place, components
+from k8slite.cluster.settings.timings import ALONE, DEFAULT, FAST, Timings, timings_of
 
 
 @pytest.mark.parametrize(

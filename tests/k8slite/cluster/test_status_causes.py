@@ -8,9 +8,9 @@ import signal
 
 import pytest
 
-from k8slite.cluster import control, janitor
-from k8slite.cluster.launcher import cleanup
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.launcher import cleanup, janitor
+from k8slite.cluster.state.layout import Layout
 from k8slite.pinned_code import PACKAGES, CodeChanged
 from tests.k8slite.cluster.real import cluster
 from tests.ordinary import PROJECT, as_user, make_home

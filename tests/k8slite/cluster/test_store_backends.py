@@ -11,16 +11,16 @@ from k8slite.cli import up
 from k8slite.cli.main import main
 from k8slite.cluster.backup.reading import CannotRead, read_objects
 from k8slite.cluster.backup.restoring import on_raftkv
-from k8slite.cluster.layout import find
-from k8slite.cluster.spec import Place
-from k8slite.cluster.store_backends import find_store, store_names
+from k8slite.cluster.settings.spec import Place
+from k8slite.cluster.settings.store_backends import find_store, store_names
+from k8slite.cluster.state.layout import find
 
 PLUGINS = """
 from contextlib import asynccontextmanager
 
 from k8slite.apiserver.store.base import ANY, Write
 from k8slite.apiserver.store.memory import MemoryStore
-from k8slite.cluster.store_backends import StoreBackend
+from k8slite.cluster.settings.store_backends import StoreBackend
 
 @asynccontextmanager
 async def open_it(settings):

@@ -12,7 +12,7 @@ import pytest
 
 from k8slite.cli.main import main
 from k8slite.cluster import trash as module
-from k8slite.cluster.layout import find
+from k8slite.cluster.state.layout import find
 from k8slite.cluster.trash import Keeper, Origin, Trash, holds_files
 
 SECRET = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}, "data": {"k": "sesame"}}

@@ -12,12 +12,12 @@ from ipaddress import IPv4Network
 import pytest
 from cryptography import x509
 
-from k8slite.cluster.address_ranges import node_subnet
 from k8slite.cluster.host import requirements, user_namespace
 from k8slite.cluster.identity import pki
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.spec import ClusterSpec, Component, InvalidSpec
+from k8slite.cluster.settings.address_ranges import node_subnet
+from k8slite.cluster.settings.spec import ClusterSpec, Component, InvalidSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.waiting import Waiting
 from k8slite.kubelet.runtime.local.oci.delegated import delegated_group
 

@@ -11,10 +11,10 @@ import attrs
 import pytest
 
 from k8slite.cli.main import main
-from k8slite.cluster import up_options
-from k8slite.cluster.layout import Layout, find
 from k8slite.cluster.options.description import Description
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.settings import up_options
+from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.state.layout import Layout, find
 
 PLACE = Place(port=6443, slot=0, first_port=20000)
 ADDED = """\
@@ -25,12 +25,12 @@ ADDED = """\
 # starts none.
 PROGRAM = """
 import importlib.util, sys
-found = importlib.util.spec_from_file_location("k8slite.cluster.up_options", sys.argv[1])
+found = importlib.util.spec_from_file_location("k8slite.cluster.settings.up_options", sys.argv[1])
 sys.modules[found.name] = module = importlib.util.module_from_spec(found)
 found.loader.exec_module(module)
 
 from k8slite.cli import command, up
-from k8slite.cluster.spec import Place
+from k8slite.cluster.settings.spec import Place
 
 def store(name, layout, new, **_):
     if new:

@@ -15,7 +15,7 @@ import pytest
 from k8slite.bench.realism.experiments import EXPERIMENTS, scenario_of
 from k8slite.bench.realism.results import disagreements, summarize
 from k8slite.cluster.launcher.cleanup import leftovers
-from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, InvalidSpec
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, InvalidSpec
 from k8slite.cluster.upstream import commands, output
 from k8slite.cluster.upstream.programs import PROGRAMS, UnusableProgram, describe
 from k8slite.experiments import Invalid

@@ -16,7 +16,7 @@ import trio
 
 from k8slite.cli.pulling import credentials_for, credentials_for_others
 from k8slite.cluster.nodes.settings import use_mirrors
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.kubelet.images import mirrors
 from k8slite.kubelet.images.containerd_hosts import format_hosts
 from k8slite.kubelet.images.credentials import Credential, Keyring

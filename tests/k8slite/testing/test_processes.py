@@ -14,10 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.launcher.cleanup import leftovers
 from k8slite.cluster.launcher.start import CannotStart
-from k8slite.cluster.layout import Layout, known
+from k8slite.cluster.state.layout import Layout, known
 from k8slite.kubelet.images.store import ImageStore
 from k8slite.lab.worlds.processes.fixture import open_processes
 from k8slite.testing import WaitFailed, open_light

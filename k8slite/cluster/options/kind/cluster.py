@@ -9,8 +9,6 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES
-from k8slite.cluster.node_settings import NodeSettings
 from k8slite.cluster.options.kind import containerd, kubeadm
 from k8slite.cluster.options.kind.features import check_api
 from k8slite.cluster.options.kind.format import (
@@ -24,7 +22,9 @@ from k8slite.cluster.options.kind.format import (
 )
 from k8slite.cluster.options.kind.plan import Plan
 from k8slite.cluster.options.mistakes import Mistakes, read_past_mistakes
-from k8slite.cluster.ports import APISERVER, LOOPBACK, Port
+from k8slite.cluster.settings.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES
+from k8slite.cluster.settings.node_settings import NodeSettings
+from k8slite.cluster.settings.ports import APISERVER, LOOPBACK, Port
 from k8slite.grammar.fields import Invalid, at
 
 __all__ = ["DEFAULT_NAME", "image_notes", "is_of_kind", "translate"]

@@ -10,12 +10,12 @@ from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from k8slite.api.encoding import yaml_codec
-from k8slite.cluster.node_settings import SCALAR
 from k8slite.cluster.options.kind.features import check_api
 from k8slite.cluster.options.kind.format import Cluster, Node, unsupported
 from k8slite.cluster.options.kind.plan import Plan
 from k8slite.cluster.options.kind.tuning import tunes_kubeadm
-from k8slite.cluster.spec import ADMISSION_PLUGINS, APISERVER_FILES
+from k8slite.cluster.settings.node_settings import SCALAR
+from k8slite.cluster.settings.spec import ADMISSION_PLUGINS, APISERVER_FILES
 from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Key, Type, at, list_of, mapping, unknown
 
 __all__ = ["apply_patches"]

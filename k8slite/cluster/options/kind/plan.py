@@ -8,9 +8,9 @@ from typing import Any
 
 import attrs
 
-from k8slite.cluster.node_settings import NODE, NodeSettings
 from k8slite.cluster.options.kind.features import is_settable
 from k8slite.cluster.options.kind.tuning import GATES
+from k8slite.cluster.settings.node_settings import NODE, NodeSettings
 from k8slite.grammar.fields import Invalid, Key, at
 
 __all__ = ["Plan"]

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Protocol, TypeAlias, TypeVar
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Request
+from k8slite.cluster.control_socket.messages import Request
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.timings import Timings
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.supervision.endpoint import Endpoint
-from k8slite.cluster.timings import Timings
 from k8slite.lab.injection import injector, served
 
 __all__ = ["Active", "Mechanism", "SupervisorView"]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import attrs
 
-from k8slite.cluster.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
+from k8slite.cluster.settings.spec import CONTROL_ROLES, ClusterSpec, Component, Place, components
 from raftkv.base.host import Address
 
 __all__ = ["Pattern", "hosts_of", "is_node", "listeners_of", "patterns_of", "source_of"]

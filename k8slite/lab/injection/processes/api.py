@@ -12,7 +12,7 @@ import orjson
 import trio
 
 from k8slite.client.errors import ClientError
-from k8slite.cluster.control import Refused
+from k8slite.cluster.control_socket.control import Refused
 from k8slite.lab.faults.api_evidence import PATH, evidence_of
 from k8slite.lab.faults.api_faults import ApiFault
 from k8slite.lab.faults.injection import Evidence

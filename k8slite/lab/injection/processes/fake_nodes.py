@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from k8slite.cluster.nodes.machines import zone_of
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.lab.faults.effects import ClockOffset, Killed, LinkState, Paused, ShutDown
 from k8slite.lab.faults.states import clock_offset, link_state
 from k8slite.lab.faults.values import Resolved

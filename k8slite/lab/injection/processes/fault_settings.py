@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import attrs
 
-from k8slite.cluster.messages import Json, Request
+from k8slite.cluster.control_socket.messages import Json, Request
 
 
 @attrs.frozen

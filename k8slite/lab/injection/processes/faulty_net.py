@@ -25,9 +25,9 @@ from typing import Any, Final
 
 import trio
 
-from k8slite.cluster.context import Context, InheritingNet
+from k8slite.cluster.components.context import Context, InheritingNet
 from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.spec import CONTROL_PLANES_MAX, CONTROL_ROLES
+from k8slite.cluster.settings.spec import CONTROL_PLANES_MAX, CONTROL_ROLES
 from k8slite.lab.injection.processes import addresses
 from k8slite.lab.injection.processes.addresses import Pattern
 from k8slite.lab.injection.processes.shaping import Shaper, relay, splice

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 import attrs
 import trio
 
-from k8slite.cluster import pod_audit
-from k8slite.cluster.context import Context, Hooks
+from k8slite.cluster.components.context import Context, Hooks
+from k8slite.cluster.control_socket.messages import Request
 from k8slite.cluster.distribution import distribution_of
-from k8slite.cluster.messages import Request
+from k8slite.cluster.state import pod_audit
 from k8slite.lab.injection.processes.fault_settings import SetFaults
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.lab.injection.processes.faulty_net import FaultyNet
@@ -169,7 +169,7 @@ class _FaultHooks(Hooks):
             self._member.holds.release(request.id)
 
     def api_interceptor(self) -> Intercept:
-        from k8slite.cluster import creation_log
+        from k8slite.cluster.state import creation_log
         from k8slite.lab.injection.api.hook import FaultHook, intercept
 
         def attach(core: Core, pipeline: Pipeline) -> FaultHook:

@@ -7,7 +7,7 @@ from typing import assert_never
 
 import trio
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.lab.faults import effects
 from k8slite.lab.faults.effect_values import LeaseStall

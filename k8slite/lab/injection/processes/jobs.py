@@ -12,10 +12,10 @@ from typing import Final
 import attrs
 import trio
 
-from k8slite.cluster.context import Context, Jobs
-from k8slite.cluster.control import short_address
-from k8slite.cluster.messages import Request
-from k8slite.cluster.spec import Component
+from k8slite.cluster.components.context import Context, Jobs
+from k8slite.cluster.control_socket.control import short_address
+from k8slite.cluster.control_socket.messages import Request
+from k8slite.cluster.settings.spec import Component
 from k8slite.lab.injection.processes.inspection.requests import RunPodInspector
 from k8slite.lab.injection.processes.pods.channel import RunPodInjector, stopped_processes
 

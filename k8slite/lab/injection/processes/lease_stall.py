@@ -23,7 +23,7 @@ import trio
 
 from k8slite.api.meta import Obj
 from k8slite.client.errors import ClientError
-from k8slite.cluster.control import Refused, short_address
+from k8slite.cluster.control_socket.control import Refused, short_address
 from k8slite.lab.faults.effect_values import LeaseStall
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.injection.processes import targets

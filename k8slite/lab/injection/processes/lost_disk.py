@@ -15,7 +15,7 @@ from typing import Final
 
 import trio
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.cluster.store import members
 from k8slite.lab.faults.injection import Evidence

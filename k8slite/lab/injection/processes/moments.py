@@ -11,7 +11,7 @@ from typing import Final
 import attrs
 import trio
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.faults.kinds.calls import awaited_moment, may_join_later

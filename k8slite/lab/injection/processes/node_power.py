@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 import attrs
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.processes.supervised import SupervisedProcess
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView

@@ -14,10 +14,10 @@ from typing import Any, Final
 
 import trio
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.processes.link import Spawned
 from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess, how_ended
-from k8slite.cluster.spec import CONTROL_ROLES
+from k8slite.cluster.settings.spec import CONTROL_ROLES
 from k8slite.lab.faults.effects import Killed, Paused, ShutDown
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.injection.processes.active import Active, Mechanism, SupervisorView

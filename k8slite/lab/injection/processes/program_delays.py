@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import trio
 
-from k8slite.cluster.spec import CONTROL_ROLES
+from k8slite.cluster.settings.spec import CONTROL_ROLES
 from k8slite.cluster.upstream.addresses import private_address
 from k8slite.lab.injection.processes.pods.packet_queue import PacketQueue, Queued, verdict
 from k8slite.network.netns_thread import NetnsThread

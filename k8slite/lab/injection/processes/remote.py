@@ -6,8 +6,8 @@ import threading
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from k8slite.cluster import control
-from k8slite.cluster.messages import Request
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.messages import Request
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.faults.effects import Killed, Paused
 from k8slite.lab.faults.injection import Injection

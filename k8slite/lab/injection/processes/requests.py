@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import logging
 
-from k8slite.cluster import control
-from k8slite.cluster.messages import Json
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.messages import Json
 from k8slite.cluster.nodes import machines
 from k8slite.lab.faults.effects import ProcessEffect
 from k8slite.lab.injection import requests as r

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import trio
 
-from k8slite.cluster.spec import LEADERS
+from k8slite.cluster.settings.spec import LEADERS
 from k8slite.lab.injection.processes.active import Active, SupervisorView
 from k8slite.lab.injection.processes.targets import observe_processes
 from k8slite.lab.targets.resolution import Process

@@ -13,15 +13,15 @@ import attrs
 import trio
 
 from k8slite.cloud import disks
-from k8slite.cluster.context import Context
+from k8slite.cluster.components.context import Context
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host.capabilities import what_containers_lack
 from k8slite.cluster.host.user_namespace import is_machines_root
-from k8slite.cluster.layout import find as find_cluster
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.nodes.system_pods import pods_of
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.spec import CONTROL_ROLES, LEADERS, ClusterSpec, Component
+from k8slite.cluster.settings.spec import CONTROL_ROLES, LEADERS, ClusterSpec, Component
+from k8slite.cluster.state.layout import find as find_cluster
 from k8slite.lab.faults import pods
 from k8slite.lab.faults.effects import (
     ApiDisturbance,

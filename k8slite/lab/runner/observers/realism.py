@@ -14,7 +14,7 @@ from k8slite.api.kinds import KIND, PERSISTENT_VOLUME_CLAIMS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.cluster.timings import REALISTIC, Timings
+from k8slite.cluster.settings.timings import REALISTIC, Timings
 from k8slite.lab.journal import JournalWriter, Readiness, Record
 from k8slite.lab.journal.realism_records import (
     ApiClients,

@@ -10,8 +10,8 @@ from typing import Final
 import attrs
 import trio
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.objects.client import ObjectClient

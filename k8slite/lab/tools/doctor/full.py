@@ -11,16 +11,16 @@ from pathlib import Path
 from typing import Final
 
 from k8slite.api.status import ApiError
-from k8slite.cluster.control import NotRunning, Refused
+from k8slite.cluster.control_socket.control import NotRunning, Refused
 from k8slite.cluster.host.doctor import Finding, Report
 from k8slite.cluster.host.file_systems import nearest_directory
 from k8slite.cluster.host.problem import HostCheck
 from k8slite.cluster.host.user_namespace import is_machines_root
-from k8slite.cluster.janitor import deleted_if_killed
 from k8slite.cluster.launcher.cleanup import leftovers
+from k8slite.cluster.launcher.janitor import deleted_if_killed
 from k8slite.cluster.launcher.start import CannotStart
 from k8slite.cluster.launcher.stop import CannotEnd
-from k8slite.cluster.layout import find
+from k8slite.cluster.state.layout import find
 from k8slite.lab.injection.processes.pods.connections import connections_of
 from k8slite.lab.tools.doctor.pods import NoEffect, Pods
 from k8slite.lab.tools.doctor.trials import SERVICES, TRIALS, FeatureTrial

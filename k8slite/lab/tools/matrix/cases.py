@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from attrs import frozen
 
-from k8slite.cluster.timings import DEFAULT, FAST, Timings
+from k8slite.cluster.settings.timings import DEFAULT, FAST, Timings
 from k8slite.lab.faults.values import TargetedFault
 from k8slite.lab.faults.vocabulary import BUILT_IN
 

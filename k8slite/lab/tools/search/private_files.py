@@ -13,8 +13,8 @@ import shutil
 from pathlib import Path
 from typing import Final
 
-from k8slite.cluster import control
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.serving.logs import LogFilter, LogOptions
 from k8slite.lab.injection.processes.pods.channel import injector_socket

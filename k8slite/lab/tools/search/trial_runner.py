@@ -8,7 +8,7 @@ from typing import Final
 
 import attrs
 
-from k8slite.cluster.layout import find
+from k8slite.cluster.state.layout import find
 from k8slite.lab.experiments.events import Doing, emit
 from k8slite.lab.experiments.experiment import Experiment
 from k8slite.lab.journal import FaultStarted, LoadEnded, Note, Phase, Record, Run

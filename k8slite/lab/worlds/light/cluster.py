@@ -16,11 +16,11 @@ from typing import IO, TYPE_CHECKING, Any, Final, NamedTuple
 
 import attrs
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.launcher.start import CannotStart
-from k8slite.cluster.layout import MARK, Layout, home
 from k8slite.cluster.options.reading import is_realistic, with_config
-from k8slite.cluster.spec import APISERVER_FILES, ClusterSpec, InvalidSpec
+from k8slite.cluster.settings.spec import APISERVER_FILES, ClusterSpec, InvalidSpec
+from k8slite.cluster.state.layout import MARK, Layout, home
 from k8slite.lab.faults.methods import FaultMethods
 from k8slite.lab.worlds.fixtures.options import plan_cluster
 from k8slite.lab.worlds.light.requests import Advance, ReadClock

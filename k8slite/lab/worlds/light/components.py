@@ -18,13 +18,15 @@ from k8slite.apiserver.pipeline import Pipeline
 from k8slite.apiserver.server import Apiserver
 from k8slite.apiserver.store.memory import MemoryStore
 from k8slite.client.client import ClientConfig
-from k8slite.cluster import control_plane, creation_log, tuning
-from k8slite.cluster.context import Context, Running
+from k8slite.cluster import control_plane
+from k8slite.cluster.components import tuning
+from k8slite.cluster.components.context import Context, Running
 from k8slite.cluster.nodes import kubelet as parts
 from k8slite.cluster.nodes import machines
 from k8slite.cluster.nodes.settings import configured
-from k8slite.cluster.spec import ClusterSpec, Place
-from k8slite.cluster.timings import DEFAULT, Timings
+from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.settings.timings import DEFAULT, Timings
+from k8slite.cluster.state import creation_log
 from k8slite.kubelet.config import KubeletConfig, KubeletTimings
 from k8slite.kubelet.fleet import CAPACITY
 from k8slite.kubelet.kubelet import open_kubelet

@@ -7,9 +7,9 @@ from typing import Any
 
 import trio
 
-from k8slite.cluster.control import Refused, Routes, route
+from k8slite.cluster.control_socket.control import Refused, Routes, route
+from k8slite.cluster.control_socket.requests import Status, Stop
 from k8slite.cluster.health.verdict import judge
-from k8slite.cluster.requests import Status, Stop
 from k8slite.lab.injection.handlers import Handlers
 from k8slite.lab.worlds.light.kills import NEEDS_PROCESSES, LightInjector
 from k8slite.lab.worlds.light.requests import Advance, ClockReading, ReadClock

@@ -9,7 +9,7 @@ from typing import Final
 
 import trio
 
-from k8slite.cluster.control import Refused
+from k8slite.cluster.control_socket.control import Refused
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.lab.faults.effects import ApiDisturbance, Effect, Killed, Scripted
 from k8slite.lab.faults.injection import Evidence

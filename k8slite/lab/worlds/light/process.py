@@ -22,12 +22,13 @@ import attrs
 import trio
 
 from k8slite.apiserver.store.memory import MemoryStore
-from k8slite.cluster import control, lock
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.identity.kubeconfig import kubeconfig
 from k8slite.cluster.launcher.allocate import SLOTS
-from k8slite.cluster.layout import FORMAT, Layout, register, unregister
 from k8slite.cluster.processes.logs import open_log
-from k8slite.cluster.spec import ClusterSpec, Place
+from k8slite.cluster.settings.spec import ClusterSpec, Place
+from k8slite.cluster.state import lock
+from k8slite.cluster.state.layout import FORMAT, Layout, register, unregister
 from k8slite.lab.worlds.light.clock import MovableClock
 from k8slite.lab.worlds.light.control import Operations
 from k8slite.lab.worlds.light.running import open_members

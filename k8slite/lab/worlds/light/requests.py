@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import attrs
 
-from k8slite.cluster.messages import Request
+from k8slite.cluster.control_socket.messages import Request
 
 __all__ = ["Advance", "ClockReading", "ReadClock"]
 

@@ -18,10 +18,10 @@ import trio
 from k8slite.apiserver.server import Apiserver
 from k8slite.apiserver.store.memory import MemoryStore
 from k8slite.client.client import Client
-from k8slite.cluster.context import Hooks, Running
+from k8slite.cluster.components.context import Hooks, Running
 from k8slite.cluster.health.probe import probe
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec, Component, Place, components
+from k8slite.cluster.settings.spec import ClusterSpec, Component, Place, components
+from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.fleet_machine import FakeMachine
 from k8slite.lab.injection.processes.faulty_host import FaultyHost
 from k8slite.lab.worlds.light.clock import MovableClock

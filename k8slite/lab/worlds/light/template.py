@@ -30,9 +30,9 @@ from k8slite.api.openapi import v3
 from k8slite.apiserver.store.memory import MemoryStore
 from k8slite.cluster.health.probe import probe
 from k8slite.cluster.identity import pki
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.nodes import machines
-from k8slite.cluster.spec import APISERVER_FILES, ClusterSpec
+from k8slite.cluster.settings.spec import APISERVER_FILES, ClusterSpec
+from k8slite.cluster.state.layout import Layout
 from k8slite.lab.worlds.light import process
 from k8slite.lab.worlds.light.clock import MovableClock
 from k8slite.lab.worlds.light.running import open_members

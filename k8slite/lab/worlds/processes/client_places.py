@@ -13,9 +13,9 @@ import attrs
 import trio
 
 from k8slite.cluster.host.capabilities import what_containers_lack
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.lock import holder
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout
+from k8slite.cluster.state.lock import holder
 from k8slite.kubelet.images.store import ImageStore, StoredImage
 from k8slite.kubelet.images.tree import root_of
 from k8slite.kubelet.paths import Paths

@@ -9,20 +9,21 @@ import signal
 from collections.abc import Callable, Iterator
 
 from k8slite.cloud import disks
-from k8slite.cluster import control, pod_audit
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.running_code import why_outdated
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.host.capabilities import UnsupportedOption, why_no_user
-from k8slite.cluster.janitor import delete_now, deleted_if_killed
 from k8slite.cluster.launcher import start, stop
-from k8slite.cluster.layout import Layout, NoSuchCluster, find, known
-from k8slite.cluster.lock import holder
+from k8slite.cluster.launcher.janitor import delete_now, deleted_if_killed
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.options.files import with_paths_from
 from k8slite.cluster.options.reading import is_realistic, is_upstream, new_spec, parse_options
 from k8slite.cluster.processes.template import without_template
-from k8slite.cluster.running_code import why_outdated
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec, components
-from k8slite.cluster.store_backends import find_store
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, components
+from k8slite.cluster.settings.store_backends import find_store
+from k8slite.cluster.state import pod_audit
+from k8slite.cluster.state.layout import Layout, NoSuchCluster, find, known
+from k8slite.cluster.state.lock import holder
 from k8slite.cluster.trash import Trash
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.checkers.conditions.http import HttpProbe

@@ -10,7 +10,7 @@ import trio
 
 from k8slite.api import meta
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.trash import holds_files
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.objects.older_volumes import VolumeUsers

@@ -22,7 +22,7 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.control import NotRunning, Refused
+from k8slite.cluster.control_socket.control import NotRunning, Refused
 from k8slite.cluster.launcher import start, stop
 from k8slite.cluster.options.reading import with_config
 from k8slite.grammar.fields import Invalid
@@ -53,7 +53,7 @@ class ServedCluster(Cluster, BasicFaultMethods):
     """A real or a light cluster, whose faults are injected through its control socket.
 
     Targets are those of the command: `raft-leader`, `apiserver-2`, `pods:default/app=web`... The
-    methods raise k8slite.cluster.control.Refused if the cluster has no such target.
+    methods raise k8slite.cluster.control_socket.control.Refused if the cluster has no such target.
     """
 
     _faults: RemoteFaults = attrs.field(init=False, eq=False, repr=False)

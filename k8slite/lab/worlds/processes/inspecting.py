@@ -11,10 +11,11 @@ import attrs
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.cluster import control, pod_audit
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.requests import Restart
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.requests import Restart
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state import pod_audit
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.upstream.addresses import private_address
 from k8slite.kubelet.paths import Paths
 from k8slite.lab.base.sighting import Sighting

@@ -22,7 +22,7 @@ from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.host.user_namespace import as_root
-from k8slite.cluster.layout import write_file
+from k8slite.cluster.state.layout import write_file
 from k8slite.cluster.trash import (
     Entry,
     Keeper,

@@ -16,9 +16,9 @@ import attrs
 import trio
 
 from k8slite.api.meta import Obj
-from k8slite.cluster.layout import Layout, NoSuchCluster
-from k8slite.cluster.lock import holder
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout, NoSuchCluster
+from k8slite.cluster.state.lock import holder
 from k8slite.lab.objects.ownership import Footprint, Inventory, first_change, ref_of
 from k8slite.lab.objects.removal import Remover
 from k8slite.lab.objects.requests import label_of

@@ -17,9 +17,10 @@ import trio
 
 from k8slite.api.encoding import yaml_codec
 from k8slite.api.meta import Obj
-from k8slite.cluster import control, creation_log, pod_audit
-from k8slite.cluster.layout import Layout, NoSuchCluster, write_file
-from k8slite.cluster.requests import Restart
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.requests import Restart
+from k8slite.cluster.state import creation_log, pod_audit
+from k8slite.cluster.state.layout import Layout, NoSuchCluster, write_file
 from k8slite.cluster.trash import CLEANUP, Keeper, Trash
 from k8slite.lab.base.user_code import first_error
 from k8slite.lab.injection.processes.inspection.requests import ObservePods

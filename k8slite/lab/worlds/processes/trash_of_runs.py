@@ -11,7 +11,7 @@ from typing import Final
 import attrs
 
 from k8slite.cloud import disks
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.cluster.trash import Entry, Keeper, Trash, size_text
 
 RUNS_MAX: Final = 20

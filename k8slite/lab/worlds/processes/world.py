@@ -21,12 +21,13 @@ from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client, ClientConfig, open_client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.cluster import control, tuning
+from k8slite.cluster.components import tuning
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.requests import Status
 from k8slite.cluster.distribution import distribution_of
 from k8slite.cluster.launcher.allocate import SLOTS
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.requests import Status
-from k8slite.cluster.spec import CONTROL_PLANES_MAX
+from k8slite.cluster.settings.spec import CONTROL_PLANES_MAX
+from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.paths import Paths
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import run_command

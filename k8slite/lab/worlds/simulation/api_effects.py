@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from k8slite.client.client import open_client
-from k8slite.cluster.control import Refused
+from k8slite.cluster.control_socket.control import Refused
 from k8slite.lab.faults.api_evidence import NOT_FIRED
 from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.faults.values import Fault, Resolved

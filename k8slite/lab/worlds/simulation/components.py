@@ -14,11 +14,11 @@ import trio
 
 from k8slite.apiserver.config import ApiserverConfig, StaticToken, StoreConfig
 from k8slite.apiserver.server import Apiserver
-from k8slite.cluster import tuning
+from k8slite.cluster.components import tuning
 from k8slite.cluster.control_plane import NOTICE_SECONDS
+from k8slite.cluster.settings.timings import DEFAULT
 from k8slite.cluster.store.joining import ATTEMPT_SECONDS, RETRY_SECONDS, join
 from k8slite.cluster.store.relay import open_relay
-from k8slite.cluster.timings import DEFAULT
 from k8slite.controllers.manager import ControllerManagerConfig, open_controller_manager
 from k8slite.kubelet.config import KubeletConfig
 from k8slite.kubelet.kubelet import Kubelet, open_kubelet

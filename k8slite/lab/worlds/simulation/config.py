@@ -8,8 +8,8 @@ from typing import Final, TypeVar
 from attrs import field, frozen
 
 from k8slite.client.client import ClientConfig
-from k8slite.cluster import tuning
-from k8slite.cluster.timings import Timings, timings_of
+from k8slite.cluster.components import tuning
+from k8slite.cluster.settings.timings import Timings, timings_of
 from k8slite.controllers.context import KUBERNETES_TIMINGS, ControllerTimings
 from k8slite.kubelet.config import KubeletTimings
 from raftkv.base.host import Address
@@ -48,7 +48,7 @@ class ClusterConfig:
     controllers: ControllerTimings = KUBERNETES_TIMINGS
     kubelet: KubeletTimings = field(factory=KubeletTimings)
     timings: Timings | None = None
-    """`DEFAULT` or `FAST` of `k8slite.cluster.timings`: run exactly as `k8slite up` does, with its
+    """`DEFAULT` or `FAST` of `cluster.settings.timings`: run exactly as `k8slite up` does, with its
     health checks and load balancer. This overrides the timings above, and is slower to simulate."""
     complete: bool = False
     """Whether it has the rest of what `k8slite up` makes: nodes have proxies, pods have a network

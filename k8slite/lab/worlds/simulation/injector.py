@@ -8,7 +8,7 @@ from contextlib import ExitStack
 
 import attrs
 
-from k8slite.cluster.timings import DEFAULT
+from k8slite.cluster.settings.timings import DEFAULT
 from k8slite.lab.faults.api_faults import ApiFault
 from k8slite.lab.faults.effects import ShutDown
 from k8slite.lab.faults.injection import Evidence, Injection

@@ -12,8 +12,8 @@ from typing import Any, Final
 import attrs
 import trio
 
-from k8slite.cluster.balancer import balance
-from k8slite.cluster.timings import Timings
+from k8slite.cluster.forwarding.balancer import balance
+from k8slite.cluster.settings.timings import Timings
 from k8slite.lab.base.delivery import NO_ENDPOINT, current_delivery
 from k8slite.lab.worlds.simulation.components import Components
 from k8slite.lab.worlds.simulation.nodes import POD_PORT, SimNode

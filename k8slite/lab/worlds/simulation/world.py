@@ -18,8 +18,8 @@ import trio
 
 import netsim
 from k8slite.client.client import Client, open_client
-from k8slite.cluster import tuning
-from k8slite.cluster.timings import DEFAULT
+from k8slite.cluster.components import tuning
+from k8slite.cluster.settings.timings import DEFAULT
 from k8slite.lab.base.command_field import NOT_SIMULATED, Command
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.values import Fault

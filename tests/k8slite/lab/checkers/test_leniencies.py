@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8slite.cluster.timings import FAST, REALISTIC, with_store_timers
+from k8slite.cluster.settings.timings import FAST, REALISTIC, with_store_timers
 from k8slite.experiments import run_scenario
 from k8slite.lab.checkers.leniencies import leniencies
 from k8slite.lab.journal import (

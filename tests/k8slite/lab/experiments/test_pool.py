@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from k8slite.cluster.launcher import stop
-from k8slite.cluster.lock import holder
+from k8slite.cluster.state.lock import holder
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.experiments import capacity
 from k8slite.lab.experiments.capacity import Admission

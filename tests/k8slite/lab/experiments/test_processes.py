@@ -16,7 +16,7 @@ import pytest
 import k8slite.experiments as lab
 from k8slite.api.kinds import CONFIG_MAPS
 from k8slite.cluster.launcher.cleanup import leftovers
-from k8slite.cluster.layout import find
+from k8slite.cluster.state.layout import find
 from k8slite.testing import open_processes
 from raftkv.base.python import module_command
 from tests.ordinary import as_user

@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from k8slite.cli.main import main
-from k8slite.cluster.layout import find
+from k8slite.cluster.state.layout import find
 from k8slite.lab.experiments import progress
 from k8slite.testing import open_processes
 from tests.ports import free_port

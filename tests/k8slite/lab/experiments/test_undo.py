@@ -13,7 +13,7 @@ import pytest
 
 from k8slite.api import meta
 from k8slite.cli.main import main
-from k8slite.cluster.layout import find
+from k8slite.cluster.state.layout import find
 from k8slite.cluster.trash import Keeper, Origin, Trash
 from k8slite.testing import open_light, open_processes
 from raftkv.base.python import module_command

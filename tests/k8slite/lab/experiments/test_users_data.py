@@ -11,8 +11,8 @@ import trio
 
 from k8slite.api import meta
 from k8slite.cli.main import main
-from k8slite.cluster import creation_log
-from k8slite.cluster.layout import find
+from k8slite.cluster.state import creation_log
+from k8slite.cluster.state.layout import find
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.experiments.experiment import plan
 from k8slite.lab.objects.client import ObjectClient

@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from k8slite.cluster.messages import from_json, to_json
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.control_socket.messages import from_json, to_json
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.faults.values import Platform

@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.faults.pod_faults import Pressure
 from k8slite.lab.faults.pods import needs_disks

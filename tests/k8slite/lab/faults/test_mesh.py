@@ -7,7 +7,7 @@ import random
 import pytest
 import yaml
 
-from k8slite.cluster.messages import from_json, to_json
+from k8slite.cluster.control_socket.messages import from_json, to_json
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.faults.mesh import MESH
 from k8slite.lab.faults.pod_faults import Bucket, Chance, PodFault, Shaping

@@ -5,7 +5,7 @@ import inspect
 import attrs
 import pytest
 
-from k8slite.cluster.messages import from_json, to_json
+from k8slite.cluster.control_socket.messages import from_json, to_json
 from k8slite.lab.faults import effect_values as effects
 from k8slite.lab.faults.methods import FaultMethods
 from k8slite.lab.faults.options import options_of

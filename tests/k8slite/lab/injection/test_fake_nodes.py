@@ -9,11 +9,11 @@ import trio
 
 from k8slite.api.kinds import LEASES, NODES, PODS
 from k8slite.api.meta import parse_time
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import from_json, to_json
+from k8slite.cluster.control_socket.messages import from_json, to_json
 from k8slite.cluster.nodes.machines import zone_of
 from k8slite.cluster.processes.supervised import SupervisedProcess
-from k8slite.cluster.spec import ClusterSpec, Component, components
+from k8slite.cluster.settings.spec import ClusterSpec, Component, components
+from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet import fleet
 from k8slite.lab.faults.values import resolve
 from k8slite.lab.faults.vocabulary import parse_step

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.lab.faults.injection import Evidence, Injection
 from k8slite.lab.faults.vocabulary import parse_step
 from k8slite.lab.journal import FaultEvidence, Journal, PodEvent, Probe

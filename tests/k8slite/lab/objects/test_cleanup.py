@@ -13,8 +13,8 @@ from k8slite.api import meta
 from k8slite.api.kinds import Kind, by_name
 from k8slite.api.status import ApiError
 from k8slite.apiserver.user import User
-from k8slite.cluster import creation_log
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state import creation_log
+from k8slite.cluster.state.layout import Layout
 from k8slite.controllers.volume_provider import NAME
 from k8slite.lab.objects.cleanup import RETENTION, Cleaner, describe_leftovers
 from k8slite.lab.objects.cleanup_plan import ACCOUNT_NAME, RECLAIM_POLICY, Reason, plan_cleanup

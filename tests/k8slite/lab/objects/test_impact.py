@@ -5,7 +5,7 @@ import json
 import pytest
 
 from k8slite.apiserver.user import User
-from k8slite.cluster import creation_log
+from k8slite.cluster.state import creation_log
 from k8slite.lab.objects.cleanup import describe_leftovers
 from k8slite.lab.objects.ownership import ref_of
 from tests.k8slite.lab.objects.test_cleanup import (

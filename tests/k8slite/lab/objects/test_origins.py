@@ -8,7 +8,7 @@ import pytest
 
 from k8slite.api import meta
 from k8slite.api.kinds import KIND
-from k8slite.cluster.creation_log import POD_UID
+from k8slite.cluster.state.creation_log import POD_UID
 from k8slite.lab.objects.ownership import Footprint, first_change, ref_of
 from k8slite.lab.objects.provenance import Provenance
 

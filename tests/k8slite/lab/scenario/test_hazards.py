@@ -3,7 +3,7 @@
 import pytest
 
 from k8slite.api import meta
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.lab.objects.older_volumes import VolumeUsers
 from k8slite.lab.objects.volume_origins import empty_dirs_of
 from k8slite.lab.tools.suites.shared.plans import scenario_of

@@ -6,7 +6,7 @@ from collections import Counter
 import attrs
 import pytest
 
-from k8slite.cluster.messages import from_json, to_json
+from k8slite.cluster.control_socket.messages import from_json, to_json
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.faults.vocabulary import make_fault

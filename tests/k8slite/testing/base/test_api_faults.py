@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from k8slite.cluster.control import Refused
+from k8slite.cluster.control_socket.control import Refused
 from k8slite.testing import open_light, open_processes
 from tests.campaign.operators.cases import HERE, PLANTED
 

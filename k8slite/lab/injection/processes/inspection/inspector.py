@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 import attrs
 import trio
 
-from k8slite.cluster import control
-from k8slite.cluster.context import Context
+from k8slite.cluster.components.context import Context
+from k8slite.cluster.control_socket import control
 from k8slite.kubelet.runtime.interface import RuntimeFailure
 from k8slite.kubelet.runtime.local import execute
 from k8slite.kubelet.runtime.local.oci.backend import OciBackend

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import attrs
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Request
+from k8slite.cluster.control_socket.messages import Request
+from k8slite.cluster.state.layout import Layout
 
 
 def inspector_socket(layout: Layout) -> Path:
@@ -29,7 +29,7 @@ class ObservePods(Request[Observing]):
 
 
 class ReviewAudit(Request[None]):
-    """Tells an API server that the switch file of `cluster/pod_audit.py` may have changed."""
+    """Tells an API server that the switch file of `cluster/state/pod_audit.py` may have changed."""
 
     op = "review-audit"
 

@@ -8,8 +8,9 @@ from typing import Final
 
 import trio
 
-from k8slite.cluster import control, pod_audit
+from k8slite.cluster.control_socket import control
 from k8slite.cluster.processes.supervised import StartFailed, SupervisedProcess
+from k8slite.cluster.state import pod_audit
 from k8slite.lab.injection.processes.active import SupervisorView
 from k8slite.lab.injection.processes.inspection.requests import (
     ObservePods,

@@ -12,9 +12,9 @@ import trio
 
 from k8slite.api.meta import Obj
 from k8slite.cloud.disks import home_of
-from k8slite.cluster import control
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Json, Request
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.messages import Json, Request
+from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.runtime.local.records import alive, read_json
 
 __all__ = [

@@ -8,8 +8,8 @@ from typing import Final, TypeVar
 
 import trio
 
-from k8slite.cluster import control
-from k8slite.cluster.messages import Request
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.messages import Request
 from k8slite.cluster.processes.supervised import StartFailed
 from k8slite.lab.faults.effects import Killed, LinkState
 from k8slite.lab.faults.injection import Evidence

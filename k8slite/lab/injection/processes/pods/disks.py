@@ -21,7 +21,7 @@ from k8slite.api.kinds import PODS
 from k8slite.client.client import Client
 from k8slite.cloud import disks
 from k8slite.cloud.disks import Disk
-from k8slite.cluster.context import Context
+from k8slite.cluster.components.context import Context
 from k8slite.cluster.trash import Keeper, Origin, Trash, holds_files
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.volume_files import mounts_below
@@ -76,7 +76,7 @@ class PodDisks:
             if not self.is_on:
                 name = self._spec.name
                 root = str(self._layout.root)
-                janitor = module_command("k8slite.cluster.disk_janitor", name, root)
+                janitor = module_command("k8slite.cluster.launcher.disk_janitor", name, root)
                 await trio.lowlevel.open_process(janitor, start_new_session=True)
                 await trio.to_thread.run_sync(disks.make_home, self._home)
 

@@ -24,8 +24,8 @@ from k8slite.api.meta import Obj
 from k8slite.client.client import Client, open_client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.informer import Informer, open_informer
-from k8slite.cluster import control
-from k8slite.cluster.context import Context
+from k8slite.cluster.components.context import Context
+from k8slite.cluster.control_socket import control
 from k8slite.lab.faults.effect_values import Killed, Paused
 from k8slite.lab.faults.injection import Evidence
 from k8slite.lab.faults.pod_faults import PodEffect

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from k8slite.cluster import control
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Request
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.messages import Request
+from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.runtime.interface import ContainerState, RuntimeFailure
 from raftkv.base.nursery import open_background
 

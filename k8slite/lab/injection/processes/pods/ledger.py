@@ -8,8 +8,8 @@ from collections.abc import Sequence
 
 import attrs
 
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import from_json, to_json
+from k8slite.cluster.control_socket.messages import from_json, to_json
+from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.runtime.local.records import read_json, start_time, write_json
 from k8slite.lab.faults.points import CallsSeen
 from k8slite.lab.injection.processes.pods import channel

@@ -12,7 +12,7 @@ import attrs
 import trio
 
 from k8slite.client.client import Client
-from k8slite.cluster.context import Context
+from k8slite.cluster.components.context import Context
 from k8slite.lab.faults.pod_faults import PodEffect, PodFault
 from k8slite.lab.injection.processes.pods.aiming import AimedAction
 from k8slite.lab.injection.processes.pods.known_pods import KnownPods

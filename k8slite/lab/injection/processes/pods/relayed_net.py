@@ -12,9 +12,9 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from k8slite.cluster import control
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Json, from_json
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.messages import Json, from_json
+from k8slite.cluster.state.layout import Layout
 from k8slite.lab.injection.processes.pods.channel import relay_socket
 from k8slite.lab.injection.processes.shaping import splice
 from raftkv.base.host import Address, Listener, Net

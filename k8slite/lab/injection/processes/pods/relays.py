@@ -19,8 +19,8 @@ from typing import Final
 import attrs
 import trio
 
-from k8slite.cluster import control
-from k8slite.cluster.messages import Request
+from k8slite.cluster.control_socket import control
+from k8slite.cluster.control_socket.messages import Request
 from k8slite.lab.faults.pod_faults import PodFault
 from k8slite.lab.injection.processes.pods.packets import Packet, packed
 from k8slite.lab.injection.processes.pods.traffic import Filter, Point, Traffic

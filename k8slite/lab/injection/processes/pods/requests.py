@@ -6,7 +6,7 @@ from typing import Any
 
 import attrs
 
-from k8slite.cluster.messages import Request
+from k8slite.cluster.control_socket.messages import Request
 from k8slite.lab.faults.injection import Evidence
 
 __all__ = ["Begin", "Begun", "End", "Prepare", "ReadEvidence"]

@@ -13,7 +13,7 @@ from typing import Final
 
 import trio
 
-from k8slite.cluster import control
+from k8slite.cluster.control_socket import control
 from k8slite.kubelet.pods import grace_seconds
 from k8slite.lab.faults.effect_values import ShutDown
 from k8slite.lab.faults.pod_traits import SHUT_DOWN

@@ -14,8 +14,8 @@ from typing import Any, Final
 import attrs
 import trio
 
-from k8slite.cluster import control
-from k8slite.cluster.context import Context
+from k8slite.cluster.components.context import Context
+from k8slite.cluster.control_socket import control
 from k8slite.kubelet.runtime.local.process import MARK, marked
 from k8slite.kubelet.runtime.shim.tracing import tracer_socket
 from k8slite.lab.injection.processes.pods import clock_threads, clock_tracer

@@ -15,7 +15,7 @@ from typing import IO, Final, NamedTuple
 
 from k8slite.cloud.disk_extents import data_ranges
 from k8slite.cloud.disk_remains import CHUNK_BYTES
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 
 LIMITS: Final = "limits-1.json"
 """The number is the version of its format."""

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from k8slite.api.meta import Obj
 from k8slite.client.api import Api
 from k8slite.cloud.volumes import VALID_NAME
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.paths import Paths
 from k8slite.kubelet.pods import all_containers
 from k8slite.kubelet.volumes.objects import fetch_claims

@@ -7,7 +7,7 @@ import os
 
 from k8slite.api.kinds import PODS
 from k8slite.cloud import disks
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.lab.injection.processes.pods.volumes import find_volumes
 from k8slite.lab.objects.draining import controller_of

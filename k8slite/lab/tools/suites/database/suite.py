@@ -8,7 +8,7 @@ from typing import Any
 
 import attrs
 
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.grammar.fields import Invalid, duration_text
 from k8slite.lab.experiments.progress import say, warn
 from k8slite.lab.objects.older_volumes import FLAG, Harm, Hazard

@@ -8,7 +8,7 @@ from functools import partial
 import attrs
 
 from k8slite.api import meta
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.verdict import seconds
 from k8slite.lab.objects.templates import templates_in

@@ -17,7 +17,7 @@ from k8slite.api.kinds import LEASES, PODS, by_gvk
 from k8slite.api.meta import Obj
 from k8slite.api.status import NOT_FOUND, ignoring
 from k8slite.client.client import Client
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.journal.leadership.elections import DEFAULT_LEASE_SECONDS, retry_period
 from k8slite.lab.journal.leadership.leases import Lease, Term

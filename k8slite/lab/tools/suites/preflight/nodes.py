@@ -13,7 +13,7 @@ from k8slite.api.helpers.node_affinity import REQUIRED, allows, matches_term, re
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
 from k8slite.api.values import quantity
-from k8slite.cluster.node_settings import ZONE
+from k8slite.cluster.settings.node_settings import ZONE
 from k8slite.kubelet.node.apparmor import wants_profile
 from k8slite.lab.objects.templates import Template
 from k8slite.lab.tools.suites.preflight.findings import Supply

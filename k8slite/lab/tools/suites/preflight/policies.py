@@ -9,7 +9,7 @@ from typing import Final
 from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
-from k8slite.cluster.address_ranges import DEFAULT_PODS
+from k8slite.cluster.settings.address_ranges import DEFAULT_PODS
 from k8slite.lab.objects.templates import Template, of_kind, templates_in
 from k8slite.lab.tools.suites.preflight.findings import Supply
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.api.meta import Obj
-from k8slite.cluster.timings import Timings
+from k8slite.cluster.settings.timings import Timings
 from k8slite.grammar.fields import Invalid, duration_text, unknown
 from k8slite.lab.checkers.windows import PROPAGATION_SECONDS
 from k8slite.lab.objects.draining import controller_of, is_drained

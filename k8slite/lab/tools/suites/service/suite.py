@@ -8,7 +8,7 @@ from typing import Any
 
 import attrs
 
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.objects.routes import bypass_warning
 from k8slite.lab.tools.suites.service.request import provisional, read_load

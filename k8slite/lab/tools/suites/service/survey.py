@@ -15,7 +15,7 @@ from k8slite.api.meta import Obj
 from k8slite.api.selectors import from_object
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.cluster.timings import Timings
+from k8slite.cluster.settings.timings import Timings
 from k8slite.grammar.fields import Invalid, duration_text, unknown
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal.replies import Failure

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import attrs
 
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.experiments.events import ClusterUp, emit
 from k8slite.lab.experiments.experiment import plan, problem_of

@@ -12,8 +12,8 @@ from typing import Any, ClassVar
 import attrs
 
 from k8slite.client.errors import REQUEST_ERRORS
-from k8slite.cluster.layout import Layout
 from k8slite.cluster.processes.template import open_template
+from k8slite.cluster.state.layout import Layout
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.base.termination import terminating_like_ctrl_c
 from k8slite.lab.experiments.capacity import Admission, clusters_max

@@ -14,8 +14,8 @@ import trio
 from k8slite.api.kinds import PODS
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.cluster.host import requirements
-from k8slite.cluster.layout import Layout, find
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.spec import ClusterSpec
+from k8slite.cluster.state.layout import Layout, find
 from k8slite.lab.base.user_code import first_error
 from k8slite.lab.experiments.capacity import why_alone
 from k8slite.lab.experiments.experiment import PLAIN_PROCESSES, Experiment, plan

@@ -13,8 +13,8 @@ from typing import Any, Final
 import attrs
 
 from k8slite.cluster.host import user_namespace
-from k8slite.cluster.janitor import delete_now, deleted_if_killed
-from k8slite.cluster.layout import Layout, find
+from k8slite.cluster.launcher.janitor import delete_now, deleted_if_killed
+from k8slite.cluster.state.layout import Layout, find
 from k8slite.grammar.fields import Invalid
 from k8slite.kubelet.images.archive import BadArchive, architecture
 from k8slite.kubelet.images.reference import InvalidReference, parse_reference

@@ -7,7 +7,7 @@ from functools import partial
 
 import attrs
 
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.lab.experiments.events import listening
 from k8slite.lab.journal.verdict import Result
 from k8slite.lab.tools.suites.shared.attempts import Attempts

@@ -10,8 +10,8 @@ import pytest
 import trio
 
 from k8slite.cli.command import main
-from k8slite.cluster import tuning
-from k8slite.cluster.timings import FAST
+from k8slite.cluster.components import tuning
+from k8slite.cluster.settings.timings import FAST
 from k8slite.lab.faults.values import TargetedFault
 from k8slite.lab.faults.vocabulary import FAULTS
 from k8slite.lab.tools.matrix import run

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.lab.workloads.application.program import Crash, Program, Stray
 from k8slite.lab.workloads.application.protocol import Operation
 from k8slite.lab.world import PodNetwork

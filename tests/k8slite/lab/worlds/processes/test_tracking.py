@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8slite.cluster.creation_log import RUNS_GROUP
+from k8slite.cluster.state.creation_log import RUNS_GROUP
 from k8slite.lab.objects.cleanup import Cleaner
 from k8slite.lab.worlds.processes import tracking
 from tests.k8slite.lab.objects.test_cleanup import CONTROLLER, LAYOUT, Cluster

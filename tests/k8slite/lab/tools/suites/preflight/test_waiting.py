@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from k8slite.api.kinds import PODS
-from k8slite.cluster.timings import FAST
+from k8slite.cluster.settings.timings import FAST
 from k8slite.lab.journal import JournalWriter
 from k8slite.lab.objects.blockers import ClusterState
 from k8slite.lab.objects.client import ObjectClient

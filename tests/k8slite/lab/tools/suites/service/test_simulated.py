@@ -4,7 +4,7 @@ import io
 
 import pytest
 
-from k8slite.cluster.timings import FAST
+from k8slite.cluster.settings.timings import FAST
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal import read_journal
 from k8slite.lab.scenario.format import scenario_from

@@ -14,7 +14,7 @@ from k8slite.api.kinds import PODS
 from k8slite.cli import chaos_suites
 from k8slite.cli.main import main
 from k8slite.cluster.host import user_namespace
-from k8slite.cluster.layout import find
+from k8slite.cluster.state.layout import find
 from k8slite.kubelet.images.export import write_archive
 from k8slite.kubelet.images.store import ImageStore
 from k8slite.lab.tools.suites.shared.images import ImageArchive, image_names_in, open_shared_images

@@ -13,8 +13,8 @@ import attrs
 import pytest
 
 from k8slite.cli import chaos_leader
-from k8slite.cluster.janitor import deleted_if_killed
-from k8slite.cluster.layout import find
+from k8slite.cluster.launcher.janitor import deleted_if_killed
+from k8slite.cluster.state.layout import find
 from k8slite.lab.experiments import capacity
 from k8slite.lab.experiments.events import ClusterUp, emit
 from k8slite.lab.journal.verdict import Cause, Check, Result, Verdict

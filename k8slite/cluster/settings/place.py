@@ -8,9 +8,9 @@ from typing import Any, Final
 import attrs
 
 from k8slite.api.values.cidrs import first_range
-from k8slite.cluster import address_ranges
-from k8slite.cluster.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, in_families
-from k8slite.cluster.up_options import CONTROL_PLANES_MAX
+from k8slite.cluster.settings import address_ranges
+from k8slite.cluster.settings.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, in_families
+from k8slite.cluster.settings.up_options import CONTROL_PLANES_MAX
 from k8slite.network.addresses import control_plane_range, second_subnet
 from raftkv.base.host import Address
 

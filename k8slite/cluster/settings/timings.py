@@ -12,7 +12,7 @@ from typing import Final
 
 import attrs
 
-from k8slite.cluster.protections import NO_PROTECTIONS, Protections
+from k8slite.cluster.settings.protections import NO_PROTECTIONS, Protections
 
 __all__ = ["ALONE", "DEFAULT", "FAST", "Timings", "timings_of"]
 

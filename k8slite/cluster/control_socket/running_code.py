@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any, Final
 
 from k8slite import pinned_code
-from k8slite.cluster import lock
-from k8slite.cluster.layout import Layout, NoSuchCluster
+from k8slite.cluster.state import lock
+from k8slite.cluster.state.layout import Layout, NoSuchCluster
 from raftkv.base.version import VERSION
 
 FORMAT: Final = 1
@@ -67,7 +67,9 @@ def why_outdated(layout: Layout) -> str:
 
 
 def _is_listening(layout: Layout) -> bool:
-    from k8slite.cluster import control  # it imports trio, which most commands do without
+    from k8slite.cluster.control_socket import (
+        control,  # it imports trio, which most commands do without
+    )
 
     return control.is_listening(layout.socket)
 

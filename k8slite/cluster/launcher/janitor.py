@@ -1,7 +1,7 @@
 """Deletes a temporary cluster even if the process that made it is killed.
 
 A shell in a session of its own waits on a pipe. If the pipe is closed before the word "done"
-arrives, its owner has died, and the shell becomes `python -m k8slite.cluster.janitor`.
+arrives, its owner has died, and the shell becomes `python -m k8slite.cluster.launcher.janitor`.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from k8slite.cluster.launcher import stop
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state.layout import Layout
 from k8slite.pinned_code import CodeChanged
 from raftkv.base.python import module_command
 
@@ -26,7 +26,7 @@ _WAIT: Final = 'read word; [ "$word" = done ] || exec "$@"'
 @contextlib.contextmanager
 def deleted_if_killed(name: str, layout: Layout) -> Iterator[None]:
     """Ensure that the cluster is deleted if the block is killed or interrupted. Raises OSError."""
-    delete = module_command("k8slite.cluster.janitor", name, str(layout.root))
+    delete = module_command("k8slite.cluster.launcher.janitor", name, str(layout.root))
     janitor = subprocess.Popen(
         ["/bin/sh", "-c", _WAIT, "k8slite-janitor", *delete],
         stdin=subprocess.PIPE,
@@ -52,7 +52,7 @@ def delete_now(name: str, layout: Layout) -> None:
     except stop.CannotEnd as error:
         if not isinstance(error.__cause__, CodeChanged):
             raise
-        command = module_command("k8slite.cluster.janitor", name, str(layout.root))
+        command = module_command("k8slite.cluster.launcher.janitor", name, str(layout.root))
         if subprocess.run(command, capture_output=True, check=False).returncode:
             raise
 

@@ -22,7 +22,7 @@ from typing import Any, Final, Generic, TypeVar, cast, overload
 
 import trio
 
-from k8slite.cluster.messages import Json, Request, as_line, parse, to_json
+from k8slite.cluster.control_socket.messages import Json, Request, as_line, parse, to_json
 from k8slite.pinned_code import CodeChanged
 from raftkv.base.nursery import first_leaf
 

@@ -30,8 +30,8 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster import lock
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec, Place, check_name
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, Place, check_name
+from k8slite.cluster.state import lock
 from raftkv.base.own_files import head_of
 
 __all__ = [

@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
-from k8slite.cluster.context import Context, InheritingNet
-from k8slite.cluster.layout import NoSuchCluster
+from k8slite.cluster.components.context import Context, InheritingNet
+from k8slite.cluster.state.layout import NoSuchCluster
 from k8slite.network.addresses import CONTROL_PLANES, namespace_name
 from k8slite.network.namespaces import path_of
 from raftkv.base.host import Address, Listener

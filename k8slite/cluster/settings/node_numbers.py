@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from k8slite.cluster.node_settings import NodeSettings
+    from k8slite.cluster.settings.node_settings import NodeSettings
 
 __all__ = ["gaps_in", "numbered", "numbers_of", "without_twins"]
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import attrs
 
-from k8slite.cluster.messages import Json, Request
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.control_socket.messages import Json, Request
+from k8slite.cluster.settings.spec import ClusterSpec
 
 __all__ = [
     "Configure", "ForceQuorum", "Observation", "Observe", "ReplaceMember", "Resize", "Restart",

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import attrs
 
-from k8slite.cluster.ports import parse_port
+from k8slite.cluster.settings.ports import parse_port
 from k8slite.grammar.fields import (
     BOOLEAN,
     POSITIVE_DURATION,

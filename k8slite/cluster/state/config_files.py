@@ -16,8 +16,8 @@ import attrs
 import msgpack
 
 from k8slite.api.encoding import yaml_codec
-from k8slite.cluster.layout import Layout, write_file
-from k8slite.cluster.spec import APISERVER_FILES, ClusterSpec, Component, components
+from k8slite.cluster.settings.spec import APISERVER_FILES, ClusterSpec, Component, components
+from k8slite.cluster.state.layout import Layout, write_file
 from k8slite.network.cni.files import find_conf
 from raftkv.base.text_files import decode_text
 

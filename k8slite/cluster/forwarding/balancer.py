@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 import trio
 
-from k8slite.cluster.timings import Timings
+from k8slite.cluster.settings.timings import Timings
 from raftkv.base.alarm import until_beat
 from raftkv.base.starvation import is_starved, stretched
 

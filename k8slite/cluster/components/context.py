@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, Any, Final
 import attrs
 import trio
 
-from k8slite.cluster import tuning
+from k8slite.cluster.components import tuning
+from k8slite.cluster.control_socket.messages import Request
 from k8slite.cluster.identity.key_exchange import use_p256
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.messages import Request
-from k8slite.cluster.spec import CONTROL_PLANES_MAX, ClusterSpec, Component, Place
-from k8slite.cluster.timings import Timings
+from k8slite.cluster.settings.spec import CONTROL_PLANES_MAX, ClusterSpec, Component, Place
+from k8slite.cluster.settings.timings import Timings
+from k8slite.cluster.state.layout import Layout
 from k8slite.network.netns_thread import NetnsThread
 from raftkv.base.host import Address, Listener, Net, Tls
 from raftkv.base.linux.host import OsHost, TcpListener, TcpNet, load_client_tls, load_tls

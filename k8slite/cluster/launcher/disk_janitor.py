@@ -12,9 +12,9 @@ import sys
 from pathlib import Path
 
 from k8slite.cloud.disks import home_of
-from k8slite.cluster import lock
 from k8slite.cluster.launcher import cleanup
-from k8slite.cluster.layout import Layout
+from k8slite.cluster.state import lock
+from k8slite.cluster.state.layout import Layout
 from raftkv.base.linux.syscalls import pidfd_open
 
 

@@ -10,8 +10,8 @@ from typing import Any, Final
 import attrs
 
 from k8slite.api.values import names, quantity
-from k8slite.cluster.option_types import PATH, PORTS, SCALAR, joined, pairs
-from k8slite.cluster.ports import parse_port
+from k8slite.cluster.settings.option_types import PATH, PORTS, SCALAR, joined, pairs
+from k8slite.cluster.settings.ports import parse_port
 from k8slite.grammar.fields import (
     BOOLEAN,
     PERCENT,

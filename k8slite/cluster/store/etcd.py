@@ -9,8 +9,8 @@ import trio
 
 from k8slite.apiserver.config import EtcdConfig
 from k8slite.apiserver.store.etcd.servers import read_servers
-from k8slite.cluster.layout import Layout
-from k8slite.cluster.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
+from k8slite.cluster.state.layout import Layout
 from raftkv.base.duration import flag_seconds
 from raftkv.base.linux.host import OsHost
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from attrs import evolve
 
-from k8slite.cluster.timings import Timings
+from k8slite.cluster.settings.timings import Timings
 
 if TYPE_CHECKING:  # a process imports only its own component
     from k8slite.apiserver.config import ApiserverConfig

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from k8slite.cluster.ports import APISERVER, Port, parse_ports
-from k8slite.cluster.spec import ClusterSpec
+from k8slite.cluster.settings.ports import APISERVER, Port, parse_ports
+from k8slite.cluster.settings.spec import ClusterSpec
 
 __all__ = ["PortTaken", "bind", "first_unprivileged", "held", "published", "target_of"]
 

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from k8slite.cluster import address_ranges
-from k8slite.cluster.node_numbers import gaps_in, numbers_of, resized, without_twins
-from k8slite.cluster.place import Place
-from k8slite.cluster.store_backends import StoreBackend, find_store, why_no_store
-from k8slite.cluster.timings import Timings, timings_of
-from k8slite.cluster.up_options import (
+from k8slite.cluster.settings import address_ranges
+from k8slite.cluster.settings.node_numbers import gaps_in, numbers_of, resized, without_twins
+from k8slite.cluster.settings.place import Place
+from k8slite.cluster.settings.store_backends import StoreBackend, find_store, why_no_store
+from k8slite.cluster.settings.timings import Timings, timings_of
+from k8slite.cluster.settings.up_options import (
     CONTROL_PLANES_MAX,
     FAKE_NODES_MAX,
     IP_FAMILIES,
@@ -31,7 +31,7 @@ from k8slite.cluster.up_options import (
 )
 
 if TYPE_CHECKING:
-    from k8slite.cluster.node_settings import NodeSettings
+    from k8slite.cluster.settings.node_settings import NodeSettings
 
 __all__ = [
     "LEADERS", "ADMISSION_PLUGINS", "CONTROL_ROLES", "ETCD_FILES", "IPVS_SCHEDULERS", "IP_FAMILIES",
@@ -348,7 +348,7 @@ class ClusterSpec(UpOptions):
         spec = cls(**values, vacant=tuple(map(int, stored.get("vacant", ()))))
         if not stored.get("node_settings"):  # most clusters start without importing their grammar
             return spec
-        from k8slite.cluster.node_settings import NODE
+        from k8slite.cluster.settings.node_settings import NODE
 
         nodes, kept = without_twins([*map(NODE.read, stored["node_settings"])], spec.node_numbers)
         whole = spec if len(kept) == spec.nodes else spec.with_nodes(kept)

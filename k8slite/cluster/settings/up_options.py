@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from k8slite.cluster.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, NODE_POOLS
-from k8slite.cluster.option_types import (
+from k8slite.cluster.settings.address_ranges import DEFAULT_PODS, DEFAULT_SERVICES, NODE_POOLS
+from k8slite.cluster.settings.option_types import (
     FILE,
     PATH,
     PORTS,
@@ -25,13 +25,18 @@ from k8slite.cluster.option_types import (
     joined,
     numbers,
 )
-from k8slite.cluster.store_backends import BUILT_IN, DEFAULT_STORE, find_store, why_no_store
-from k8slite.cluster.timings import Timings, with_store_timers
+from k8slite.cluster.settings.store_backends import (
+    BUILT_IN,
+    DEFAULT_STORE,
+    find_store,
+    why_no_store,
+)
+from k8slite.cluster.settings.timings import Timings, with_store_timers
 from k8slite.grammar.fields import BOOLEAN, TEXT, Invalid, Type, choice, integer, matching
 from raftkv.base.duration import seconds_of
 
 if TYPE_CHECKING:
-    from k8slite.cluster.node_settings import NodeSettings
+    from k8slite.cluster.settings.node_settings import NodeSettings
 
 __all__ = [
     "CONTROL_PLANES_MAX", "FAKE_NODES_MAX", "IPVS_SCHEDULERS", "IP_FAMILIES", "PLUGIN_DIRECTORIES",
