@@ -62,7 +62,9 @@ def cleanup(root_dir: str | Path, *, delete: bool = False) -> None:
     remove_sockets(root)
     # Volumes are kept, as after a reboot; everything else of the pods' previous run is removed.
     lives = [path for path in root.glob("pods/*/*") if path.name != "volumes"]
-    for path in (root / "runtime", root / "network", *lives):
+    # CNI plugins keep their addresses on disk or in the API, until they are told to release them.
+    network = [path for path in root.glob("network/*") if path.name != "cni"]
+    for path in (root / "runtime", *network, *lives):
         shutil.rmtree(path, ignore_errors=True)
         with contextlib.suppress(OSError):
             path.unlink()

@@ -257,9 +257,10 @@ class Kubelet:
                 try:
                     await self._context.storage.unmount(path.name)
                     await self._context.attached.release(path.name)
+                    await self._context.network.detach(path.name, None)
                     await trio.to_thread.run_sync(remove_pod_directory, path)
                 except (ConfigFailure, OSError) as error:
-                    log.warning("volumes of a pod that is gone pod=%s: %s", path.name, error)
+                    log.warning("cannot clean up after deleted pod=%s: %s", path.name, error)
 
     def _stray_directories(self) -> list[Path]:
         try:

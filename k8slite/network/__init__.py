@@ -14,7 +14,8 @@ egress.py firewall.py host_routes.py
 addresses.py                names and addresses (pure)
 namespaces.py netns_thread.py
                             network namespaces by name, and ways into them
-netlink.py                  the requests to the kernel, over pyroute2
+wipe.py                     empties a node's namespace, as a reboot does
+netlink.py raw_netlink.py   the requests to the kernel, with and without pyroute2
 
 On the host itself there is one interface and nothing else.
 """

@@ -35,6 +35,8 @@ SERVICE_NAME_LABEL: Final = "kubernetes.io/service-name"
 GATHER_SECONDS: Final = 0.1
 RETRY_SECONDS: Final = 5.0
 ETHERTYPE_ARP: Final = 0x0806
+LABEL: Final = f"{UPLINK}:k8slite"
+"""Tells our addresses from those that other programs give the node."""
 BROADCAST: Final = b"\xff" * 6
 
 
@@ -50,7 +52,8 @@ def plan(
 ) -> dict[str, str]:
     """Return the node for each address.
 
-    `pool` is a prefix such as "10.89.7."; addresses of other clouds are ignored.
+    `pool` is a prefix such as "10.89.7."; addresses of other clouds are ignored, and so are
+    Services with a loadBalancerClass.
     """
     ready = sorted(
         node["metadata"]["name"]
@@ -67,7 +70,7 @@ def plan(
     held: dict[str, str] = {}
     for service in sorted(services, key=key):
         spec = service["spec"]
-        if spec.get("type") != "LoadBalancer":
+        if spec.get("type") != "LoadBalancer" or spec.get("loadBalancerClass"):
             continue
         candidates: Sequence[str] = ready
         if spec.get("externalTrafficPolicy") == "Local":
@@ -123,17 +126,14 @@ class Announcer:
                 await self._dirty.wait()
 
     def _keep(self, wanted: list[str]) -> None:
-        """Set the interface's addresses in the pool to exactly these. Raises OSError."""
+        """Set our addresses on the interface to exactly these. Raises OSError."""
         with Rtnl(self._netns) as rtnl:
-            present = {
-                str(each.ip)
-                for each in rtnl.addresses()
-                if each.network.prefixlen == 32 and str(each.ip).startswith(self._pool)
-            }
+            labelled = rtnl.labelled_addresses()
+            present = {ip for ip, label in labelled if label == LABEL}
             for ip in sorted(present - set(wanted)):
                 rtnl.delete_address(UPLINK, f"{ip}/32")
-            for ip in sorted(set(wanted) - present):
-                rtnl.add_address(UPLINK, f"{ip}/32")
+            for ip in sorted(set(wanted) - {ip for ip, _ in labelled}):
+                rtnl.add_address(UPLINK, f"{ip}/32", label=LABEL)
                 self._tell(ip)
         if present != set(wanted):
             log.info("node=%s addresses=%s", self._node, ",".join(wanted))

@@ -6,23 +6,21 @@ Every `up` needs them, and importing pyroute2 would take longer than all else th
 from __future__ import annotations
 
 import ipaddress
-import os
 import socket
 import struct
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from k8slite.network import raw_netlink
+
 __all__ = ["Route", "gateways", "host_routes"]
 
-HEADER: Final = struct.Struct("=IHHII")
-"""nlmsghdr: length, type, flags, sequence number, port."""
-ROUTE: Final = struct.Struct("=BB10x")
-"""The start of rtmsg: family, and length of the destination's prefix."""
-ATTRIBUTE: Final = struct.Struct("=HH")
-NLMSG_ERROR: Final = 2
-NLMSG_DONE: Final = 3
+ROUTE: Final = struct.Struct("=BB2xBB6x")
+"""rtmsg: family, length of the destination's prefix, table and protocol."""
 RTM_GETROUTE: Final = 26
-DUMP_REQUEST: Final = 0x301
+MAIN_TABLE: Final = 254
+OWN_PROTOCOL: Final = 107
+"""Marks the routes between nodes as ours. No routing daemon has registered this number."""
 RTA_DST: Final = 1
 RTA_OIF: Final = 4
 RTA_GATEWAY: Final = 5
@@ -42,7 +40,7 @@ def host_routes() -> list[Route]:
     """
     names = dict(socket.if_nameindex())
     found = []
-    for network, fields in _routes():
+    for network, fields, _, _ in _routes():
         (index,) = struct.unpack("=I", fields.get(RTA_OIF, bytes(4)))
         found.append(Route(network, names.get(index, "")))
     return found
@@ -50,44 +48,35 @@ def host_routes() -> list[Route]:
 
 def gateways() -> dict[str, str]:
     """Return the gateways by destination, except for default routes. Raises OSError."""
-    routed = ((network, fields) for network, fields in _routes() if RTA_GATEWAY in fields)
-    return {str(network): socket.inet_ntoa(fields[RTA_GATEWAY]) for network, fields in routed}
+    return {
+        str(network): socket.inet_ntoa(fields[RTA_GATEWAY])
+        for network, fields, _, _ in _routes()
+        if RTA_GATEWAY in fields
+    }
 
 
-def _routes() -> Iterator[tuple[ipaddress.IPv4Network, dict[int, bytes]]]:
-    for message in _dump():
-        _, prefix = ROUTE.unpack_from(message)
-        fields = dict(_attributes(message[ROUTE.size :]))
+def routes_by_owner() -> tuple[dict[str, str], set[str]]:
+    """Return the gateways of our routes by destination, and the destinations of all other routes
+    in the main table. Raises OSError.
+    """
+    own, foreign = {}, set()
+    for network, fields, table, protocol in _routes():
+        if table == MAIN_TABLE and protocol == OWN_PROTOCOL and RTA_GATEWAY in fields:
+            own[str(network)] = socket.inet_ntoa(fields[RTA_GATEWAY])
+        elif table == MAIN_TABLE:
+            foreign.add(str(network))
+    return own, foreign
+
+
+def _routes() -> Iterator[tuple[ipaddress.IPv4Network, dict[int, bytes], int, int]]:
+    with raw_netlink.open_socket(raw_netlink.NETLINK_ROUTE) as kernel:
+        try:
+            messages = raw_netlink.dump(kernel, RTM_GETROUTE, ROUTE.pack(socket.AF_INET, 0, 0, 0))
+        except OSError as error:
+            raise OSError(error.errno, f"cannot list the routes: {error.strerror}") from error
+    for message in messages:
+        _, prefix, table, protocol = ROUTE.unpack_from(message)
+        fields = raw_netlink.attributes_of(message[ROUTE.size :])
         if RTA_DST in fields:
-            yield ipaddress.IPv4Network((fields[RTA_DST], prefix), strict=False), fields
-
-
-def _dump() -> Iterator[bytes]:
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
-        header = HEADER.pack(HEADER.size + ROUTE.size, RTM_GETROUTE, DUMP_REQUEST, 1, 0)
-        kernel.send(header + ROUTE.pack(socket.AF_INET, 0))
-        while True:
-            data = kernel.recv(1 << 16)
-            at = 0
-            while at < len(data):
-                length, kind, *_ = HEADER.unpack_from(data, at)
-                body = data[at + HEADER.size : at + length]
-                if kind == NLMSG_DONE:
-                    return
-                if kind == NLMSG_ERROR:
-                    code = -struct.unpack_from("=i", body)[0]
-                    raise OSError(code, f"cannot list the routes: {os.strerror(code)}")
-                yield body
-                at += _aligned(length)
-
-
-def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
-    at = 0
-    while at < len(data):
-        length, kind = ATTRIBUTE.unpack_from(data, at)
-        yield kind, data[at + ATTRIBUTE.size : at + length]
-        at += _aligned(length)
-
-
-def _aligned(length: int) -> int:
-    return (length + 3) & ~3
+            network = ipaddress.IPv4Network((fields[RTA_DST], prefix), strict=False)
+            yield network, fields, table, protocol

@@ -24,15 +24,28 @@ from collections.abc import Collection, Iterator
 from types import TracebackType
 from typing import Any, Final, Self
 
+import attrs
 from pyroute2 import Conntrack, IPRoute, NetlinkError
 from pyroute2.netlink.nfnetlink.nfctsocket import IPS_SEEN_REPLY, NFCTAttrTuple
 
+from k8slite.network.host_routes import OWN_PROTOCOL
 from k8slite.network.namespaces import inside
 
 __all__ = ["Rtnl", "forget_flows"]
 
 WITHOUT_ASKING: Final = 0x02
 """IFA_F_NODAD: no duplicate address detection."""
+TC_INGRESS, TC_EGRESS = 0xFFFFFFF2, 0xFFFFFFF3
+
+
+@attrs.frozen
+class Link:
+    """An interface. `master` is the index of its bridge, or 0."""
+
+    index: int
+    name: str
+    kind: str
+    master: int
 
 
 @contextlib.contextmanager
@@ -68,12 +81,41 @@ class Rtnl:
         with _trying("list the interfaces"):
             return [str(link.get("ifname")) for link in self._kernel.link("dump")]
 
+    def described_links(self) -> dict[int, Link]:
+        """Return all interfaces by their indexes."""
+        with _trying("list the interfaces"):
+            return {
+                link["index"]: Link(
+                    link["index"],
+                    link.get("ifname"),
+                    link.get(("linkinfo", "kind")) or "physical",
+                    link.get("master") or 0,
+                )
+                for link in self._kernel.link("dump")
+            }
+
+    def has_bpf_filter(self, index: int) -> bool:
+        """Return whether traffic control runs an eBPF program on an interface's packets."""
+        with _trying("list the tc filters"):
+            return any(
+                found.get_attr("TCA_KIND") == "bpf"
+                for parent in (TC_INGRESS, TC_EGRESS)
+                for found in list(self._kernel.get_filters(index=index, parent=parent))
+            )
+
     def index(self, name: str) -> int:
         """Return an interface's index. Raises OSError (ENODEV) if it does not exist."""
         return int(self._link(name)["index"])
 
     def mtu(self, name: str) -> int:
         return int(self._link(name).get("mtu"))
+
+    def hardware_address(self, name: str) -> str:
+        return str(self._link(name).get("address"))
+
+    def set_hardware_address(self, name: str, address: str) -> None:
+        with _trying(f"give {name} the MAC address {address}"):
+            self._kernel.link("set", ifname=name, address=address)
 
     def _link(self, name: str) -> Any:
         with _trying(f"find the interface {name}"):
@@ -125,6 +167,10 @@ class Rtnl:
         with _trying(f"set the interface {name} up"):
             self._kernel.link("set", ifname=name, state="up")
 
+    def set_down(self, name: str) -> None:
+        with _trying(f"set the interface {name} down"):
+            self._kernel.link("set", ifname=name, state="down")
+
     def delete_link(self, name: str) -> bool:
         """Delete an interface, and return whether it existed."""
         try:
@@ -146,11 +192,26 @@ class Rtnl:
                 for found in self._kernel.addr("dump", family=socket.AF_INET)
             ]
 
-    def add_address(self, name: str, address: str) -> None:
+    def labelled_addresses(self) -> list[tuple[str, str]]:
+        """Return each global address of both families with its label, or its interface's name."""
+        with _trying("list the addresses"):
+            names = {link["index"]: link.get("ifname") for link in self._kernel.link("dump")}
+            return [
+                (
+                    str(found.get("local") or found.get("address")),
+                    str(found.get("label") or names.get(found["index"])),
+                )
+                for found in self._kernel.addr("dump")
+                if found["scope"] == 0
+            ]
+
+    def add_address(self, name: str, address: str, *, label: str = "") -> None:
         """Add an address such as "10.244.1.1/24" to an interface, unless it already has it."""
         index = self.index(name)
         # Addresses are unique by construction, and duplicate address detection takes a second.
-        more = {"flags": WITHOUT_ASKING} if ":" in address else {}
+        more: dict[str, object] = {"flags": WITHOUT_ASKING} if ":" in address else {}
+        if label:
+            more["label"] = label
         with _trying(f"give {name} the address {address}"):
             self._kernel.addr("replace", index=index, address=address, **more)
 
@@ -173,6 +234,13 @@ class Rtnl:
                 if found.get("dst") and found.get("gateway")
             }
 
+    def link_towards(self, address: str) -> int:
+        """Return the index of the interface that packets to an address leave by, or 0."""
+        try:
+            return int(self._kernel.route("get", dst=address)[0].get("oif") or 0)
+        except NetlinkError:  # no route, or a blackhole
+            return 0
+
     def delete_route(self, destination: str) -> None:
         """Delete a route, if it exists."""
         try:
@@ -191,6 +259,8 @@ class Rtnl:
         route: dict[str, object] = {"dst": destination}
         if gateway is not None:
             route["gateway"] = gateway
+            if not destination.endswith("/0"):
+                route["proto"] = OWN_PROTOCOL
         else:
             route["scope"] = "link"
         if link is not None:

@@ -1,8 +1,8 @@
 """Routes between the pods of different nodes, like a cloud's route table.
 
 Each node routes packets for pods of another node to that node's address. Works from the kernel's
-state: missing routes are restored, those to deleted nodes are removed. All functions are
-synchronous.
+state: missing routes are restored, those to deleted nodes are removed. Routes of other programs
+are left alone, even those to a node's pods. All functions are synchronous.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Protocol
 
 from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name
-from k8slite.network.host_routes import gateways
+from k8slite.network.host_routes import routes_by_owner
 from k8slite.network.netlink import Rtnl
 from k8slite.network.netns_thread import NetnsThread
 
@@ -39,7 +39,7 @@ class NodeRoutes:
         self._abroad = abroad
 
     def ensure(self, nodes: Mapping[str, Place]) -> None:
-        """Create the routes between these nodes, and remove others. Raises OSError."""
+        """Create the routes between these nodes, and remove our others. Raises OSError."""
         if self._abroad is None:
             self._ensure(nodes)
         else:
@@ -54,7 +54,9 @@ class NodeRoutes:
             wanted = {n.pod_cidr: n.address for other, n in nodes.items() if other != name}
             # Nearly always nothing is missing, and pyroute2 takes milliseconds to see that.
             with namespaces.inside(path := namespaces.path_of(namespace)):
-                found = gateways()
+                found, foreign = routes_by_owner()
+            wanted = {cidr: gateway for cidr, gateway in wanted.items() if cidr not in foreign}
+            found = {cidr: gateway for cidr, gateway in found.items() if cidr not in foreign}
             if found == wanted:
                 continue
             with Rtnl(path) as rtnl:

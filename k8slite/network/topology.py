@@ -33,6 +33,7 @@ from k8slite.network.addresses import (
 )
 from k8slite.network.egress import close_egress, open_egress
 from k8slite.network.netlink import Rtnl
+from k8slite.network.wipe import wipe
 
 __all__ = [
     "NodeNetwork",
@@ -65,6 +66,7 @@ NO_BRIDGE_FILTER: Final = (
     "cutting off nodes needs br_netfilter, which is not loaded: run `sudo modprobe br_netfilter`"
 )
 BRIDGE_FILTERS: Final = ("bridge/bridge-nf-call-iptables", "bridge/bridge-nf-call-ip6tables")
+RESTORE: Final = {4: "iptables-restore", 6: "ip6tables-restore"}
 
 ROUTER_SYSCTLS: Final = {
     "ipv4/ip_forward": "1",
@@ -176,6 +178,7 @@ def create_node(
     others: Sequence[NodeNetwork] = (),
     cluster_cidr: str = CLUSTER_CIDR,
     service_cidrs: Sequence[str] = (),
+    pod_network: bool = True,
 ) -> NodeNetwork:
     """Create a node with its link to the switch, its bridge for pods, and routes to and from
     `others`, the existing nodes.
@@ -188,111 +191,161 @@ def create_node(
     Otherwise a connection started just before the rules of its Service exist would remain in
     conntrack without DNAT, and hang.
 
+    Without `pod_network`, the node gets no bridge, routes or masquerading for pods, which are left
+    to an add-on.
+
     Raises OSError after undoing everything.
     """
-    pod_cidr, _, second_cidr = pod_cidr.partition(",")
-    cluster_cidr, _, all_six = cluster_cidr.partition(",")
-    link = f"node-{index}"
-    address = switch.node_address(index)
-    prefix = ipaddress.IPv4Network(switch.subnet).prefixlen
-    gateway = str(ipaddress.IPv4Network(pod_cidr)[1])
-    netns = namespaces.create(namespace_name(switch.cluster, name or link))
+    netns = namespaces.create(namespace_name(switch.cluster, name or f"node-{index}"))
+    node = plan_node(switch, index, pod_cidr, netns)
     try:
-        namespaces.set_sysctls(netns, ROUTER_SYSCTLS)
-        with Rtnl(switch.netns) as rtnl:
-            rtnl.add_veth(link, UPLINK, netns, bridge=SWITCH_BRIDGE)
-        with Rtnl(netns) as rtnl:
-            rtnl.set_up("lo")
-            rtnl.set_up(UPLINK)
-            rtnl.add_address(UPLINK, f"{address}/{prefix}")
-            rtnl.set_route("0.0.0.0/0", gateway=switch.gateway or switch.host_address)
-            rtnl.add_bridge(POD_BRIDGE, hardware_address(gateway), rtnl.mtu(UPLINK))
-            prefix = ipaddress.IPv4Network(pod_cidr).prefixlen
-            rtnl.add_address(POD_BRIDGE, f"{gateway}/{prefix}")
+        _connect(switch, node)
+        if pod_network:
+            _add_pod_bridge(node, others)
             for other in others:
-                rtnl.set_route(other.pod_cidr, gateway=other.address)
-        node = NodeNetwork(switch.cluster, index, netns, address, pod_cidr)
-        _masquerade(switch, node, cluster_cidr, service_cidrs)
-        for other in others:
-            with Rtnl(other.netns) as rtnl:
-                rtnl.set_route(pod_cidr, gateway=address)
-        if second_cidr:
-            all_six = all_six or CLUSTER_CIDR_SIX
-            node = _add_second_family(switch, node, second_cidr, others, all_six, service_cidrs)
+                with Rtnl(other.netns) as rtnl:
+                    _route_to(rtnl, node)
+        _add_rules(switch, node, cluster_cidr if pod_network else "", service_cidrs)
     except OSError:
         delete_node(switch.cluster, index, name)
         raise
     return node
 
 
-def _add_second_family(
+def plan_node(switch: Switch, index: int, pod_cidr: str, netns: str) -> NodeNetwork:
+    """Return the addresses of a node. `pod_cidr` as for `create_node`."""
+    four, _, six = pod_cidr.partition(",")
+    second_address = str(switch.second_subnet[FIRST_NODE_ADDRESS + index]) if six else ""
+    address = switch.node_address(index)
+    return NodeNetwork(switch.cluster, index, netns, address, four, second_address, six)
+
+
+def find_switch(cluster: str, subnet: str) -> Switch:
+    """Return the switch of a running cluster. Raises OSError."""
+    network = ipaddress.IPv4Network(subnet)
+    netns = namespaces.path_of(namespace_name(cluster, SWITCH))
+    with Rtnl(netns) as rtnl:
+        is_router = any(address.ip == network[2] for address in rtnl.addresses())
+    gateway = str(network[2]) if is_router else ""
+    return Switch(cluster, netns, host_interface(cluster), str(network[1]), subnet, gateway)
+
+
+def reset_node(
     switch: Switch,
     node: NodeNetwork,
-    cidr: str,
-    others: Sequence[NodeNetwork],
-    cluster_cidr: str,
-    service_cidrs: Sequence[str],
-) -> NodeNetwork:
+    *,
+    others: Sequence[NodeNetwork] = (),
+    cluster_cidr: str = CLUSTER_CIDR,
+    service_cidrs: Sequence[str] = (),
+    pod_network: bool = True,
+) -> None:
+    """Leave a node only what `create_node` gave it, as after a reboot. Raises OSError."""
+    with Rtnl(node.netns) as rtnl:
+        # Its neighbours remember this address.
+        mac = rtnl.hardware_address(UPLINK) if rtnl.has_link(UPLINK) else ""
+    wipe(node.netns)
+    _connect(switch, node, mac)
+    if pod_network:
+        _add_pod_bridge(node, others)
+    _add_rules(switch, node, cluster_cidr if pod_network else "", service_cidrs)
+
+
+def _connect(switch: Switch, node: NodeNetwork, mac: str = "") -> None:
+    """Link an empty namespace to the switch."""
+    namespaces.set_sysctls(node.netns, ROUTER_SYSCTLS)
+    with Rtnl(switch.netns) as rtnl:
+        rtnl.delete_link(f"node-{node.index}")  # an add-on may have moved the other end
+        rtnl.add_veth(f"node-{node.index}", UPLINK, node.netns, bridge=SWITCH_BRIDGE)
+    with Rtnl(node.netns) as rtnl:
+        if mac:
+            rtnl.set_hardware_address(UPLINK, mac)
+        rtnl.set_up("lo")
+        rtnl.set_up(UPLINK)
+        prefix = ipaddress.IPv4Network(switch.subnet).prefixlen
+        rtnl.add_address(UPLINK, f"{node.address}/{prefix}")
+        rtnl.set_route("0.0.0.0/0", gateway=switch.gateway or switch.host_address)
+    if node.second_cidr:
+        _connect_second_family(switch, node)
+
+
+def _connect_second_family(switch: Switch, node: NodeNetwork) -> None:
     """Add IPv6 to a node. The host's interface gets its address with the first node."""
     subnet = switch.second_subnet
-    address = str(subnet[FIRST_NODE_ADDRESS + node.index])
-    host_address = str(subnet[1])
     with Rtnl() as host:
-        host.add_address(switch.interface, f"{host_address}/{subnet.prefixlen}")
+        host.add_address(switch.interface, f"{subnet[1]}/{subnet.prefixlen}")
     namespaces.set_sysctls(node.netns, SIX_SYSCTLS)
-    network = ipaddress.IPv6Network(cidr)
     with Rtnl(node.netns) as rtnl:
-        rtnl.add_address(UPLINK, f"{address}/{subnet.prefixlen}")
-        rtnl.set_route("::/0", gateway=host_address)
-        rtnl.add_address(POD_BRIDGE, f"{network[1]}/{network.prefixlen}")
-        # A router looks for neighbors from a link-local address, and forwards nothing without one.
-        # The kernel's own become usable only after up to two seconds.
-        for link in (UPLINK, POD_BRIDGE):
-            rtnl.add_address(link, f"fe80::{FIRST_NODE_ADDRESS + node.index:x}/64")
+        rtnl.add_address(UPLINK, f"{node.second_address}/{subnet.prefixlen}")
+        rtnl.add_address(UPLINK, _link_local_address(node))
+        rtnl.set_route("::/0", gateway=str(subnet[1]))
+
+
+def _link_local_address(node: NodeNetwork) -> str:
+    """A router looks for neighbors from a link-local address, and forwards nothing without one.
+
+    The kernel's own become usable only after up to two seconds.
+    """
+    return f"fe80::{FIRST_NODE_ADDRESS + node.index:x}/64"
+
+
+def _add_pod_bridge(node: NodeNetwork, others: Sequence[NodeNetwork]) -> None:
+    """Give a node its bridge for pods, and its routes to the pods of other nodes."""
+    ranges = [ipaddress.ip_network(cidr) for cidr in (node.pod_cidr, node.second_cidr) if cidr]
+    with Rtnl(node.netns) as rtnl:
+        rtnl.add_bridge(POD_BRIDGE, hardware_address(str(ranges[0][1])), rtnl.mtu(UPLINK))
+        for network in ranges:
+            rtnl.add_address(POD_BRIDGE, f"{network[1]}/{network.prefixlen}")
+        if node.second_cidr:
+            rtnl.add_address(POD_BRIDGE, _link_local_address(node))
         for other in others:
-            rtnl.set_route(other.second_cidr, gateway=other.second_address)
-    for other in others:
-        with Rtnl(other.netns) as rtnl:
-            rtnl.set_route(cidr, gateway=address)
-    rules = f"""\
-*nat
-:K8SLITE-EGRESS - [0:0]
--A POSTROUTING -s {cidr} -j K8SLITE-EGRESS
--A K8SLITE-EGRESS -d {cluster_cidr} -j RETURN
--A K8SLITE-EGRESS -d {host_address}/128 -j MASQUERADE
--A K8SLITE-EGRESS -d {subnet} -j RETURN
--A K8SLITE-EGRESS -d ff00::/8 -j RETURN
--A K8SLITE-EGRESS -j MASQUERADE
-COMMIT
-"""
-    with namespaces.inside(node.netns):
-        rules += _refusals(service_cidrs, 6)
-        _restore(["ip6tables-restore", "--noflush"], rules, node.netns)
-    return attrs.evolve(node, second_address=address, second_cidr=cidr)
+            _route_to(rtnl, other)
 
 
-def _masquerade(
+def _route_to(rtnl: Rtnl, node: NodeNetwork) -> None:
+    rtnl.set_route(node.pod_cidr, gateway=node.address)
+    if node.second_cidr:
+        rtnl.set_route(node.second_cidr, gateway=node.second_address)
+
+
+def _add_rules(
     switch: Switch, node: NodeNetwork, cluster_cidr: str, service_cidrs: Sequence[str]
 ) -> None:
+    """Reject packets to unknown Services, and masquerade pods unless `cluster_cidr` is empty."""
+    all_four, _, all_six = cluster_cidr.partition(",")
+    rules = {4: _refusals(service_cidrs, 4)}
+    if cluster_cidr:
+        outside = f"{switch.host_address}/32", str(control_plane_range(switch.subnet))
+        inside = switch.subnet, "224.0.0.0/4"
+        rules[4] += _masquerading(node.pod_cidr, all_four, outside, inside)
+    if node.second_cidr:
+        rules[6] = _refusals(service_cidrs, 6)
+    if node.second_cidr and cluster_cidr:
+        host, inside = f"{switch.second_subnet[1]}/128", (str(switch.second_subnet), "ff00::/8")
+        rules[6] += _masquerading(node.second_cidr, all_six or CLUSTER_CIDR_SIX, [host], inside)
+    with namespaces.inside(node.netns):
+        for version, text in rules.items():
+            _restore([RESTORE[version], "--noflush"], text, node.netns)
+
+
+def _masquerading(
+    pod_cidr: str, cluster_cidr: str, outside: Sequence[str], inside: Sequence[str]
+) -> str:
     """Masquerade packets of pods that leave the cluster, since nobody outside has a route back.
 
-    That includes the host and the control planes. Traffic between pods and nodes is never changed.
+    `outside` has the host and the control planes, which lie within the ranges `inside`. Traffic
+    between pods and nodes is never changed.
     """
-    rules = f"""\
-*nat
-:K8SLITE-EGRESS - [0:0]
--A POSTROUTING -s {node.pod_cidr} -j K8SLITE-EGRESS
--A K8SLITE-EGRESS -d {cluster_cidr} -j RETURN
--A K8SLITE-EGRESS -d {switch.host_address}/32 -j MASQUERADE
--A K8SLITE-EGRESS -d {control_plane_range(switch.subnet)} -j MASQUERADE
--A K8SLITE-EGRESS -d {switch.subnet} -j RETURN
--A K8SLITE-EGRESS -d 224.0.0.0/4 -j RETURN
--A K8SLITE-EGRESS -j MASQUERADE
-COMMIT
-"""
-    with namespaces.inside(node.netns):
-        rules += _refusals(service_cidrs, 4)
-        _restore(["iptables-restore", "--noflush"], rules, node.netns)
+    lines = [
+        "*nat",
+        ":K8SLITE-EGRESS - [0:0]",
+        f"-A POSTROUTING -s {pod_cidr} -j K8SLITE-EGRESS",
+        f"-A K8SLITE-EGRESS -d {cluster_cidr} -j RETURN",
+        *(f"-A K8SLITE-EGRESS -d {cidr} -j MASQUERADE" for cidr in outside),
+        *(f"-A K8SLITE-EGRESS -d {cidr} -j RETURN" for cidr in inside),
+        "-A K8SLITE-EGRESS -j MASQUERADE",
+        "COMMIT",
+    ]
+    return "\n".join(lines) + "\n"
 
 
 def _refusals(service_cidrs: Sequence[str], version: int) -> str:

@@ -11,6 +11,7 @@ from k8slite.api.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from k8slite.client.informer import open_informers
 from k8slite.network.announce import Announcer, holder, plan
 from k8slite.network.namespaces import command_inside
+from k8slite.network.netlink import Rtnl
 from k8slite.proxy.modes.iptables.writer import IptablesWriter
 from k8slite.proxy.table import build_table
 from raftkv.base.nursery import open_background
@@ -54,6 +55,7 @@ def test_only_ready_nodes_and_with_local_only_those_with_endpoints() -> None:
     for number in (1, 2):
         ends = [endpoint_slice(endpoint("10.244.1.2", f"node-{number}"))]
         assert plan([local], ends, nodes, POOL) == {"192.0.2.9": f"node-{number}"}
+    assert plan([balanced("192.0.2.9", loadBalancerClass="other")], [], nodes, POOL) == {}
     assert plan([balanced("198.51.100.1"), service()], [], nodes, POOL) == {}
 
 
@@ -71,6 +73,8 @@ async def test_the_host_reaches_an_address_and_goes_on_when_its_node_is_lost() -
             writer = IptablesWriter("10.244.0.0/16", command=command_inside(there.netns, []))
             await writer.sync(build_table([one], slices, f"node-{number}"))
             api.add(NODES, node(f"node-{number}"))
+            with Rtnl(there.netns) as rtnl:  # as kube-vip would
+                rtnl.add_address("eth0", f"{pool}{100 + number}/32")
         api.add(SERVICES, one)
         api.add(ENDPOINT_SLICES, slices[0])
         async with open_informers(api, MemoryHost()) as informers, open_background() as nursery:
@@ -90,6 +94,8 @@ async def test_the_host_reaches_an_address_and_goes_on_when_its_node_is_lost() -
                         await trio.sleep(0.01)
 
             first = await held_by()
+            with Rtnl(lab.nodes[first - 1].netns) as rtnl:
+                assert (f"{pool}{100 + first}", "eth0") in rtnl.labelled_addresses()
             answers = lab.ask_often("/proc/self/ns/net", address, 80, 16)
             assert {answer.split()[0] for answer in answers} == {"web-1", "web-2"}
             api.set_status(

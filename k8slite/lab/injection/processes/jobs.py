@@ -78,16 +78,13 @@ def _set_switch_rules(context: Context, job: SetSwitchRules) -> str:
 
 
 def _signal_node_pods(context: Context, job: SignalNodePods) -> None:
-    from k8slite.kubelet.cleanup import cleanup, processes_of
+    from k8slite.kubelet.cleanup import processes_of
+    from k8slite.lab.injection.processes.reboot import power_off
 
-    root = context.layout.node(job.node)
     if job.action == "kill":
-        cleanup(root)
-        if context.spec.bridged:
-            from k8slite.lab.injection.processes.pods.unplugging import unplug_pods
-
-            unplug_pods(context.layout.network(context.spec.name), job.node)
+        power_off(context, job.node)
         return
+    root = context.layout.node(job.node)
     number = signal.SIGSTOP if job.action == "pause" else signal.SIGCONT
     still_paused = stopped_processes(context.layout)  # by faults of their own
     for pid in (each for each in processes_of(root) if each not in still_paused):

@@ -1,0 +1,95 @@
+"""A node's network after a reboot has what it was created with, and nothing that others added."""
+
+from __future__ import annotations
+
+import re
+import shutil
+
+import pytest
+
+from k8slite.cloud.machines import NodeAddresses
+from k8slite.network import topology
+from k8slite.network.routes import NodeRoutes
+from tests.k8slite.network.lab import SERVICE_CIDRS, Lab, open_lab
+
+pytestmark = [
+    pytest.mark.root,
+    pytest.mark.tool("iptables-restore"),
+    pytest.mark.tool("ip"),
+    pytest.mark.tool("nft"),
+    pytest.mark.tool("busybox"),
+]
+
+LISTINGS = """
+ip -o link; ip -o address | grep -v 'fe80::.*:.*:'
+ip route show table all | grep -v '^[a-z]* *f[ef]'
+ip rule; ip -6 rule; nft list tables; iptables -S; iptables -t nat -S; ip6tables -t nat -S
+"""
+ADD_ON = """
+ip link add tunnel0 type bridge; ip link set tunnel0 up; ip address add 192.0.2.1/24 dev tunnel0
+ip address add 192.0.2.7/32 dev eth0; ip address add 192.0.2.8/32 dev lo
+ip address add 2001:db8::7/128 dev eth0; ip link set eth0 mtu 1400
+ip route add blackhole 198.51.100.0/24; ip route add blackhole 2001:db8:1::/64
+ip route add local default dev lo table 7
+ip rule add fwmark 7 table 7; ip -6 rule add fwmark 7 table 7
+ip rule add priority 100 table local; ip rule delete priority 0
+iptables -N ADD-ON; iptables -P FORWARD DROP; iptables -t nat -F; nft add table inet addon
+"""
+OPTIONAL = {
+    "iptables-legacy": ("iptables-legacy -P FORWARD DROP", "iptables-legacy -S | grep DROP"),
+    "ipset": (
+        "ipset create addon hash:ip; iptables -A ADD-ON -m set --match-set addon src -j DROP",
+        "ipset list -n",
+    ),
+}
+
+
+def shell(lab: Lab, script: str, *flags: str) -> str:
+    done = lab.run(lab.nodes[0].netns, ["sh", *flags, "-c", script])
+    assert not (flags and done.returncode), done.stderr
+    # Interfaces get new indexes, and a bridge has no carrier until it has a port.
+    return re.sub(r"(?m)^\d+: |@if\d+|<.*>|state \w+| linkdown", "", done.stdout)
+
+
+def test_a_reset_node_is_as_it_was_created_and_works() -> None:
+    with open_lab("reset", 2) as lab:
+        node, other = lab.nodes
+        far = lab.pod("far", 2, 2)
+        created = shell(lab, LISTINGS)
+        lab.pod("dead", 1, 2)
+        shell(lab, ADD_ON, "-e")
+        installed = [pair for program, pair in OPTIONAL.items() if shutil.which(program)]
+        for change, listing in installed:
+            shell(lab, change, "-e")
+            assert shell(lab, listing)
+
+        switch = topology.find_switch(lab.cluster, lab.switch.subnet)
+        assert switch == lab.switch
+        topology.reset_node(switch, node, others=[other], service_cidrs=SERVICE_CIDRS)
+
+        assert sorted(shell(lab, LISTINGS).splitlines()) == sorted(created.splitlines())
+        assert [shell(lab, listing) for _, listing in installed] == [""] * len(installed)
+        lab.pod("new", 1, 3)
+        assert lab.pings(far, "10.244.1.3")
+        assert lab.pings(far, "fd00:10:244:1::3")
+
+
+def test_routes_of_other_programs_stay_while_a_node_lives() -> None:
+    with open_lab("reset", 2) as lab:
+        places = {
+            f"node-{node.index}": NodeAddresses(node.address, node.pod_cidr) for node in lab.nodes
+        }
+        gateway = lab.switch.host_address
+        script = f"""
+        ip route add 192.0.2.0/24 via {gateway}; ip route add 10.244.9.0/26 via {gateway}
+        ip route add 198.51.100.0/24 via {gateway} table 7
+        ip route replace 10.244.2.0/24 via {gateway}
+        """
+        shell(lab, script, "-e")
+        before = shell(lab, "ip -4 route show table all")
+        NodeRoutes(lab.cluster).ensure(places)
+        assert shell(lab, "ip -4 route show table all") == before
+
+        shell(lab, "ip route delete 10.244.2.0/24", "-e")
+        NodeRoutes(lab.cluster).ensure(places)
+        assert f"10.244.2.0/24 via {lab.nodes[1].address}" in shell(lab, "ip route")
