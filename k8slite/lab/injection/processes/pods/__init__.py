@@ -43,8 +43,9 @@ stress.py stressor.py                 CPU and memory stress
 Networks:
 filters.py traffic.py shaping.py packets.py
                                       decide what happens to each packet
-node_network.py packet_queue.py unplugging.py
+node_network.py packet_hooks.py packet_queue.py
                                       apply that in the nodes' namespaces
+node_links.py                         read what a network add-on has made of a node
 relays.py relayed_net.py              apply it in the proxies' relays, for pods that are processes
 resets.py connections.py              reset TCP connections
 

@@ -24,6 +24,7 @@ from k8slite.lab.targets.system_pods import why_no_target
 
 __all__ = ["AimedAction", "AimedFault", "addresses_of", "aim", "evidence_of", "filter_of", "ips_of"]
 
+BYPASSED: Final = "pods whose packets bypass the fault"
 HOST_NETWORK: Final = "pods with hostNetwork are not affected: aim at their node instead"
 
 
@@ -169,12 +170,17 @@ def addresses_of(pods: Iterable[PodInfo]) -> frozenset[bytes]:
     return frozenset(packed(ip) for pod in own for ip in ips_of(pod.obj))
 
 
-def filter_of(fault_id: int, aimed: AimedAction, pods: Sequence[PodInfo]) -> Filter:
-    """The filter for a fault of the network or of DNS, whose addresses are no host names."""
+def filter_of(
+    fault_id: int, aimed: AimedAction, pods: Sequence[PodInfo], more: Sequence[str] = ()
+) -> Filter:
+    """The filter for a fault of the network or of DNS, whose addresses are no host names.
+
+    `more` has the addresses that the nodes among its peers have now.
+    """
     part = aimed.fault
     if isinstance(part.effect, DnsFailure):  # it acts on the answers
         part = attrs.evolve(part, outgoing=False, incoming=True)
-    ranges = map(split_address, part.addresses)
+    ranges = map(split_address, (*part.addresses, *more))
     networks = tuple((ipaddress.ip_network(text, strict=False), port) for text, port in ranges)
     own, peers = map(addresses_of, aimed.update(pods))
     return Filter(fault_id, part, own, peers, networks)
@@ -194,6 +200,8 @@ def _proven_by(aimed: AimedFault, counted: Counter[str]) -> Evidence:
     effects = [part.fault.effect for part in aimed.parts]
     is_limit = any(isinstance(effect, Shaping) and effect.buckets for effect in effects)
     proofs = {traits_of(effect).proof for effect in effects} - {""}
+    if BYPASSED in counters:
+        return Evidence(False, text, counters, injector_failed=True)
     proving = counters.keys() & proofs if proofs else counters.keys() - {"packets passed"}
     if proving or (counters and is_limit):
         return Evidence(True, text, counters)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import logging
 from typing import Final, TypeVar
 
@@ -124,10 +123,8 @@ class PodFaults:
         names = {str(target).removeprefix("host:") for target in targets_of(fault)}
         for number in self._cluster.spec.node_numbers:
             if (name := self._cluster.spec.node_name(number)) in names:
-                ranges = place.pod_cidr(number).split(",")
-                gateways = [str(ipaddress.ip_network(each)[1]) for each in ranges]
                 own = place.node_address(number), place.second_node_address(number)
-                found[name] = [*filter(None, own), *gateways]
+                found[name] = [*filter(None, own)]  # the injector reads its other addresses
         if isinstance(fault.effect, PodFault) and fault.effect.addresses:
             found |= await self._external_targets(fault.effect)
         return found

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from k8slite.lab.injection.processes.pods import aiming
 from k8slite.lab.injection.processes.pods.mechanism import Part, PodCluster, PodMechanism
@@ -10,6 +10,7 @@ from k8slite.lab.injection.processes.pods.node_network import NodeNetworks
 from k8slite.lab.injection.processes.pods.relays import Relays
 from k8slite.lab.injection.processes.pods.traffic import PacketEffect
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.lab.targets.resolution import NoTarget
 
 __all__ = ["PacketFilters"]
 
@@ -25,6 +26,38 @@ class PacketFilters(PodMechanism[PacketEffect]):
             if spec.bridged
             else Relays(layout.socket.parent, cluster.traffic)
         )
+        # The built-in network is known to pass every packet through the node's hooks.
+        self._has_plugins = bool(spec.bridged and spec.cni_conf)
+        self._checked: set[tuple[int, str, str]] = set()
+        """The fault, pod and address of each link that was found to pass the hooks, or not to."""
+
+    async def check(self, part: Part[PacketEffect]) -> list[str]:
+        for reason in self._bypasses(part):
+            raise NoTarget(f"{reason}; faults of whole nodes, and reset, still work")
+        return []
+
+    def _bypasses(self, part: Part[PacketEffect]) -> Iterator[str]:
+        """Say which of a part's pods are out of its reach. Each is checked once it is connected."""
+        if not self._has_plugins:
+            return
+        from k8slite.lab.injection.processes.pods.node_links import NOT_ROUTED, why_bypassed
+
+        own, peers = part.aimed.update(self.cluster.pods.all())
+        unchecked: dict[str, dict[str, PodInfo]] = {}
+        for pod in (pod for pod in (*own, *peers) if pod.node and not pod.has_ended):
+            for address in aiming.ips_of(pod.obj):
+                if (part.id, pod.uid, address) not in self._checked:
+                    unchecked.setdefault(self.cluster.namespace_of(pod.node), {})[address] = pod
+        unchecked.pop("", None)
+        table = self.cluster.list_processes()
+        for netns, pods in unchecked.items():
+            for address, reason in why_bypassed(netns, pods).items():
+                pod = pods[address]
+                if reason == NOT_ROUTED and not table.containers_of(pod):
+                    continue  # its node is dead, or its address is from before
+                self._checked.add((part.id, pod.uid, address))
+                if reason:
+                    yield f"the packets of {pod.key} bypass the hooks of pod faults: {reason}"
 
     async def apply(self, parts: Sequence[Part[PacketEffect]]) -> None:
         pods = self.cluster.pods.all() if parts else []
@@ -32,4 +65,10 @@ class PacketFilters(PodMechanism[PacketEffect]):
         for pod in pods:
             by_node.setdefault(pod.node, []).append(pod)
         local = {node: aiming.addresses_of(each) for node, each in by_node.items() if node}
-        await self._network.apply([aiming.filter_of(p.id, p.aimed, pods) for p in parts], local)
+        await self._network.apply([self.cluster.filter_of(part, pods) for part in parts], local)
+        ids = {part.id for part in parts}
+        self._checked = {key for key in self._checked if key[0] in ids}
+        for part in parts:
+            for reason in self._bypasses(part):
+                self.ledger.counters[part.id][aiming.BYPASSED] += 1
+                self.ledger.observed[part.id].append(reason)

@@ -214,7 +214,7 @@ class _PodInjector:
         found = request.addresses
         for index, part in enumerate(parts):
             addresses = tuple(a for name in (*part.addresses, *part.hosts) for a in found[name])
-            parts[index] = attrs.evolve(part, addresses=addresses, hosts=())
+            parts[index] = attrs.evolve(part, addresses=addresses)
             if isinstance(part.effect, FailingCalls):
                 seeded = attrs.evolve(part.effect, seed=request.seed)
                 parts[index] = attrs.evolve(parts[index], effect=seeded)

@@ -14,13 +14,15 @@ import trio
 from k8slite.client.client import Client
 from k8slite.cluster.components.context import Context
 from k8slite.lab.faults.pod_faults import PodEffect, PodFault
-from k8slite.lab.injection.processes.pods.aiming import AimedAction
+from k8slite.lab.injection.processes.pods.aiming import AimedAction, filter_of
 from k8slite.lab.injection.processes.pods.known_pods import KnownPods
 from k8slite.lab.injection.processes.pods.ledger import Ledger
 from k8slite.lab.injection.processes.pods.processes import ProcessTable
 from k8slite.lab.injection.processes.pods.tracers import Tracers
-from k8slite.lab.injection.processes.pods.traffic import Traffic
+from k8slite.lab.injection.processes.pods.traffic import Filter, Traffic
 from k8slite.lab.targets.pods import PodInfo
+from k8slite.network import namespaces
+from k8slite.network.addresses import namespace_name
 
 __all__ = ["API_SECONDS", "START_SECONDS", "Part", "PodCluster", "PodMechanism"]
 
@@ -45,6 +47,24 @@ class PodCluster:
         self.tracers = Tracers(context, nursery)
         self._admitted: dict[str, tuple[float, float]] = {}
         """By the uid of a pod: when a start was last allowed, on trio's clock and since 1970."""
+        self._tunnels: dict[str, list[str]] = {}
+
+    def namespace_of(self, node: str) -> str:
+        """Return the path of a node's network namespace, or "" if it has none."""
+        name = namespace_name(self.context.layout.network(self.context.spec.name), node)
+        return namespaces.path_of(name) if name in namespaces.names() else ""
+
+    def filter_of(self, part: Part[PodEffect], pods: Sequence[PodInfo]) -> Filter:
+        """Return a part's filter, with the addresses that its peers have now. Raises OSError."""
+        more = []
+        for node in part.fault.hosts:
+            if netns := self.namespace_of(node):
+                from k8slite.lab.injection.processes.pods.node_links import tunnel_addresses
+
+                # A dead node has none, and will probably get the same again.
+                self._tunnels[node] = tunnel_addresses(netns) or self._tunnels.get(node, [])
+                more += self._tunnels[node]
+        return filter_of(part.id, part.aimed, pods, more)
 
     def list_processes(self) -> ProcessTable:
         return ProcessTable(self.context.layout.nodes, self.context.spec.runtime)

@@ -7,29 +7,27 @@ import heapq
 import itertools
 import math
 import socket
-import subprocess
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import trio
 
 from k8slite.lab.injection.processes.pods import packets
+from k8slite.lab.injection.processes.pods.packet_hooks import PacketHooks
 from k8slite.lab.injection.processes.pods.packet_queue import PacketQueue, verdict
 from k8slite.lab.injection.processes.pods.traffic import (
-    CHAINS,
     MARK,
     QUEUES,
     Filter,
     Traffic,
     points_of,
-    rules_of,
+    queue_rules,
 )
 from k8slite.network import namespaces
 from k8slite.network.addresses import namespace_name
 
 __all__ = ["NodeNetworks"]
 
-PROGRAMS: Final = {4: "iptables", 6: "ip6tables"}
 REMEDY: Final = "if the kernel lacks NFQUEUE, run `sudo modprobe -a nfnetlink_queue xt_NFQUEUE`"
 
 
@@ -59,7 +57,7 @@ class NodeNetworks:
     async def _update(self, name: str, filters: Sequence[Filter], local: Collection[bytes]) -> None:
         netns = namespace_name(self._cluster, name)
         exists = netns in namespaces.names()
-        rules = rules_of(filters, local) if exists else {}
+        rules = queue_rules(filters, local) if exists else []
         if name not in self._nodes:
             if not rules:
                 return
@@ -70,7 +68,7 @@ class NodeNetworks:
         node.release_healed()
         try:
             if exists:
-                await node.write(rules)
+                await trio.to_thread.run_sync(node.hooks.write, rules)
         finally:
             if not rules:
                 self._nodes.pop(name).close()
@@ -91,7 +89,7 @@ class _Node:
         self.local: Collection[bytes] = ()
         self._netns = netns
         self._traffic = traffic
-        self._written: dict[int, list[str]] = {}
+        self.hooks = PacketHooks(netns)
         self._held: list[_Judged] = []
         """The delayed packets, as a heap by the time at which they are due."""
         self._order = itertools.count()
@@ -153,30 +151,5 @@ class _Node:
         held, self._held = self._held, []
         self._release(sorted(held))
         self._queue.send([verdict(queued, accept=True) for queued in self._queue.receive()])
+        self.hooks.close()
         self._running.cancel()
-
-    async def write(self, rules: Mapping[int, list[str]]) -> None:
-        """Replace the rules. Raises OSError."""
-        for version in PROGRAMS:
-            wanted = rules.get(version, [])
-            if wanted != self._written.get(version, []):
-                await trio.to_thread.run_sync(self._restore, version, wanted)
-                self._written[version] = wanted
-
-    def _restore(self, version: int, rules: Sequence[str]) -> None:
-        program, jumps = PROGRAMS[version], []
-        with namespaces.inside(self._netns):
-            if version not in self._written:
-                present = _run([program, "--wait", "-t", "mangle", "-S"])
-                jumps = [f"-A {hook} -j {chain}" for hook, chain in CHAINS.items()]
-                jumps = [jump for jump in jumps if jump not in present]
-            emptied = [f":{chain} - [0:0]" for chain in CHAINS.values()]
-            text = "\n".join(["*mangle", *emptied, *jumps, *rules, "COMMIT", ""])
-            _run([f"{program}-restore", "--wait", "--noflush"], text)
-
-
-def _run(command: list[str], text: str = "") -> str:
-    done = subprocess.run(command, input=text, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise OSError(f"{command[0]}: {' '.join(done.stderr.split())}")
-    return done.stdout

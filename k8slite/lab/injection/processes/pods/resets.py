@@ -9,7 +9,6 @@ from collections.abc import Callable, Sequence
 import trio
 
 from k8slite.lab.faults.effect_values import Resets
-from k8slite.lab.injection.processes.pods import aiming
 from k8slite.lab.injection.processes.pods.connections import Endpoint, connections_of, reset
 from k8slite.lab.injection.processes.pods.mechanism import Part, PodCluster, PodMechanism
 from k8slite.lab.targets.pods import PodInfo
@@ -60,7 +59,7 @@ class ConnectionResets(PodMechanism[Resets]):
         async with self._turn:
             pods = self.cluster.pods.all()
             own, peers = part.aimed.update(pods)
-            between = aiming.filter_of(part.id, part.aimed, pods)
+            between = self.cluster.filter_of(part, pods)
             sides: list[tuple[list[PodInfo], Callable[[Endpoint], bool]]] = [
                 (own, lambda far: far.address in between.peers or between.is_peer(*far)),
                 # A client sees only the address of a Service, but its server sees the client.

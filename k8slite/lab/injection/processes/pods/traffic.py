@@ -43,12 +43,13 @@ __all__ = [
 
 PREROUTING, FORWARD, POSTROUTING = 0, 2, 4
 """The hooks of netfilter, by their numbers in the kernel."""
-CHAINS: Final = {hook: f"K8SLITE-CHAOS-{hook}" for hook in ("PREROUTING", "FORWARD", "POSTROUTING")}
+HOOKS: Final = {"PREROUTING": PREROUTING, "FORWARD": FORWARD, "POSTROUTING": POSTROUTING}
+CHAINS: Final = {hook: f"K8SLITE-CHAOS-{hook}" for hook in HOOKS}
 REQUESTS, OTHERS = QUEUES = (4100, 4101)
 """The queue's number tells what only conntrack knows: whether the sender is the client."""
 MARK: Final = 0x20_0000
 """The firewall mark of the injector's replacement packets, which are not judged again."""
-SKIP_OURS: Final = f"-A {CHAINS['POSTROUTING']} -m mark --mark {MARK}/{MARK} -j RETURN"
+SKIP_OURS: Final = f"-A {CHAINS['POSTROUTING']} -m mark --mark {MARK} -j RETURN"
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 PacketEffect = Shaping | DnsFailure
@@ -63,7 +64,7 @@ class Point(enum.Flag):
 
 
 def points_of(hook: int, queue: int) -> Point:
-    """Determine the direction of a packet that was queued by the rules from `rules_of`."""
+    """Determine the direction of a packet that was queued by one of the `queue_rules`."""
     if hook == POSTROUTING:
         return Point.ARRIVES | Point.BETWEEN if queue == REQUESTS else Point.ARRIVES
     return Point.LEAVES if hook == PREROUTING else Point.BETWEEN
@@ -110,33 +111,68 @@ class Filter:
         return any(parsed in network and only in (0, port) for network, only in self.networks)
 
 
-def rules_of(filters: Iterable[Filter], local: Collection[bytes]) -> dict[int, list[str]]:
-    """The rules that queue the affected packets of a node's pods, by IP version."""
-    found: set[tuple[int, bytes, str, str, int]] = set()
+class Match(enum.StrEnum):
+    """The packets of a pod that a rule queues, in the words of iptables."""
+
+    FROM = "-s"
+    TO = "-d"
+    UDP_DNS_TO = f"-p udp --sport {packets.DNS_PORT} -d"
+    TCP_DNS_TO = f"-p tcp --sport {packets.DNS_PORT} -d"
+    REQUEST_FROM = "-m conntrack --ctdir ORIGINAL -s"
+    INVALID_FROM = "-m conntrack --ctstate INVALID -s"
+    UNTRACKED_FROM = "-m conntrack --ctstate UNTRACKED -s"
+    REPLY_TO = "-m conntrack --ctdir REPLY -d"
+
+    @property
+    def is_source(self) -> bool:
+        return self.endswith("-s")
+
+
+class QueueRule(NamedTuple):
+    """A rule that sends some packets of the pod with this address to a queue."""
+
+    queue: int
+    pod: bytes
+    hook: str
+    match: Match
+
+
+def queue_rules(filters: Iterable[Filter], local: Collection[bytes]) -> list[QueueRule]:
+    """The rules that queue the affected packets of a node's pods."""
+    found: set[QueueRule] = set()
     for each in filters:
         fault = each.fault
         for pod in each.own.intersection(local) if each.networks or not fault.has_peers else ():
             if isinstance(fault.effect, DnsFailure):
-                for protocol in ("udp", "tcp"):
-                    match = f"-p {protocol} --sport {packets.DNS_PORT} -d"
-                    found.add((1, pod, "POSTROUTING", match, OTHERS))
+                for match in (Match.UDP_DNS_TO, Match.TCP_DNS_TO):
+                    found.add(QueueRule(OTHERS, pod, "POSTROUTING", match))
                 continue
             if fault.outgoing:
-                found.add((1, pod, "PREROUTING", "-s", OTHERS))
+                found.add(QueueRule(OTHERS, pod, "PREROUTING", Match.FROM))
             if fault.incoming:
-                found.add((1, pod, "POSTROUTING", "-d", OTHERS))
+                found.add(QueueRule(OTHERS, pod, "POSTROUTING", Match.TO))
         for pod in (each.own | each.peers).intersection(local) if each.peers else ():
-            # A packet is queued once at each hook, so the rule that tells more comes first.
-            found.add((0, pod, "POSTROUTING", "-m conntrack --ctdir ORIGINAL -s", REQUESTS))
-            found.add((0, pod, "POSTROUTING", "-m conntrack --ctstate INVALID -s", REQUESTS))
-            found.add((1, pod, "FORWARD", "-m conntrack --ctdir REPLY -d", OTHERS))
-    rules: dict[int, list[str]] = {}
-    for _, pod, hook, match, queue in sorted(found):
+            for match in (Match.REQUEST_FROM, Match.INVALID_FROM, Match.UNTRACKED_FROM):
+                found.add(QueueRule(REQUESTS, pod, "POSTROUTING", match))
+            found.add(QueueRule(OTHERS, pod, "FORWARD", Match.REPLY_TO))
+    # A packet is queued once at each hook, so the rules of REQUESTS, which tell more, come first.
+    return sorted(found)
+
+
+def iptables_lines(rules: Iterable[QueueRule]) -> dict[int, list[str]]:
+    """Write rules for iptables-restore, by IP version."""
+    lines: dict[int, list[str]] = {}
+    for queue, pod, hook, match in rules:
         address = ipaddress.ip_address(pod)
-        rules.setdefault(address.version, [SKIP_OURS]).append(
+        lines.setdefault(address.version, [SKIP_OURS]).append(
             f"-A {CHAINS[hook]} {match} {address} -j NFQUEUE --queue-num {queue} --queue-bypass"
         )
-    return rules
+    return lines
+
+
+def rules_of(filters: Iterable[Filter], local: Collection[bytes]) -> dict[int, list[str]]:
+    """The `queue_rules` for iptables-restore, by IP version."""
+    return iptables_lines(queue_rules(filters, local))
 
 
 class PacketVerdict(NamedTuple):
