@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from k8slite.apiserver.admission import optional
 from k8slite.apiserver.admission.certificates import may_approve, may_sign, no_master
 from k8slite.apiserver.admission.events import EventLimits
+from k8slite.apiserver.admission.host_paths import shared_host_paths
 from k8slite.apiserver.admission.ingresses import default_ingress_class
 from k8slite.apiserver.admission.limits import default_limits, within_limits
 from k8slite.apiserver.admission.namespaces import namespace_lifecycle
@@ -102,6 +103,8 @@ REFUSING: Final[tuple[Row, ...]] = (
     Row("OwnerReferencesPermissionEnforcement", may_set_owners, (EVERY,)),
     # Not in Kubernetes, which accepts policies whether or not anything enforces them.
     Row("NetworkPolicyEnforcement", unenforced_policy, ("networkpolicies.networking.k8s.io",)),
+    # Not in Kubernetes either, whose nodes are not the user's own machine.
+    Row("SharedHostPathWarning", shared_host_paths, ("pods", *MAKERS)),
 )
 EVENT_LIMITS: Final = "EventRateLimit"
 OPTIONAL: Final = frozenset(

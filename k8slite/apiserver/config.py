@@ -196,6 +196,10 @@ class ApiserverConfig:
     network_policy_refusal: str = ""
     network_policy_warning: str = ""
     """What the creator of a NetworkPolicy is told if the nodes would not enforce it."""
+    nodes_share_files: bool = field(default=False, kw_only=True)
+    """Whether to warn of writable `hostPath` volumes in system directories of this machine."""
+    mapped_host_paths: tuple[str, ...] = field(default=(), kw_only=True)
+    """The paths that are exempt from that warning, since the user has mapped them."""
 
     @property
     def service_cidrs(self) -> list[str]:

@@ -241,6 +241,8 @@ def _spec(
         proxy=choice.proxy,
         user_namespace=choice.user_namespace,
         ip_families="ipv4" if four else old.ip_families,
+        isolated_nodes=old.isolated_nodes and containers,
+        disable_default_cni=old.disable_default_cni and containers,
         cni_conf=old.cni_conf if containers else "",
         cni_bin_dir=old.cni_bin_dir if containers else "",
         node_cidr=arguments.node_cidr or "",  # the original may still have its range

@@ -15,6 +15,8 @@ FIELDS: Final = {
     "zones": "zones",
     "upstream": "upstream",
     "upstream_dir": "upstreamDir",
+    "isolated_nodes": "isolatedNodes",
+    "disable_default_cni": "disableDefaultCNI",
 }
 """Maps each flag of the temporary cluster to its field in a scenario's `cluster`."""
 
@@ -41,6 +43,10 @@ def add_flags(
     add_cluster_switch(group, "realistic", words)
     add("--upstream", action="store_true", help=UPSTREAM)
     add("--upstream-dir", metavar="DIR", type=_directory, help=UPSTREAM_DIR)
+    words = "give each node of the temporary cluster its own root file system and process 1"
+    add("--isolated-nodes", action="store_true", help=words)
+    words = "leave the pod network to an add-on, which the setup installs; implies --isolated-nodes"
+    add("--disable-default-cni", action="store_true", help=words)
     words = f"run up to N tests at once, each on its own cluster (default: {jobs})"
     add("-j", "--jobs", metavar="N", type=whole_number, help=words)
     where = group.add_mutually_exclusive_group()

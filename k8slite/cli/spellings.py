@@ -20,7 +20,7 @@ ALIASES: Final = {
 """An unambiguous name for each flag that means something else in another command."""
 NEWER_FLAGS: Final = {
     "chaos service": ("--realistic", "--upstream-dir"),
-    "chaos leader": ("--realistic", "--upstream-dir"),
+    "chaos leader": ("--realistic", "--upstream-dir", "--disable-default-cni"),
     "chaos database": (
         "--realistic",
         "--upstream-dir",
@@ -30,7 +30,7 @@ NEWER_FLAGS: Final = {
     ),
     "chaos search": ("--nodes", "--zones", "--upstream", "--upstream-dir"),
     "chaos stall-leases": ("--no-allow-idle",),
-    "up": ("--heartbeat-interval",),
+    "up": ("--heartbeat-interval", "--disable-default-cni"),
     "image build-python": ("--archive",),
 }
 """The flags that begin like a flag of an earlier release, which keeps its abbreviations."""

@@ -365,6 +365,11 @@ def _print_ready(
     done = colour(f"Cluster {name!r} is ready", "green")
     print(f"{done} after {seconds:.2f} s: {what}.")
     print(f"export KUBECONFIG={shlex.quote(str(layout.kubeconfig))}", flush=True)
+    if spec.disable_default_cni:
+        _tell(
+            "note: the nodes wait for a network, and are NotReady until an add-on such as Flannel "
+            f"or Calico runs on them; the pod range is {layout.read()[1].cluster_cidr}"
+        )
 
 
 class _Interrupts:

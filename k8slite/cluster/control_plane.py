@@ -153,6 +153,9 @@ def apiserver_config(context: Context) -> ApiserverConfig:
     if spec.service_node_port_range:
         first, last = map(int, spec.service_node_port_range.split("-"))
         config = attrs.evolve(config, node_port_first=first, node_port_last=last)
+    if spec.bridged and not spec.isolated_nodes:
+        mapped = tuple(mount.node_path for node in spec.node_settings for mount in node.mounts)
+        config = attrs.evolve(config, nodes_share_files=True, mapped_host_paths=mapped)
     return tuning.apiserver(_with_policy_limits(config, spec), context.timings, number)
 
 
@@ -162,7 +165,7 @@ def _with_policy_limits(config: ApiserverConfig, spec: ClusterSpec) -> Apiserver
         words = "NetworkPolicies are not enforced where pods are processes: see `k8slite doctor`"
         return attrs.evolve(config, network_policy_warning=words)
     # Other network plugins may enforce policies by their own means.
-    is_ours = spec.bridged and spec.nodes and spec.proxy != "none" and not spec.cni_conf
+    is_ours = spec.has_pod_network and spec.nodes and spec.proxy != "none" and not spec.cni_conf
     if is_ours and not shutil.which("nft"):
         from k8slite.cluster.host.requirements import install_command
 
@@ -278,7 +281,7 @@ async def open_controllers(
         identity=context.component.name,
     )
     routes: RouteProvider | None = None
-    if context.spec.bridged:
+    if context.spec.has_pod_network:
         from k8slite.network.routes import NodeRoutes
 
         routes = NodeRoutes(context.layout.network(context.spec.name), context.abroad)

@@ -13,6 +13,7 @@ volumes/ network.py               volumes, and loopback addresses
 
 The node:
 node/                             the Node object, its heartbeats, and pod admission
+host/                             what hostPath volumes, hostPID pods and CNI plugins see
 runtime/ images/ image_garbage.py
                                   container runtimes, images, and removal of unused images
 eviction/ eviction_thresholds.py  evict pods when resources run short

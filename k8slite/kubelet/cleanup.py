@@ -9,16 +9,17 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import signal
 import time
 from pathlib import Path
 
+from k8slite.kubelet.host.files import shut_down, tree_of
 from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.runtime.cri.containerd_files import arguments_of, remove_sockets, run_directory
 from k8slite.kubelet.runtime.local.oci import cgroups
 from k8slite.kubelet.runtime.local.process import MARK, marked, process_files
-from k8slite.kubelet.volumes.volume_files import mounts_below, unmount
+from k8slite.kubelet.volumes.volume_files import unmount_below
+from raftkv.base.linux.mounts import mounts_below, remove_tree
 
 PATIENCE_SECONDS = 5.0
 SHIM = b"runtime/shim/shim.py"
@@ -34,8 +35,8 @@ def leftovers(root_dir: str | Path) -> list[str]:
     found = [f"process {pid}: {_command(pid)}" for pid in processes_of(root)]
     found += [f"mount {path}" for path in mounts_below(root)]
     found += [f"cgroup {path}" for path in cgroups.groups_below(cgroups.parent_of(root))]
-    if run_directory(root).exists():
-        found.append(f"directory {run_directory(root)}")
+    outside = run_directory(root), tree_of(root).parent
+    found += [f"directory {path}" for path in outside if path.exists()]
     return found
 
 
@@ -57,19 +58,19 @@ def cleanup(root_dir: str | Path, *, delete: bool = False) -> None:
         if time.monotonic() > ends_at:
             raise OSError(f"cannot end what runs below {root}: {'; '.join(leftovers(root))}")
         time.sleep(0.01)
-    for path in mounts_below(root):
-        unmount(path)
+    shut_down(root)
+    unmount_below(root)
     remove_sockets(root)
     # Volumes are kept, as after a reboot; everything else of the pods' previous run is removed.
     lives = [path for path in root.glob("pods/*/*") if path.name != "volumes"]
     # CNI plugins keep their addresses on disk or in the API, until they are told to release them.
     network = [path for path in root.glob("network/*") if path.name != "cni"]
     for path in (root / "runtime", *network, *lives):
-        shutil.rmtree(path, ignore_errors=True)
+        remove_tree(path, ignore_errors=True)
         with contextlib.suppress(OSError):
             path.unlink()
     if delete:
-        shutil.rmtree(root, ignore_errors=True)
+        remove_tree(root, ignore_errors=True)
 
 
 def processes_of(root: Path) -> list[int]:

@@ -12,6 +12,7 @@ from k8slite.api.meta import Obj
 from k8slite.client.client import ClientConfig
 from k8slite.kubelet.devices.cdi import DIRECTORIES
 from k8slite.kubelet.eviction_thresholds import HARD, Threshold
+from k8slite.kubelet.host.interface import NodeHost
 from k8slite.kubelet.images.garbage import Policy
 from raftkv.base.alarm import until_beat
 from raftkv.base.host import Address
@@ -138,6 +139,16 @@ class KubeletConfig:
     """The address of a DNS server on this node that forwards to the host's name servers."""
     initial_labels: Mapping[str, str] = attrs.field(factory=dict)
     """Labels for a new Node. Unlike `labels`, a restart does not undo a user's edits of them."""
+    node_host: NodeHost | None = None
+    """The node's host, which has booted. Without one, it is the machine."""
+    network_problem: Callable[[], str] = str
+    """Returns why no pod can get an address yet, which keeps the node NotReady, or ""."""
+
+    @property
+    def host(self) -> NodeHost:
+        from k8slite.kubelet.host.shared import SharedHost
+
+        return self.node_host or SharedHost(Path(self.root_dir))
 
     @property
     def node_ips(self) -> tuple[str, ...]:

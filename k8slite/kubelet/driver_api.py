@@ -7,7 +7,7 @@ from k8slite.kubelet.devices import claim_messages
 from k8slite.kubelet.devices import messages as device_messages
 from k8slite.kubelet.plugins import messages as registration_messages
 from k8slite.kubelet.volumes.csi import messages as csi_messages
-from k8slite.kubelet.volumes.volume_files import mount_points
+from raftkv.base.linux.mounts import mount_points
 
 __all__ = [
     "CSI", "DEVICE_PLUGIN", "DEVICE_PLUGIN_REGISTER", "DEVICE_PLUGIN_VERSION", "DRA",

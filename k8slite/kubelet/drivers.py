@@ -73,7 +73,7 @@ async def open_drivers(
     """Accept driver registrations while the nursery is open."""
     paths = Paths(Path(config.root_dir))
     kinds = {DRA_PLUGIN: check_driver, CSI_PLUGIN: check_storage_driver}
-    registry = PluginRegistry(paths, kinds)
+    registry = PluginRegistry(paths, kinds, resolve=config.host.resolve)
     claims = ClaimManager(api, registry, paths.root, config.cdi_directories)
     await trio.to_thread.run_sync(claims.load)
     volumes = CsiVolumes(api, registry, paths, config.node_name)

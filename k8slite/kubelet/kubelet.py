@@ -318,8 +318,7 @@ async def open_kubelet(
 def _make_directories(paths: Paths, shared: bool) -> None:
     """Create the directories that pods may mount.
 
-    If `shared` is true, make mounts that drivers create there from their pods visible to the
-    kubelet.
+    If `shared` is true, the kubelet sees the mounts that drivers create there from their pods.
     """
     drivers = paths.pods, paths.plugins
     for path in (*drivers, paths.logs, paths.log_links, paths.node_logs / "pods"):

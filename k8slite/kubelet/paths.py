@@ -9,6 +9,7 @@ plugins/                        data of CSI drivers, and staged volumes
 var-log/containers/             links to the logs, for log collectors
 seccomp/                        seccomp profiles for pods (`type: Localhost`)
 plugins_registry/               registration sockets of drivers
+disk/                           the files of the node's host (see `host/files.py`)
 runtime/, network/              directories of the container runtime and the pod network
 """
 

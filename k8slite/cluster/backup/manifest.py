@@ -13,10 +13,12 @@ from k8slite.cluster.settings.spec import ClusterSpec, Place
 
 __all__ = ["FORMAT", "Manifest"]
 
-FORMAT: Final = 5
+FORMAT: Final = 6
 """The version of the archive and of everything in it. Format 1 has no sparse files. Since format 4,
 the numbers of control planes may have gaps. Since format 5, the store may be a snapshot of etcd.
+Format 6 is only for isolated nodes, whose pods an older k8slite would let write to the machine.
 """
+SHARED_HOST_FORMAT: Final = 5
 REVISION_MAX: Final = 2**62
 
 T = TypeVar("T")
@@ -38,7 +40,8 @@ class Manifest:
     images: bool = False
 
     def to_bytes(self) -> bytes:
-        stored = {"format": FORMAT, **attrs.asdict(self), "spec": self.spec.to_json()}
+        version = FORMAT if self.spec.isolated_nodes else SHARED_HOST_FORMAT
+        stored = {"format": version, **attrs.asdict(self), "spec": self.spec.to_json()}
         return json.dumps(stored, indent=1).encode() + b"\n"
 
     @classmethod

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -33,6 +32,7 @@ if TYPE_CHECKING:
     from k8slite.cluster.components.context import Context, Jobs
     from k8slite.cluster.store.interface import StoreData
     from k8slite.cluster.upstream.etcd_members import EtcdMembers
+from raftkv.base.linux.mounts import remove_tree
 
 __all__ = ["JOBS", "surplus"]
 
@@ -72,6 +72,7 @@ def _add_nodes(context: Context, job: AddNodes) -> dict[str, str]:
             others=nodes,
             cluster_cidr=place.cluster_cidr,
             service_cidrs=place.service_cidr.split(","),
+            pod_network=spec.has_pod_network,
         )
         nodes.append(node)
     return {spec.node_name(node.index): node.netns for node in nodes}
@@ -116,7 +117,7 @@ def _remove_surplus(context: Context, job: RemoveSurplus) -> None:
 
                 delete_node(layout.network(spec.name), _number_of(path.name, spec), path.name)
         if path.is_dir() and not path.is_symlink():
-            shutil.rmtree(path)
+            remove_tree(path)
         else:
             path.unlink()
 

@@ -87,6 +87,7 @@ def _network(context: Context, job: MakeNetwork) -> Network:
             others=nodes,
             cluster_cidr=pods,
             service_cidrs=services,
+            pod_network=spec.has_pod_network,
         )
         nodes.append(node)
     if nodes and not spec.user_namespace:
@@ -101,7 +102,8 @@ async def _wait_ready(context: Context, expected: int) -> None:
     from k8slite.api.status import ApiError
     from k8slite.client.client import open_client
     from k8slite.client.errors import ClientError
-    from k8slite.cluster.health.probe import TAINTS
+    from k8slite.cluster.health.probe import TAINTS, waits_for_network
+    from k8slite.cluster.nodes.add_ons import publish_ranges
 
     # With a selection of controllers, the one that removes these taints may not run.
     taints = () if context.spec.controllers else TAINTS
@@ -118,8 +120,11 @@ async def _wait_ready(context: Context, expected: int) -> None:
                     for node, c in conditions
                     if c.get("status") == "True" and (taint := _first_taint(node, taints))
                 ]
+                late = [(node, c) for node, c in late if not waits_for_network(node)]
                 if len(nodes) - len(late) >= expected:
                     await client.get(SERVICE_ACCOUNTS, "default", "default")
+                    if context.spec.disable_default_cni:
+                        await publish_ranges(client, context.spec, context.place)
                     return
                 why = f"{len(nodes) - len(late)} of {expected} nodes are ready"
                 for node, condition in late[:1]:

@@ -12,7 +12,7 @@ from typing import Any, Final
 import trio
 
 from k8slite.api.kinds import ENDPOINT_SLICES, NODES, PODS, SERVICES, Kind
-from k8slite.api.meta import Obj
+from k8slite.api.meta import Obj, get_condition
 from k8slite.api.status import ApiError
 from k8slite.apiserver.server import Apiserver
 from k8slite.cluster.health import dns
@@ -26,6 +26,7 @@ GIVE_UP_SECONDS: Final = 5.0
 """The limit for a probe. The supervisor waits less long, so it only ends abandoned probes."""
 RETRY_SECONDS: Final = 0.1
 CONDITIONS: Final = ("DiskPressure", "MemoryPressure", "PIDPressure", "NetworkUnavailable")
+WAITING_FOR_NETWORK: Final = "NotReady, waiting for a network add-on"
 TAINTS: Final = (
     "node.kubernetes.io/not-ready",
     "node.kubernetes.io/unreachable",
@@ -97,6 +98,12 @@ async def _reads(server: Apiserver) -> bool:
     return False
 
 
+def waits_for_network(node: Obj) -> bool:
+    """Return whether the node is NotReady only because no add-on has installed a pod network."""
+    ready = get_condition(node, "Ready") or {}
+    return ready.get("status") == "False" and "NetworkPluginNotReady" in ready.get("message", "")
+
+
 def node_problem(node: Obj, taints: tuple[str, ...] = TAINTS) -> str:
     """Why a node cannot run pods, as the end of the sentence "It is ..."; "" if it can.
 
@@ -104,6 +111,8 @@ def node_problem(node: Obj, taints: tuple[str, ...] = TAINTS) -> str:
     """
     listed = (node.get("status") or {}).get("conditions") or ()
     conditions = {each.get("type"): each.get("status") for each in listed}
+    if waits_for_network(node):
+        return WAITING_FOR_NETWORK
     if conditions.get("Ready") != "True":
         return "NotReady"
     for name in CONDITIONS:

@@ -14,12 +14,13 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
-from k8slite.cluster.host import file_systems, requirements, user_namespace
+from k8slite.cluster.host import file_systems, isolation, requirements, user_namespace
 from k8slite.cluster.host.capabilities import AS_PROCESSES, why_no_ipvs
 from k8slite.cluster.host.environment import add_system_directories, own_script
 from k8slite.cluster.host.problem import AppArmorProblem, HostCheck
 from k8slite.cluster.host.requirements import Problem, install_command
 from k8slite.cluster.settings import address_ranges
+from k8slite.kubelet.host.install import find_reference_plugins
 from k8slite.kubelet.ids import own_ids
 from k8slite.kubelet.images.builtin import find_busybox
 from k8slite.network import firewall
@@ -60,7 +61,7 @@ def examine(directory: Path) -> Report:
     basics = [_directory(directory), _loopback(), _node_addresses()]
     containers = list(_containers(directory))
     has_containers = all(each.status == "ok" for each in containers)
-    features = _features(has_containers)
+    features = [*_features(has_containers), *_isolation(directory, has_containers)]
     busybox = _finding(HostCheck.BUSYBOX, _no_busybox(), "the busybox image is available offline")
     findings = [*basics, *containers, *features, busybox, _kubectl()]
     if any(each.status == "error" for each in findings):
@@ -175,6 +176,15 @@ def _features(has_containers: bool = True) -> Iterator[Finding]:
         yield _finding(
             check, problem() if has_containers else Problem("needs containers"), otherwise
         )
+
+
+def _isolation(directory: Path, has_containers: bool) -> Iterator[Finding]:
+    problem: Problem | None = Problem("needs containers")
+    if has_containers:
+        problem = isolation.tools_problem() or isolation.boot_problem(directory)
+    yield _finding(HostCheck.ISOLATED_NODES, problem, "a node can have its own root and process 1")
+    plugins = f"isolated nodes get the reference plugins of {find_reference_plugins()}"
+    yield _finding(HostCheck.CNI_PLUGINS, isolation.plugins_problem(), plugins)
 
 
 def _firewall() -> Finding:

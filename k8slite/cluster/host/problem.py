@@ -37,6 +37,8 @@ class HostCheck(StrEnum):
     NETWORK_POLICIES = "network-policies"
     IPVS = "ipvs"
     NODE_FAULTS = "node-faults"
+    ISOLATED_NODES = "isolated-nodes"
+    CNI_PLUGINS = "cni-plugins"
     BUSYBOX = "busybox"
     KUBECTL = "kubectl"
     DISKS = "disks"

@@ -63,6 +63,8 @@ DESCRIPTORS_MAX: Final = 1024
 RUN: Final = Path("/run")
 PRIVATE_RUN_FILES: Final = ("netns", "xtables.lock")
 """The files made anew in the namespace's /run, as its root cannot write to the machine's."""
+NODE_TREES: Final = "k8slite-node-"
+"""The roots of isolated nodes in /run begin with this. Those of other clusters are not bound."""
 NO_NAMESPACES: Final = "this machine does not allow non-root users to create user namespaces"
 NO_PROC: Final = "/proc cannot be mounted for containers, because parts of it are hidden here"
 NO_OVERLAY: Final = "overlayfs does not work"
@@ -223,7 +225,7 @@ def _own_run() -> None:
         _mount("tmpfs", str(RUN), "tmpfs", 0, "mode=755")
         within = f"/proc/self/fd/{old}"
         for name in os.listdir(within):
-            if name not in PRIVATE_RUN_FILES:
+            if name not in PRIVATE_RUN_FILES and not name.startswith(NODE_TREES):
                 with contextlib.suppress(OSError):  # inaccessible files are not needed
                     _bind_entry(f"{within}/{name}", RUN / name)
     finally:
@@ -323,6 +325,18 @@ def missing(directory: Path) -> str:
 def try_on_node(work: Callable[[], None]) -> ProbeFailed | None:
     """Run a function with a node's privileges in a new network namespace. Return any failure."""
     return _in_child(work, CLONE_NEWNET)
+
+
+def try_in_cluster(directory: Path, work: Callable[[str], None]) -> ProbeFailed | None:
+    """Run a function in namespaces like a cluster's, with a new directory inside `directory`."""
+
+    def attempt(scratch: str) -> None:
+        _mount("proc", "/proc", "proc")
+        if not is_machines_root():
+            _own_run()
+        work(scratch)
+
+    return _try_in(directory, attempt, CLONE_NEWPID | CLONE_NEWNET)
 
 
 def why_no_overlay(directory: Path) -> str:

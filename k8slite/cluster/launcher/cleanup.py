@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import signal
 import time
 from collections.abc import Iterator
@@ -19,6 +18,7 @@ from typing import Final
 from k8slite.cloud import disks
 from k8slite.cluster.host import user_namespace
 from k8slite.cluster.state.layout import MARK, Layout
+from raftkv.base.linux.mounts import mounts_below
 
 __all__ = ["clean", "clean_network", "clean_nodes", "delete", "delete_files", "leftovers", "strays"]
 
@@ -132,8 +132,8 @@ def leftovers(cluster: str, layout: Layout) -> list[str]:
 
 def delete(layout: Layout) -> None:
     """Delete our files in the directory, after `clean`. Raises OSError."""
-    for mount in _mounts():
-        if mount != layout.root and mount.is_relative_to(layout.root):
+    for mount in mounts_below(layout.root):
+        if mount != layout.root:
             raise OSError(f"{mount} is still mounted, and not by k8slite: unmount it first")
     delete_files(layout)
 
@@ -146,13 +146,3 @@ def delete_files(layout: Layout, *, keep_logs: bool = False) -> None:
         if not user_namespace.is_needed():
             raise
         user_namespace.as_root(lambda: layout.delete(keep_logs=keep_logs))
-
-
-def _mounts() -> list[Path]:
-    """All mount points. The kernel encodes spaces and some other characters as octal numbers."""
-    lines = Path("/proc/self/mountinfo").read_bytes().splitlines()
-    points = (line.split(b" ")[4] for line in lines)
-    return [
-        Path(os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda m: bytes([int(m[1], 8)]), point)))
-        for point in points
-    ]

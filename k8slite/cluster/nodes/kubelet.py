@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from pathlib import Path
@@ -14,6 +14,7 @@ import attrs
 from k8slite.api.values.cidrs import addresses_of, first_range
 from k8slite.cluster.components import tuning
 from k8slite.cluster.components.context import Context, Running
+from k8slite.cluster.nodes.hosts import isolated_host_of, open_host
 from k8slite.cluster.nodes.machines import labels_of
 from k8slite.cluster.nodes.settings import configured, prepare_files
 from k8slite.cluster.nodes.system_pods import withdraw_stale_pods
@@ -40,9 +41,7 @@ async def open_kubelet(context: Context) -> AsyncIterator[Running]:
     pod_cidr = context.place.pod_cidr(context.component.number)
     if spec.cni_conf:
         pod_cidr = first_range(pod_cidr)  # CNI plugins only get the IPv4 range
-    network = _pod_network(context, root / "network", pod_cidr)
-    if spec.bridged and spec.proxy != "none":
-        network = _GatedNetwork(network, pod_cidr)
+    network, network_problem = _node_network(context, root / "network", pod_cidr)
     prepare_files(spec, context.component.number, root)
     _export_node_network(context)
     withdraw_stale_pods(context.layout, spec)
@@ -58,6 +57,16 @@ async def open_kubelet(context: Context) -> AsyncIterator[Running]:
         netns=_netns(context),
     )
     async with AsyncExitStack() as stack:
+        number = context.component.number
+        host = await stack.enter_async_context(open_host(spec, context.layout, number))
+        # Drivers write CDI specifications on the node, and toolkits on the machine.
+        on_node = [Path(host.resolve(str(directory))) for directory in config.cdi_directories]
+        config = attrs.evolve(
+            config,
+            node_host=host,
+            network_problem=network_problem,
+            cdi_directories=tuple(dict.fromkeys([*config.cdi_directories, *on_node])),
+        )
         try:
             runtime = await stack.enter_async_context(opening)
         except RuntimeFailure as failure:
@@ -118,6 +127,22 @@ def _kubelet_config(context: Context, root: Path, pod_cidr: str) -> KubeletConfi
         timings=tuning.kubelet(KubeletTimings(), timings),
         before_start=context.hooks.before_container,
     )
+
+
+def _node_network(
+    context: Context, directory: Path, pod_cidr: str
+) -> tuple[PodNetwork, Callable[[], str]]:
+    """Return the network of a node's pods, and a function that says why it is not ready."""
+    spec = context.spec
+    if spec.disable_default_cni:
+        from k8slite.network.cni.installed import InstalledNetwork
+
+        host = isolated_host_of(spec, context.layout, context.component.number)
+        installed = InstalledNetwork(host, pod_cidr, directory / "cni" / "pods")
+        return installed, installed.problem
+    network = _pod_network(context, directory, pod_cidr)
+    is_gated = spec.bridged and spec.proxy != "none"
+    return _GatedNetwork(network, pod_cidr) if is_gated else network, str
 
 
 def _pod_network(context: Context, directory: Path, pod_cidr: str) -> PodNetwork:

@@ -111,7 +111,7 @@ def _bypasses_endpoints(context: Context) -> bool:
 
 def _enforcers(context: Context, informers: SharedInformers) -> list[Enforcer | Gate]:
     """Create the network policy enforcers, and the gate at which new pods wait for them."""
-    if not context.spec.bridged:
+    if not context.spec.has_pod_network:
         return []
     from k8slite.network.policy.api_balancer import ApiBalancer
     from k8slite.network.policy.enforcer import Enforcer, PolicyWriter

@@ -36,7 +36,6 @@ def configured(spec: ClusterSpec, number: int, config: KubeletConfig) -> Kubelet
     name = spec.node_name(number)
     capacity = dict(settings.capacity)
     waiting = {"key": UNINITIALIZED, "value": "true", "effect": "NoSchedule"}
-    mounts = sorted(settings.mounts, key=lambda mount: -len(mount.node_path))
     hard = {each.signal: each for each in config.eviction}
     hard |= {signal: Threshold(signal, least) for signal, least in settings.eviction_hard}
     return attrs.evolve(
@@ -46,10 +45,17 @@ def configured(spec: ClusterSpec, number: int, config: KubeletConfig) -> Kubelet
         taints=(*settings.api_taints, waiting) if marks_of(spec, number) else (),
         capacity={**(config.capacity or {}), **capacity},
         eviction=tuple(hard.values()),
-        host_paths=tuple((each.node_path, each.host_path, each.read_only) for each in mounts),
+        host_paths=host_paths_of(spec, number),
         docker_config=settings.on_machine(CREDENTIALS) or config.docker_config,
         podman_auth=() if settings.on_machine(CREDENTIALS) else config.podman_auth,
     )
+
+
+def host_paths_of(spec: ClusterSpec, number: int) -> tuple[tuple[str, str, bool], ...]:
+    """Return the node's `mounts` for `KubeletConfig.host_paths`, the most specific first."""
+    settings = spec.settings_of(number)
+    mounts = sorted(settings.mounts if settings else (), key=lambda mount: -len(mount.node_path))
+    return tuple((mount.node_path, mount.host_path, mount.read_only) for mount in mounts)
 
 
 def prepare_files(spec: ClusterSpec, number: int, root: Path) -> None:

@@ -7,7 +7,7 @@ import difflib
 import os
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn
 
 import attrs
 
@@ -16,6 +16,9 @@ from k8slite.cluster.options.flags import PLUGIN_DIRECTORIES, add_flags, flag_of
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec
 from k8slite.cluster.settings.store_backends import DEFAULT_STORE, find_store, why_no_store
 from k8slite.cluster.settings.up_options import UpOptions
+
+if TYPE_CHECKING:
+    from k8slite.cluster.host.capabilities import Choice
 
 __all__ = [
     "absolute", "check_store", "given_options", "new_spec", "parse_flags", "parse_options",
@@ -97,7 +100,10 @@ def new_spec(
         raise UnsupportedOption(str(error)) from error
     default = "fake" if arguments.api_only else "auto"  # needs no network
     runtime, _, endpoint = (arguments.runtime or default).partition("=")
+    is_isolated = bool(arguments.isolated_nodes or arguments.disable_default_cni)
     choice = choose(runtime, arguments.proxy or "auto", directory)
+    if is_isolated and runtime != "process" and arguments.proxy != "userspace":
+        choice = _with_isolation(choice, bool(arguments.disable_default_cni), directory)
     store = _store_fields(arguments.store or DEFAULT_STORE)
     is_shared = find_store(store["store"]).backend.is_shared
     decided = {
@@ -105,6 +111,7 @@ def new_spec(
         "nodes": _or(arguments.nodes, 0 if arguments.api_only else 2),
         "runtime": choice.runtime,
         "proxy": choice.proxy,
+        "isolated_nodes": is_isolated,
         "upstream": is_upstream(vars(arguments)),
         "realistic": is_realistic(vars(arguments)),
         "fast": bool(arguments.fast) and not is_realistic(vars(arguments)),
@@ -131,6 +138,19 @@ def new_spec(
     if spec.runtime == "cri" and (missing := why_no_cri(endpoint)):
         raise UnsupportedOption(f"--runtime {spec.runtime_flag} is not available here: {missing}")
     return spec, choice.notice if spec.nodes else ""
+
+
+def _with_isolation(choice: Choice, has_add_on: bool, directory: Path) -> Choice:
+    """Check what isolated nodes need, and add to the notice. Raises UnsupportedOption."""
+    from k8slite.cluster.host import isolation
+    from k8slite.cluster.host.capabilities import UnsupportedOption, why_no_containers
+
+    missing = why_no_containers(directory) if choice.runtime == "process" else ""
+    if problem := missing or isolation.tools_problem():
+        flag = "--disable-default-cni" if has_add_on else "--isolated-nodes"
+        raise UnsupportedOption(f"{flag} is not available here: {problem}")
+    notices = choice.notice, isolation.plugins_problem() if has_add_on else None
+    return choice._replace(notice="; ".join(str(notice) for notice in notices if notice))
 
 
 def _store_fields(text: str) -> dict[str, str]:

@@ -161,6 +161,7 @@ class ClusterSpec(UpOptions):
                 f"--ip-families {self.ip_families} needs containers with addresses of their own "
                 f"(--runtime oci), not --runtime {self.runtime}"
             )
+        self._check_isolation()
         self._check_store()
         if self.upstream:
             self._check_upstream()
@@ -194,6 +195,24 @@ class ClusterSpec(UpOptions):
             )
         if self.skip_control_planes and not self.backend.is_shared:
             raise InvalidSpec(f"{flag}: with --store {self.store} there is only control plane 1")
+
+    def _check_isolation(self) -> None:
+        flag = "--disable-default-cni" if self.disable_default_cni else "--isolated-nodes"
+        if self.disable_default_cni and not self.isolated_nodes:
+            raise InvalidSpec(f"{flag} needs --isolated-nodes")
+        if self.isolated_nodes and not self.bridged:
+            raise InvalidSpec(
+                f"{flag} needs containers, and --runtime {self.runtime} has none: use --runtime oci"
+            )
+        if self.disable_default_cni and self.cni_conf:
+            raise InvalidSpec(f"{flag} leaves the pod network to an add-on: leave out --cni-conf")
+        if self.disable_default_cni and self.runtime_endpoint:
+            raise InvalidSpec(
+                f"{flag} would let the add-on change this machine's network, in which an external "
+                "runtime runs hostNetwork pods: use --runtime oci or cri"
+            )
+        if self.disable_default_cni and self.dual_stack:
+            raise InvalidSpec(f"{flag} supports only IPv4: leave out --ip-families")
 
     def _check_store(self) -> None:
         if not self.store_package and (problem := why_no_store(self.kept_in)):
@@ -266,6 +285,11 @@ class ClusterSpec(UpOptions):
     def bridged(self) -> bool:
         """Whether nodes are network namespaces. Otherwise all share the machine's loopback."""
         return self.runtime in CONTAINERS
+
+    @property
+    def has_pod_network(self) -> bool:
+        """Whether k8slite routes between pods and enforces policies, and not an add-on."""
+        return self.bridged and not self.disable_default_cni
 
     @property
     def runtime_flag(self) -> str:

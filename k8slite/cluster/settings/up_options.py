@@ -68,14 +68,16 @@ def flag(
     *,
     family: str = "",
     described: str = "",
+    key: str = "",
     **argument: Any,
 ) -> Any:
     """Declare an option whose values have the type `kind`, and whose help in `group` is `words`.
 
     `family` names options that are handled alike (see `options_in`). `described` is the help in
-    descriptions, if it differs. Other keywords, such as `metavar`, go to argparse's `add_argument`.
+    descriptions, and `key` the name there, if they differ. Other keywords, such as `metavar`, go to
+    argparse's `add_argument`.
     """
-    in_files = {"type": kind, "help": described or words, "key": ""}  # as `grammar.fields.option`
+    in_files = {"type": kind, "help": described or words, "key": key}  # as `grammar.fields.option`
     of_flag = {"group": group, "family": family, "argument": {"help": words, **argument}}
     return attrs.field(default=default, metadata=in_files | of_flag)
 
@@ -229,6 +231,21 @@ class UpOptions:
         f"{' or '.join(IP_FAMILIES)} (default: ipv4)",
         "ipv4",
         metavar="FAMILIES",
+    )
+    isolated_nodes: bool = flag(
+        PODS,
+        BOOLEAN,
+        "give each node its own root file system, process 1 and machine ID, so that hostPath "
+        "volumes and hostPID pods see the node and not this machine",
+        False,
+    )
+    disable_default_cni: bool = flag(
+        PODS,
+        BOOLEAN,
+        "leave the pod network to an add-on such as Flannel or Calico; nodes are NotReady until "
+        "you install one. Implies --isolated-nodes",
+        False,
+        key="disableDefaultCNI",
     )
     cni_conf: str = flag(
         PODS,

@@ -13,6 +13,8 @@ one.
 2. `members.json` has the ids of the store's members (see `members.py`).
 3. The numbers of nodes may have gaps.
 4. The numbers of control planes may have gaps.
+5. Nodes are isolated. An older k8slite would let their pods write to the machine. Other clusters
+   keep format 4.
 
 An older directory is upgraded when the cluster starts. A newer one is refused.
 """
@@ -32,6 +34,7 @@ import attrs
 
 from k8slite.cluster.settings.spec import ClusterSpec, InvalidSpec, Place, check_name
 from k8slite.cluster.state import lock
+from raftkv.base.linux.mounts import require_unmounted
 from raftkv.base.own_files import head_of
 
 __all__ = [
@@ -48,7 +51,8 @@ __all__ = [
     "write_file",
 ]
 
-FORMAT: Final = 4
+FORMAT: Final = 5
+SHARED_HOST_FORMAT: Final = 4
 CONFIG: Final = "cluster.json"
 CONFIG_BEGINNING: Final = rb'\{\s*("format": \d+,\s*)?"spec": \{\s*"name":'
 MARKER: Final = ".k8slite"
@@ -233,13 +237,15 @@ class Layout:
 
     def write(self, spec: ClusterSpec, place: Place) -> None:
         """Save atomically and durably. Raises OSError."""
-        stored = {"format": FORMAT, "spec": spec.to_json(), "place": place.to_json()}
+        version = FORMAT if spec.isolated_nodes else SHARED_HOST_FORMAT
+        stored = {"format": version, "spec": spec.to_json(), "place": place.to_json()}
         text = json.dumps(stored, indent=1) + "\n"
         write_file(self.config, text.encode(), 0o600)
 
     def delete(self, *, keep_logs: bool = False) -> None:
         """Delete our files, and the directory if it is then empty. Repeatable after an OSError."""
         assert self.is_ours(), f"{self.root} is not ours to delete"
+        require_unmounted(*(self.root / name for name in OURS))
         for name in OURS:
             if not (keep_logs and name == "logs"):
                 with contextlib.suppress(FileNotFoundError):

@@ -12,5 +12,6 @@ etcd_status.py  a member's status in raftkv's terms (pure)
 etcd_members.py adds, promotes and removes members
 etcd_start.py   how a member starts, and when it must not
 etcd_data.py    inspects and restores the members' directories
+pod_routes.py   the API servers' routes to the pods of a network add-on
 permissions.py  the roles that our nodes and cloud controllers need
 """

@@ -136,6 +136,7 @@ class _Monitor:
     async def open_apiserver(self) -> AsyncIterator[Running]:
         from k8slite.cluster.health.probe import node_problems
         from k8slite.cluster.upstream.permissions import grant
+        from k8slite.cluster.upstream.pod_routes import keep_pod_routes
 
         context = self._context
         server = Address(LOCALHOST, context.place.port)
@@ -170,6 +171,9 @@ class _Monitor:
                 return str(orjson.loads(await _fetch(client, "GET", "/version"))["gitVersion"])
 
             version = await _retry(set_up)
+            if context.spec.disable_default_cni:
+                inside = NetnsThread(self._program.netns)
+                nursery.start_soon(keep_pod_routes, client, self._inside, inside)
             yield Running(status, probe=probe)
 
     @asynccontextmanager

@@ -12,6 +12,7 @@ from pathlib import Path
 import attrs
 import trio
 
+from k8slite.api.helpers.host_paths import writable_host_paths
 from k8slite.api.helpers.pod_references import used_volumes
 from k8slite.api.meta import Obj
 from k8slite.client.errors import REQUEST_ERRORS
@@ -147,11 +148,13 @@ class PodVolumes:
             n
             for n, c in contents.items()
             if isinstance(c, (Files, ImageRoot))
-            or (isinstance(c, HostPath) and self._on_machine(c.path)[1])
+            or (isinstance(c, HostPath) and self._is_read_only(c.path))
         )
         self._images = {n: c for n, c in contents.items() if isinstance(c, ImageRoot)}
         if self._context.on_disk:
             await self._set_up_volumes(pod, contents)
+            if not self.made_at:
+                self._warn_of_system_directories(pod)
         self._made = frozenset(contents)
         self.made_at = self._context.host.now()
 
@@ -168,9 +171,9 @@ class PodVolumes:
         for name, content in contents.items():
             if isinstance(content, ImageRoot):
                 continue
-            if isinstance(content, HostPath):
-                content = attrs.evolve(content, path=self._on_machine(content.path)[0])
             try:
+                if isinstance(content, HostPath):
+                    content = attrs.evolve(content, path=self._on_machine(content.path))
                 check_use(pod, name, content)
                 if isinstance(content, Source):
                     found = await self._context.storage.mount(pod, content, group)
@@ -196,13 +199,33 @@ class PodVolumes:
             except (OSError, ConfigFailure) as error:
                 raise _failure(name, error) from None
 
-    def _on_machine(self, path: str) -> tuple[str, bool]:
-        """Return where a path of the node is, and whether it is read-only."""
+    def _mapped(self, path: str) -> tuple[str, bool] | None:
+        """Return where the node's `mounts` put a path, and whether it is read-only."""
         plain = os.path.normpath(path)
         for inner, outer, read_only in self._context.config.host_paths:
             if f"{plain}/".startswith(f"{inner}/"):
                 return outer + plain.removeprefix(inner), read_only
-        return self._context.paths.own(path), False
+        return None
+
+    def _on_machine(self, path: str) -> str:
+        """Return where a path of the node is. Raises OSError."""
+        mapped = self._mapped(path)
+        return mapped[0] if mapped else self._context.config.host.resolve(path)
+
+    def locate(self, mount: Mount) -> Mount:
+        """Find the source of a device's mount, which a driver on the node or the machine named."""
+        on_node = self._on_machine(mount.host_path)
+        return attrs.evolve(mount, host_path=on_node) if os.path.exists(on_node) else mount
+
+    def _is_read_only(self, path: str) -> bool:
+        mapped = self._mapped(path)
+        return mapped is not None and mapped[1]
+
+    def _warn_of_system_directories(self, pod: Obj) -> None:
+        for name, path in writable_host_paths(pod["spec"]):
+            warning = "" if self._mapped(path) else self._context.config.host.warning_for(path)
+            if warning:
+                self._context.event(pod, "Warning", "SharedHostPath", f'Volume "{name}": {warning}')
 
     def _is_alone(self, pod: Obj, claim: str) -> bool:
         """Return whether no other running pod on this node uses the claim.

@@ -22,6 +22,7 @@ async def sandbox_config(context: Context, pod: Obj, attempt: int) -> SandboxCon
     if own_users and features.mounts and not features.own_users:
         # Without a user namespace the pod's root would be the node's.
         raise ConfigFailure(f'runtime handler "{handler}" does not support user namespaces')
+    pid_namespace = _node_pid_namespace(context) if spec.get("hostPID") else ""
     return SandboxConfig(
         pod_uid=meta["uid"],
         namespace=meta["namespace"],
@@ -43,7 +44,18 @@ async def sandbox_config(context: Context, pod: Obj, attempt: int) -> SandboxCon
         handler=handler,
         resources=_resources(context, pod),
         own_users=own_users and features.own_users,
+        node_pid_namespace=pid_namespace,
     )
+
+
+def _node_pid_namespace(context: Context) -> str:
+    try:
+        path = context.config.host.pid_namespace()
+    except OSError as error:
+        raise ConfigFailure(str(error)) from None
+    if path and context.runtime.name != "oci":  # CRI can only name the runtime's own namespace
+        raise ConfigFailure("hostPID on an isolated node needs --runtime oci")
+    return path
 
 
 async def _handler(context: Context, pod: Obj) -> str:

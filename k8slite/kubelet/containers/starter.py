@@ -163,7 +163,9 @@ class Starter:
             )
             log_path = str(context.paths.log(pod, container["name"], attempt))
             granted = attrs.evolve(
-                granted, devices=(*granted.devices, *self.volumes.devices(container))
+                granted,
+                devices=(*granted.devices, *self.volumes.devices(container)),
+                mounts=tuple(map(self.volumes.locate, granted.mounts)),
             )
         names = [c["name"] for c in init_containers(pod)]
         return ContainerConfig(

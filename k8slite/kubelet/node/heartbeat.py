@@ -29,6 +29,8 @@ log = logging.getLogger(__name__)
 
 NAMESPACE = "kube-node-lease"
 RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 0.1, 7.0
+NETWORK_POLL_SECONDS = 0.5
+"""How often a node without a pod network checks whether an add-on has installed one."""
 IMAGES_SECONDS = 5.0
 """The timeout for listing images; after it, the status contains the previous list."""
 
@@ -64,6 +66,7 @@ class Heartbeat:
         """Mounted volumes, as named by attachers."""
         self._hurry = trio.Event()
         self._images: list[Image] = []
+        self._network_problem = ""
 
     def node(self) -> Obj:
         """Return the Node as last read."""
@@ -108,6 +111,7 @@ class Heartbeat:
         if not self._runtime.problem:
             with trio.move_on_after(IMAGES_SECONDS):
                 self._images = await self._runtime.list_images()
+        self._network_problem = self._config.network_problem()
         return node_status(
             self._config,
             self._machine,
@@ -119,7 +123,7 @@ class Heartbeat:
             pressures=self.pressures(),
             devices=self.devices(),
             volumes=self.volumes(),
-            problem=self._runtime.problem,
+            problem=self._runtime.problem or self._network_problem,
             features=self._runtime.features,
         )
 
@@ -144,13 +148,21 @@ class Heartbeat:
         """Read the Node periodically and update its status. Runs until cancelled."""
         while True:
             with trio.move_on_after(self._pause(self._config.timings.node_status)):
-                await self._hurry.wait()
+                await self._wait_for_change()
             self._hurry = trio.Event()  # a change during this report needs another report
             try:
                 self._node = await self._api.get(NODES, self._config.node_name)
                 await self._report()
             except REQUEST_ERRORS as error:
                 log.warning("node status not written node=%s: %s", self._config.node_name, error)
+
+    async def _wait_for_change(self) -> None:
+        while self._network_problem and not self._hurry.is_set():
+            with trio.move_on_after(NETWORK_POLL_SECONDS):
+                await self._hurry.wait()
+            if self._config.network_problem() != self._network_problem:
+                return
+        await self._hurry.wait()
 
     async def renew_lease(self) -> None:
         """Renew the Lease, with a short back-off after failures. Runs until cancelled."""

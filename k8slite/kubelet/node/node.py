@@ -234,8 +234,7 @@ def read_machine(config: KubeletConfig, *, real: bool) -> Machine:
         "pods": pods,
     }
     arch = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
-    machine_id = read_host_file("/etc/machine-id").strip()
-    boot_id = read_host_file("/proc/sys/kernel/random/boot_id").strip()
+    machine_id, boot_id = config.host.machine_id(), config.host.boot_id()
     info = _info(machine_id, boot_id, _os_name(), platform.release(), arch)
     return Machine({**capacity, **(config.capacity or {})}, info)
 

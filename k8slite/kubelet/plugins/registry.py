@@ -69,8 +69,18 @@ class PluginRegistry:
     paths: Paths
     kinds: Mapping[str, Check]
     changed: Callable[[str, str], None] = lambda kind, name: None
+    resolve: Callable[[str], str] = attrs.field(default=str, kw_only=True)
+    """Returns where a path of the node's host is."""
     _found: dict[tuple[str, int], Plugin | None] = attrs.field(factory=dict)
     """By socket and its inode, in order of registration; None: rejected."""
+
+    def _locate(self, endpoint: str) -> str:
+        """Return the kubelet's path of a socket, which a driver names by its path on the node."""
+        own = self.paths.own(endpoint)
+        if own != endpoint:
+            return own
+        on_node = self.resolve(endpoint)
+        return on_node if os.path.exists(on_node) else endpoint
 
     def find(self, kind: str, name: str) -> Plugin | None:
         own = (each for each in reversed(self._found.values()) if each is not None)
@@ -106,7 +116,7 @@ class PluginRegistry:
             with trio.fail_after(ANSWER_SECONDS):
                 async with open_channel(_socket_at(path)) as channel:
                     info = await channel.unary(GET_INFO, MESSAGES["InfoRequest"]())
-                    endpoint = self.paths.own(info.endpoint) if info.endpoint else path
+                    endpoint = self._locate(info.endpoint) if info.endpoint else path
                     versions = tuple(info.supported_versions)
                     in_pod = endpoint != (info.endpoint or path)
                     plugin = Plugin(info.type, info.name, endpoint, versions, in_pod)

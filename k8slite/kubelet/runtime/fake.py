@@ -35,9 +35,9 @@ from k8slite.kubelet.runtime.interface import (
     SandboxConfig,
     SandboxStatus,
     StartFailure,
-    Streams,
     Usage,
 )
+from k8slite.kubelet.runtime.streams import Streams
 from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
 

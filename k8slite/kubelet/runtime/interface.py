@@ -24,6 +24,7 @@ import trio
 from k8slite.api.meta import Obj
 from k8slite.kubelet.images.credentials import Credential
 from k8slite.kubelet.images.garbage import Plan, Policy
+from k8slite.kubelet.runtime.streams import Streams
 
 EVENTS_MAX = 1024
 
@@ -158,6 +159,8 @@ class SandboxConfig:
     resources: Resources = Resources()
     """Limits for all containers together."""
     own_users: bool = False
+    node_pid_namespace: str = ""
+    """The path of the namespace that `host_pid` refers to, if it is not the machine's."""
 
     def described(self) -> Obj:
         """The pod as pod networks need it; ports are in the form of CNI."""
@@ -336,30 +339,6 @@ class PodNetwork(Protocol):
 
 class NetworkFailure(RuntimeFailure):
     """The pod could not be connected."""
-
-
-class Streams(Protocol):
-    """A client's ends of the streams of a command.
-
-    If the client disconnects, the call that uses them is cancelled, or `write` raises an error that
-    the caller of the runtime handles (`k8slite.streaming.bytes.HangUp`).
-    """
-
-    async def read_stdin(self) -> bytes:
-        """The next input of the client; b"" at its end."""
-        ...
-
-    def refuse_stdin(self) -> None:
-        """Stop reading the client's input."""
-        ...
-
-    async def write(self, name: str, data: bytes) -> None:
-        """Send output on "stdout" or "stderr", and return when it has been sent."""
-        ...
-
-    async def next_size(self) -> tuple[int, int]:
-        """Wait until the client's terminal has a new size: (columns, rows)."""
-        ...
 
 
 class Runtime(Protocol):

@@ -10,7 +10,6 @@ import contextlib
 import ctypes
 import errno
 import os
-import re
 import shutil
 import tempfile
 from collections.abc import Mapping
@@ -21,6 +20,7 @@ from k8slite.api.meta import Obj
 from k8slite.kubelet.ids import change_owner, own_ids
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.volumes import Content, EmptyDirectory, Files, HostPath
+from raftkv.base.linux.mounts import mount_points, mounts_below, remove_tree
 from raftkv.base.linux.syscalls import MNT_DETACH, MS_BIND, MS_SHARED, libc
 
 PLUGINS: dict[type[Content], str] = {
@@ -28,7 +28,6 @@ PLUGINS: dict[type[Content], str] = {
     EmptyDirectory: "empty-dir",
 }
 OF_GROUP = 0o2770
-_ESCAPED = re.compile(rb"\\([0-3][0-7]{2})")
 
 
 def set_up_volume(
@@ -193,26 +192,15 @@ def _read_files(directory: Path) -> dict[str, bytes]:
 
 def remove_pod_directory(directory: Path) -> None:
     """Unmount everything below the directory, then delete it. Follows no symbolic links."""
-    for path in mounts_below(directory):
-        unmount(path)
+    unmount_below(directory)
     with contextlib.suppress(FileNotFoundError):
-        shutil.rmtree(directory)
+        remove_tree(directory)
 
 
-def mounts_below(directory: Path) -> list[Path]:
-    """Mount points at or below a directory, deepest first."""
-    paths = mount_points(Path("/proc/self/mountinfo").read_bytes())
-    found = [path for path in paths if path.is_relative_to(directory)]
-    return sorted(found, key=lambda path: len(path.parts), reverse=True)
-
-
-def mount_points(mountinfo: bytes) -> list[Path]:
-    """Return the mount points in a mountinfo file; names may be any bytes.
-
-    The kernel escapes white space, backslashes and # as a backslash and three octal digits.
-    """
-    return [
-        Path(os.fsdecode(_ESCAPED.sub(lambda found: bytes((int(found[1], 8),)), line.split()[4])))
-        for line in mountinfo.split(b"\n")
-        if line
-    ]
+def unmount_below(directory: Path) -> None:
+    """Unmount what can be unmounted, including the mounts that others have hidden."""
+    before: list[Path] = []
+    while (mounts := mounts_below(directory)) != before:
+        for path in mounts:
+            unmount(path)
+        before = mounts

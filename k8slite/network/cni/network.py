@@ -14,7 +14,7 @@ import os
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 import attrs
 import trio
@@ -36,6 +36,7 @@ log = logging.getLogger(__name__)
 
 INTERFACE: Final = "eth0"
 PLUGIN_SECONDS: Final = 60.0
+SYSTEM_PATH: Final = "/usr/sbin:/usr/bin:/sbin:/bin"
 NOWHERE: Final[Obj] = {}
 
 
@@ -48,6 +49,26 @@ def make_room() -> None:
     namespaces.set_sysctls(None, {"bridge/bridge-nf-call-iptables": "1"})
 
 
+class PluginHost(Protocol):
+    """The host on which plugins run."""
+
+    def resolve(self, path: str) -> str:
+        """Return where this process finds a path of the host. Raises OSError."""
+        ...
+
+    def command(self, program: str) -> list[str]:
+        """Return a command line that runs a program of the host there. Raises OSError."""
+        ...
+
+
+class _Machine:
+    def resolve(self, path: str) -> str:
+        return path
+
+    def command(self, program: str) -> list[str]:
+        return [program]
+
+
 @attrs.frozen
 class CniNetwork:
     """A `PodNetwork` that calls CNI plugins. `binaries` is a search path, like PATH."""
@@ -56,6 +77,8 @@ class CniNetwork:
     binaries: str
     pod_cidr: str
     directory: Path
+    host: PluginHost = attrs.field(factory=_Machine)
+    """`binaries` and the paths of network namespaces are paths of this host."""
 
     @property
     def host_ports(self) -> bool:
@@ -71,7 +94,7 @@ class CniNetwork:
             raise OSError(f"pod {pod_id} has no network namespace to connect")
         known = self._read(pod_id)
         if known is not None:
-            same = known["address"] and known["netns"] == _identity(netns)
+            same = known["address"] and known["netns"] == _identity(self.host.resolve(netns))
             if same and await self._holds(pod_id, netns, known):
                 return str(known["address"])
             await self._leave(pod_id, netns, known)
@@ -82,7 +105,7 @@ class CniNetwork:
                 "ipRanges": [[{"subnet": self.pod_cidr}]],
             },
             "conf": attrs.asdict(self.conf),
-            "netns": _identity(netns),
+            "netns": _identity(self.host.resolve(netns)),
             "result": None,
             "address": "",
         }
@@ -128,7 +151,7 @@ class CniNetwork:
         """
         conf = _conf(known)
         failed: OSError | None = None
-        there = netns if _exists(netns) else ""
+        there = netns if netns and _exists(self.host.resolve(netns)) else ""
         for plugin in reversed(conf.plugins):
             try:
                 await self._run("DEL", pod_id, there, known, plugin, known["result"])
@@ -148,11 +171,9 @@ class CniNetwork:
         previous: Obj | None,
     ) -> Obj:
         """Run a plugin and return its result. Raises OSError."""
-        program = shutil.which(plugin["type"], path=self.binaries)
-        if program is None:
-            raise OSError(f"no plugin {plugin['type']} in {self.binaries}")
+        command = self.host.command(self._find(plugin["type"]))
         env = {
-            "PATH": os.environ.get("PATH", os.defpath),
+            "PATH": f"{os.environ.get('PATH', os.defpath)}:{SYSTEM_PATH}",
             "CNI_COMMAND": verb,
             "CNI_CONTAINERID": pod_id,
             "CNI_NETNS": netns,
@@ -164,7 +185,7 @@ class CniNetwork:
         what = f"CNI plugin {plugin['type']} {verb}"
         with trio.move_on_after(PLUGIN_SECONDS):
             done = await trio.run_process(
-                [program],
+                command,
                 stdin=text,
                 capture_stdout=True,
                 capture_stderr=True,
@@ -173,6 +194,13 @@ class CniNetwork:
             )
             return _answer(what, done.returncode, done.stdout, done.stderr)
         raise OSError(f"{what}: no answer in {PLUGIN_SECONDS:g} s")
+
+    def _find(self, name: str) -> str:
+        for directory in self.binaries.split(os.pathsep):
+            program = os.path.join(directory, name)
+            if shutil.which(self.host.resolve(program)):
+                return program
+        raise OSError(f"no plugin {name} in {self.binaries}")
 
     # --- records of pods ------------------------------------------------------------------------
 

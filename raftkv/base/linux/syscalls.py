@@ -27,6 +27,9 @@ CLONE_NEWNET: Final = 0x40000000
 
 # Mounts
 MS_RDONLY: Final = 1
+MS_NOSUID: Final = 2
+MS_NODEV: Final = 4
+MS_NOEXEC: Final = 8
 MS_REMOUNT: Final = 1 << 5
 MS_BIND: Final = 1 << 12
 MS_REC: Final = 1 << 14

@@ -155,7 +155,6 @@ def patch(text):
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ("networking: {disableDefaultCNI: true}", "networking.disableDefaultCNI: not supported"),
         ("networking: {ipFamily: ipv6}", "networking.ipFamily: not supported"),
         ("networking: {dnsSearch: []}", "networking.dnsSearch: not supported"),
         ("featureGates: {SidecarContainers: false}", "SidecarContainers cannot be disabled"),
@@ -237,7 +236,7 @@ def test_all_refusals_come_at_once_and_once_each_in_the_order_of_the_file(read):
     with pytest.raises(InvalidSpec) as caught:
         read("""\
             kubeadmConfigPatches: ["{kind: KubeletConfiguration, podPidsLimit: 1, cpuCFSQuota: no}"]
-            networking: {disableDefaultCNI: true, dnsSearch: [], podSubnets: a}
+            networking: {ipFamily: ipv6, dnsSearch: [], podSubnets: a}
             featureGates: {Warp: true, Beam: true}
             containerdConfigPatches: ["a = 1\\nb = 2"]
             nodes:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import attrs
 
+from k8slite.api.helpers.host_paths import is_cni_directory, is_within
 from k8slite.cluster.options.kind import containerd, kubeadm
 from k8slite.cluster.options.kind.features import check_api
 from k8slite.cluster.options.kind.format import (
@@ -98,9 +99,6 @@ def _refuse_networking(wanted: Networking, plan: Plan) -> None:
 
     if wanted.ip_family == "ipv6":
         refuse("ipFamily", "IPv6 needs IPv4 beside it; use `dual`")
-    if wanted.disable_default_cni:
-        why = "pods cannot bring a CNI plugin; the built-in network enforces NetworkPolicies"
-        refuse("disableDefaultCNI", why)
     if wanted.dns_search is not None:
         refuse("dnsSearch", "pods get the search domains of this machine")
 
@@ -110,6 +108,8 @@ def _networking(wanted: Networking, plan: Plan) -> None:
     plan.options["service_cidr"] = wanted.service_subnet.replace(" ", "")
     if wanted.ip_family == "dual":
         plan.options["ip_families"] = "ipv4,ipv6"
+    if wanted.disable_default_cni:
+        plan.options["disable_default_cni"] = True
     if wanted.kube_proxy_mode:
         plan.options["proxy"] = wanted.kube_proxy_mode
     with at("apiServerAddress"):
@@ -142,7 +142,7 @@ def _node(cluster: Cluster, index: int, prefix: str, plan: Plan) -> None:
             continue
         with plan.checking("nodes", index, "extraMounts", place):
             mounted = plan.nodes[index].to_json().get("mounts", [])
-            plan.change(index, mounts=[*mounted, _mount(mount)])
+            plan.change(index, mounts=[*mounted, _mount(mount, cluster.networking)])
     ports: list[Port] = []
     for place, mapping in enumerate(node.extra_port_mappings):
         with plan.checking("nodes", index, "extraPortMappings", place):
@@ -154,8 +154,9 @@ def _node(cluster: Cluster, index: int, prefix: str, plan: Plan) -> None:
     plan.change(index, publish=[str(port) for port in ports])
 
 
-def _mount(mount: Mount) -> dict[str, Any]:
-    if any(f"{mount.container_path}/".startswith(f"{path}/") for path in OF_THE_NODE):
+def _mount(mount: Mount, networking: Networking) -> dict[str, Any]:
+    is_read = networking.disable_default_cni and is_cni_directory(mount.container_path)
+    if not is_read and is_within(mount.container_path, *OF_THE_NODE):
         why = f"only `hostPath` volumes see mounts, so nothing would read {mount.container_path}"
         raise unsupported(why, "containerPath")
     paths = {"hostPath": mount.host_path, "nodePath": mount.container_path}

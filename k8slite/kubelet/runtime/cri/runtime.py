@@ -57,7 +57,6 @@ from k8slite.kubelet.runtime.interface import (
     SandboxConfig,
     SandboxStatus,
     StartFailure,
-    Streams,
     Usage,
 )
 from k8slite.kubelet.runtime.local.execute import EXEC_OUTPUT_MAX
@@ -67,6 +66,7 @@ from k8slite.kubelet.runtime.local.ports import connect_inside, socket_inside
 from k8slite.kubelet.runtime.local.records import read_json, write_json
 from k8slite.kubelet.runtime.local.usage import check_fits
 from k8slite.kubelet.runtime.shim.sandbox import set_loopback_up
+from k8slite.kubelet.runtime.streams import Streams
 from raftkv.base.host import Host
 
 __all__ = ["CriRuntime"]

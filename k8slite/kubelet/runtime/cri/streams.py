@@ -21,9 +21,10 @@ from urllib.parse import urlsplit
 import attrs
 import trio
 
-from k8slite.kubelet.runtime.interface import RuntimeFailure, Streams
+from k8slite.kubelet.runtime.interface import RuntimeFailure
 from k8slite.kubelet.runtime.local.ports import socket_inside
 from k8slite.kubelet.runtime.local.sessions import kill_session
+from k8slite.kubelet.runtime.streams import Streams
 from k8slite.streaming.bytes import ByteStream, HangUp, why
 from k8slite.streaming.spdy_session import SpdySession, SpdyStream
 from raftkv.base.nursery import open_background

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import trio
 
-from k8slite.kubelet.runtime.interface import RuntimeFailure, Streams
+from k8slite.kubelet.runtime.interface import RuntimeFailure
 from k8slite.kubelet.runtime.shim.attach import (
     DETACH,
     HEADER,
@@ -19,6 +19,7 @@ from k8slite.kubelet.runtime.shim.attach import (
     STDIN_END,
     STDOUT,
 )
+from k8slite.kubelet.runtime.streams import Streams
 
 __all__ = ["attach"]
 

@@ -25,10 +25,11 @@ from pathlib import Path
 import trio
 from attrs import define
 
-from k8slite.kubelet.runtime.interface import RuntimeFailure, Streams
+from k8slite.kubelet.runtime.interface import RuntimeFailure
 from k8slite.kubelet.runtime.local.execute import Exec, start
 from k8slite.kubelet.runtime.local.pipes import Pipe
 from k8slite.kubelet.runtime.local.sessions import kill_session, session_of
+from k8slite.kubelet.runtime.streams import Streams
 from k8slite.pinned_code import require_unchanged
 from k8slite.streaming.batching import Batcher
 

@@ -39,7 +39,6 @@ from k8slite.kubelet.runtime.interface import (
     SandboxConfig,
     SandboxStatus,
     StartFailure,
-    Streams,
     Usage,
 )
 from k8slite.kubelet.runtime.local.attach import attach
@@ -61,6 +60,7 @@ from k8slite.kubelet.runtime.local.records import (
 )
 from k8slite.kubelet.runtime.local.usage import disk_usage
 from k8slite.kubelet.runtime.shim.launcher import Launcher, open_launcher
+from k8slite.kubelet.runtime.streams import Streams
 from raftkv.base.host import Host
 from raftkv.base.nursery import open_background
 

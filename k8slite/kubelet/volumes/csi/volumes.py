@@ -32,8 +32,9 @@ from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.runtime.local.records import read_json, write_json
 from k8slite.kubelet.volumes.csi_source import STAND_IN, Source, attachment_name, pod_context
 from k8slite.kubelet.volumes.objects import create_token
-from k8slite.kubelet.volumes.volume_files import give_to_group, mount_points, set_up_volume
+from k8slite.kubelet.volumes.volume_files import give_to_group, set_up_volume
 from k8slite.kubelet.volumes.volumes import Files, TokenRequest
+from raftkv.base.linux.mounts import mount_points
 
 __all__ = ["CSI_PLUGIN", "CsiVolumes", "mounted_claims"]
 

@@ -39,4 +39,5 @@ def _reset_network(context: Context, name: str) -> None:
         others=list(nodes.values()),
         cluster_cidr=place.cluster_cidr,
         service_cidrs=place.service_cidr.split(","),
+        pod_network=spec.has_pod_network,
     )

@@ -121,6 +121,8 @@ def _template(spec: ClusterSpec, loads: Sequence[Workload], given: Scenario | No
         realistic=spec.realistic,
         upstream=spec.upstream,
         upstream_dir=spec.upstream_dir,
+        isolated_nodes=spec.isolated_nodes,
+        disable_default_cni=spec.disable_default_cni,
         runtime="fake" if spec.runtime == "fake" else "auto",
     )
     description = f"Recorded in the dashboard of the cluster {spec.name}"

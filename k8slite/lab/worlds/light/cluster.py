@@ -144,7 +144,8 @@ def is_light(options: Mapping[str, Any]) -> bool:
     is_fixed = all(options.get(option) in (None, value) for option, value in FIXED.items())
     has_ports = any(each.publish for each in options.get("node_settings") or ())
     needs_processes = options.get("publish") or options.get("metrics") or is_realistic(options)
-    return is_fixed and not (has_ports or needs_processes)
+    needs_containers = options.get("isolated_nodes") or options.get("disable_default_cni")
+    return is_fixed and not (has_ports or needs_processes or needs_containers)
 
 
 @contextlib.contextmanager
@@ -203,7 +204,8 @@ def _plan(name: str, options: Mapping[str, Any]) -> tuple[Layout, ClusterSpec]:
     if not is_light(options := with_config(options)):
         fixed = ", ".join(f"{option}={value!r}" for option, value in FIXED.items())
         raise InvalidSpec(
-            f"a light cluster always has {fixed}, and no ports: for others use open_processes"
+            f"a light cluster always has {fixed}, and no ports or isolated nodes: for others use "
+            "open_processes"
         )
     if options.get("nodes") is None and not options.get("api_only"):
         options = {**options, "nodes": 1}

@@ -282,11 +282,11 @@ def _hidden(binary: str) -> list[str]:
 
 
 def _pid_namespace(directory: Path, config: ContainerConfig, sandbox: SandboxView) -> str:
-    """Return the PID namespace of the pod or the target container to join, or "" for a new one."""
+    """Return the PID namespace of the pod, the target container or the node to join, if any."""
     if sandbox.config.share_process_namespace and not sandbox.config.host_pid:
         return f"/proc/{sandbox.pid}/ns/pid"
     if not config.target_id:
-        return ""
+        return sandbox.config.node_pid_namespace
     state = read_json(directory.parent / config.target_id / "state.json")
     if state is None:
         raise RuntimeFailure(f"container {config.name}: its target has not started")

@@ -24,7 +24,6 @@ from k8slite.cloud.disks import Disk
 from k8slite.cluster.components.context import Context
 from k8slite.cluster.trash import Keeper, Origin, Trash, holds_files
 from k8slite.kubelet.runtime.interface import ConfigFailure
-from k8slite.kubelet.volumes.volume_files import mounts_below
 from k8slite.kubelet.volumes.volumes import claim_name
 from k8slite.lab.faults.effect_values import DiskLoss, DiskPreparation, DiskState, Killed
 from k8slite.lab.faults.pod_faults import PodEffect, PodFault
@@ -33,6 +32,7 @@ from k8slite.lab.injection.processes.pods.processes import ProcessTable
 from k8slite.lab.injection.processes.pods.volumes import Volume, Volumes, find_volumes
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.targets.resolution import NoTarget
+from raftkv.base.linux.mounts import mounts_below
 from raftkv.base.python import module_command
 
 __all__ = ["PodDisks"]

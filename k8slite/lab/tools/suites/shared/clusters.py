@@ -64,6 +64,9 @@ class SuiteClusters:
         self.passwords.learn([m.written for source in sources for m in source.manifests])
         size = flags.cluster.get("nodes", 2), flags.cluster.get("zones", 1)
         hardware = this_machine(*size, may_grow=flags.may_add_nodes)
+        if flags.cluster.keys() & {"isolatedNodes", "disableDefaultCNI"}:
+            # The machine's files say nothing about a node's, which other pods may create.
+            hardware = attrs.evolve(hardware, has_path=lambda path: True)
         needs = self.needs
         return Deployment(
             sources,

@@ -13,13 +13,13 @@ import attrs
 import trio
 
 from k8slite.api import meta
+from k8slite.api.helpers.host_paths import NODE_DIRECTORIES, is_within
 from k8slite.api.kinds import by_gvk
 from k8slite.api.meta import Obj
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.kubelet.images.archive import architecture
 from k8slite.kubelet.node import apparmor
-from k8slite.kubelet.paths import KUBELET_DIRECTORY, LOG_DIRECTORY
 from k8slite.lab.experiments.progress import say
 from k8slite.lab.journal import JournalWriter, Note, Record
 from k8slite.lab.journal.secrets.hiding import Passwords
@@ -76,7 +76,7 @@ def this_machine(nodes: int, zones: int, *, may_grow: bool) -> Hardware:
 
 
 def _nodes_have(path: str) -> bool:
-    return path.startswith((KUBELET_DIRECTORY, LOG_DIRECTORY)) or os.path.exists(path)
+    return is_within(path, *NODE_DIRECTORIES) or os.path.exists(path)
 
 
 class Deployment:

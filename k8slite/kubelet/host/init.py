@@ -1,0 +1,107 @@
+"""Starts process 1 of an isolated host, and prints its PID.
+
+Run as `python -I -S init.py TREE HOSTNAME BOOT_ID_FILE CGROUP`, with the standard library only.
+Process 1 has its own mount, PID, UTS and cgroup namespaces, and outlives the kubelet.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import sys
+from typing import NoReturn
+
+if __name__ == "__main__":  # executed by path and isolated
+    sys.path.append(__file__.rpartition("/k8slite/kubelet/")[0])
+
+from k8slite.kubelet.runtime.shim.kernel import Failure, attach_mount, check, copy_mount, mount
+from raftkv.base.linux.syscalls import (
+    CLONE_NEWCGROUP,
+    CLONE_NEWNS,
+    CLONE_NEWPID,
+    CLONE_NEWUTS,
+    MNT_DETACH,
+    MS_BIND,
+    MS_NODEV,
+    MS_NOEXEC,
+    MS_NOSUID,
+    MS_PRIVATE,
+    MS_REC,
+    libc,
+)
+
+SLEEP = ("sleep", str(2**31 - 1))
+
+
+def enter_cgroup_namespace(cgroup: str) -> None:
+    """Make the node's cgroup, which will contain its pods, the root of a new cgroup namespace."""
+    with contextlib.suppress(OSError):  # a rootless cluster may have no cgroups
+        join_cgroup(cgroup)
+    check(libc.unshare(CLONE_NEWCGROUP), "create a cgroup namespace")
+    with contextlib.suppress(OSError):  # a cgroup with limits below it may contain no process
+        join_cgroup(f"{cgroup}/init.scope")
+
+
+def join_cgroup(cgroup: str) -> None:
+    with contextlib.suppress(FileExistsError):
+        os.mkdir(cgroup)
+    with open(f"{cgroup}/cgroup.procs", "r+") as file:
+        file.write("0")
+
+
+def enter_tree(tree: str) -> None:
+    """Make the tree the root of a new mount namespace, and drop the machine's mounts."""
+    check(libc.unshare(CLONE_NEWNS), "create a mount namespace")
+    shared = copy_mount(tree)
+    mount("none", "/", "", MS_REC | MS_PRIVATE, "")
+    attach_mount(shared, tree)
+    os.chdir(tree)
+    # pivot_root cannot put the old root on a shared mount, and no pod mounts anything below this.
+    parking = "sys/fs/cgroup"
+    mount("none", parking, "", MS_PRIVATE, "")
+    check(libc.pivot_root(b".", parking.encode()), "change the root")
+    os.chdir("/")
+    check(libc.umount2(parking.encode(), MNT_DETACH), "leave the machine's root")
+
+
+def become_init(tree: str, hostname: str, boot_id: str) -> NoReturn:
+    check(libc.sethostname(hostname.encode(), len(hostname)), "set the host name")
+    mount("proc", f"{tree}/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC, "")
+    mount(boot_id, f"{tree}/proc/sys/kernel/random/boot_id", "", MS_BIND, "")
+    null = os.open("/dev/null", os.O_RDWR)
+    for fd in (0, 1, 2):
+        os.dup2(null, fd)
+    import warnings  # noqa: F401  # os.execvp imports it, and the new root has no Python
+
+    enter_tree(tree)
+    # The kernel reaps the children of a process that ignores SIGCHLD, so `sleep` is enough as init.
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    os.execvp(SLEEP[0], SLEEP)
+
+
+def start(tree: str, hostname: str, boot_id: str, cgroup: str) -> int:
+    """Fork process 1, and return its PID once it runs. Raises Failure."""
+    enter_cgroup_namespace(cgroup)
+    check(libc.unshare(CLONE_NEWPID | CLONE_NEWUTS), "create namespaces")
+    reader, writer = os.pipe2(os.O_CLOEXEC)
+    pid = os.fork()
+    if pid == 0:
+        try:
+            become_init(tree, hostname, boot_id)
+        except (Failure, OSError) as error:
+            os.write(writer, str(error).encode())
+        finally:
+            os._exit(1)
+    os.close(writer)
+    with os.fdopen(reader) as pipe:
+        if problem := pipe.read():
+            raise Failure(problem)
+    return pid
+
+
+if __name__ == "__main__":
+    try:
+        print(start(*sys.argv[1:]))
+    except Failure as failure:
+        sys.exit(f"cannot {failure}")

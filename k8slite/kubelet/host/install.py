@@ -1,0 +1,105 @@
+"""Fills the disk of an isolated host with what a node image would contain."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shutil
+import sys
+import uuid
+from pathlib import Path
+from typing import Final
+
+from k8slite.kubelet.host.files import resolve_in
+
+DIRECTORIES: Final = (
+    "boot", "dev", "etc/cni/net.d", "etc/kubernetes", "etc/modprobe.d", "etc/sysctl.d", "home",
+    "media", "mnt", "opt/cni/bin", "proc", "root", "run", "srv", "sys", "tmp", "var/cache",
+    "var/lib/cni", "var/lib/dbus", "var/lib/kubelet", "var/log", "var/tmp",
+)  # fmt: skip
+LINKS: Final = {
+    "etc/mtab": "../proc/self/mounts",
+    "var/lib/dbus/machine-id": "/etc/machine-id",
+    "var/lock": "../run/lock",
+    "var/run": "../run",
+}
+COPIED: Final = (
+    "alternatives", "ethertypes", "hosts", "iproute2", "ld.so.cache", "ld.so.conf", "ld.so.conf.d",
+    "localtime", "os-release", "pki/ca-trust/extracted", "pki/tls/certs", "protocols",
+    "resolv.conf", "services", "ssl/certs",
+)  # fmt: skip
+"""What the programs in the machine's /usr need from its /etc. None of it is secret."""
+ACCOUNTS: Final = {
+    "passwd": "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/bin/false\n",
+    "group": "root:x:0:\nnogroup:x:65534:\n",
+}
+REFERENCE_PLUGINS: Final = (
+    "bandwidth", "bridge", "dhcp", "dummy", "firewall", "host-device", "host-local", "ipvlan",
+    "loopback", "macvlan", "portmap", "ptp", "sbr", "static", "tap", "tuning", "vlan", "vrf",
+)  # fmt: skip
+PLUGIN_SOURCES: Final = (
+    "/usr/lib/cni",
+    "/usr/libexec/cni",
+    "/opt/cni/bin",
+    f"{sys.prefix}/lib/cni",
+)
+"""The last is where `make setup` unpacks them."""
+PLUGIN_MOUNT: Final = "/opt/cni/reference"
+"""Where a node sees the machine's directory of reference plugins."""
+
+
+def install(top: Path, name: str) -> None:
+    """Create the files of a host's `/`, unless that was finished before. Raises OSError."""
+    machine_id = resolve_in(top, "etc/machine-id")
+    finished = top.parent / "installed"
+    if finished.exists():
+        return
+    shutil.rmtree(top / "etc", ignore_errors=True)  # from an interrupted attempt
+    for directory in DIRECTORIES:
+        (top / directory).mkdir(parents=True, exist_ok=True)
+    for directory in ("tmp", "var/tmp"):
+        (top / directory).chmod(0o1777)
+    for link, target in LINKS.items():
+        with contextlib.suppress(FileExistsError):
+            (top / link).symlink_to(target)
+    for entry in COPIED:
+        _copy(Path("/etc", entry), top / "etc" / entry)
+    for file, text in {**ACCOUNTS, "hostname": f"{name}\n"}.items():
+        (top / "etc" / file).write_text(text)
+    machine_id.write_text(f"{uuid.uuid4().hex}\n")
+    finished.touch()
+
+
+def _copy(source: Path, target: Path) -> None:
+    if not os.access(source, os.R_OK):
+        return
+    target.parent.mkdir(parents=True, exist_ok=True)
+    if source.is_file():
+        shutil.copyfile(source, target)
+        return
+    target.mkdir()
+    for entry in source.iterdir():
+        if entry.is_symlink():
+            (target / entry.name).symlink_to(os.readlink(entry))
+        elif entry.suffix != ".key":
+            _copy(entry, target / entry.name)
+
+
+def find_reference_plugins() -> Path | None:
+    """Return the machine's directory with the reference CNI plugins."""
+    directories = map(Path, PLUGIN_SOURCES)
+    return next((path for path in directories if os.access(path / "host-local", os.X_OK)), None)
+
+
+def add_plugin_launchers(top: Path, source: Path) -> None:
+    """Give /opt/cni/bin a script that starts each reference plugin, unless it has that plugin.
+
+    Copies would cost each node 50 MB. Links would break the installers that overwrite plugins.
+    """
+    directory = resolve_in(top, "opt/cni/bin")
+    directory.mkdir(parents=True, exist_ok=True)
+    for name in REFERENCE_PLUGINS:
+        launcher = directory / name
+        if (source / name).exists() and not os.path.lexists(launcher):
+            launcher.write_text(f'#!/bin/sh\nexec {PLUGIN_MOUNT}/{name} "$@"\n')
+            launcher.chmod(0o755)

@@ -1,0 +1,27 @@
+"""The interface between a kubelet and the host of its node."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+
+class NodeHost(Protocol):
+    """A host that has booted. `kubelet.cleanup` shuts it down, and the next kubelet boots it."""
+
+    def machine_id(self) -> str: ...
+
+    def boot_id(self) -> str:
+        """Return an ID that changes whenever the node boots. Raises OSError."""
+        ...
+
+    def pid_namespace(self) -> str:
+        """Return the path of the namespace that `hostPID` pods join, or "" for the machine's."""
+        ...
+
+    def resolve(self, path: str) -> str:
+        """Return where the kubelet finds a path of the node. Raises OSError."""
+        ...
+
+    def warning_for(self, path: str) -> str:
+        """Return a warning for a pod that mounts this path writable, or "" if that is harmless."""
+        ...

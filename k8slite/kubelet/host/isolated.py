@@ -1,0 +1,130 @@
+"""A node's host with its own root, process 1, machine ID and boot ID."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final, NoReturn
+
+import attrs
+import trio
+
+from k8slite.api.helpers.host_paths import is_within
+from k8slite.kubelet.host import files
+from k8slite.kubelet.host.install import install
+from k8slite.kubelet.host.tree import mount_tree
+from k8slite.kubelet.runtime.local.oci import cgroups
+from k8slite.kubelet.runtime.local.process import MARK
+from k8slite.kubelet.runtime.local.records import alive, read_json, start_time, write_json
+from k8slite.kubelet.runtime.local.usage import BASE
+from k8slite.kubelet.runtime.shim.launcher import PATH
+from k8slite.pinned_code import require_unchanged
+from k8slite.text_files import read_host_file
+from raftkv.base.linux.syscalls import pidfd_open
+
+INIT: Final = Path(__file__).with_name("init.py")
+UMASK: Final = 0o022
+
+
+@attrs.frozen
+class IsolatedHost:
+    """A `NodeHost`. `root` is the kubelet's directory."""
+
+    root: Path
+    name: str
+    mounts: Sequence[tuple[str, str, bool]] = ()
+    """The machine's files that the host sees, as in `KubeletConfig.host_paths`."""
+    volumes: Path | None = None
+    """The directory of provisioned volumes, which stays the machine's so that they can move."""
+
+    def machine_id(self) -> str:
+        return read_host_file(self.resolve("/etc/machine-id")).strip()
+
+    def boot_id(self) -> str:
+        return files.boot_id_file(self.root).read_text().strip()
+
+    def pid_namespace(self) -> str:
+        return f"/proc/{self._init()}/ns/pid"
+
+    def resolve(self, path: str) -> str:
+        if self.volumes is not None and is_within(path, str(self.volumes)):
+            return path
+        return str(files.resolve_in(files.tree_of(self.root), path))
+
+    def warning_for(self, path: str) -> str:
+        return ""
+
+    def command(self, program: str) -> list[str]:
+        """Return a command line that runs a program of the host on the host. Raises OSError."""
+        namespaces = ("--mount", "--pid", "--uts", "--cgroup")
+        return ["nsenter", f"--target={self._init()}", *namespaces, "--", program]
+
+    @property
+    def _record(self) -> Path:
+        return self.root / "runtime" / "init.json"
+
+    def _init(self) -> int:
+        """Return the machine's PID of process 1. Raises OSError if it has died."""
+        record = read_json(self._record)
+        if record is None or not alive(record["pid"], record["start"]):
+            raise OSError(f"process 1 of {self.name} has died")
+        return int(record["pid"])
+
+    def is_running(self) -> bool:
+        """Return whether the host has booted, with the mounts that it should have now."""
+        record = read_json(self._record)
+        if record is None or record["mounts"] != json.dumps(self.mounts):
+            return False
+        return alive(record["pid"], record["start"])
+
+    def needs_cleanup(self) -> bool:
+        """Return whether an earlier boot has left something that `kubelet.cleanup` must remove."""
+        return self._record.exists() or files.tree_of(self.root).parent.exists()
+
+    def boot(self) -> None:
+        """Start the host in the caller's network namespace. Raises OSError."""
+        before = os.umask(UMASK)
+        try:
+            install(files.disk_of(self.root) / "root", self.name)
+            mount_tree(self.root, self.mounts)
+        finally:
+            os.umask(before)
+        pid = self._start_init()
+        record = {"pid": pid, "start": start_time(pid), "mounts": json.dumps(self.mounts)}
+        write_json(self._record, record)
+
+    def _start_init(self) -> int:
+        require_unchanged(INIT)
+        unified = BASE if cgroups.is_one_tree() else cgroups.HYBRID
+        arguments = (
+            files.tree_of(self.root),
+            self.name,
+            files.boot_id_file(self.root),
+            unified / cgroups.place_of(self.root),
+        )
+        started = subprocess.run(
+            [sys.executable, "-I", "-S", INIT, *arguments],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            check=False,
+            # By this mark, `kubelet.cleanup` finds process 1 among the node's containers.
+            env={"PATH": PATH, MARK: f"{self.root}/runtime/init"},
+            start_new_session=True,
+        )
+        if started.returncode:
+            raise OSError(f"process 1 of {self.name} did not start: {started.stderr.strip()}")
+        return int(started.stdout)
+
+    async def fail_when_down(self) -> NoReturn:
+        """Raise OSError when process 1 ends, as it does when a pod reboots the node."""
+        descriptor = pidfd_open(self._init())
+        try:
+            await trio.lowlevel.wait_readable(descriptor)
+        finally:
+            os.close(descriptor)
+        raise OSError(f"process 1 of {self.name} has ended, so the node reboots")

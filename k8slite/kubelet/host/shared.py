@@ -1,0 +1,47 @@
+"""The default host of a node: the machine, which all nodes share.
+
+Only the directories of the kubelet, of logs and of CNI are the node's own.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from k8slite.api.helpers.host_paths import is_cni_directory, machine_warning
+from k8slite.kubelet.host.files import boot_id_file, disk_of, resolve_in
+from k8slite.kubelet.paths import Paths
+from k8slite.text_files import read_host_file
+
+STANDARD_DIRECTORIES: Final = ("etc/cni/net.d", "opt/cni/bin", "var/lib/cni")
+"""Every node has these, so add-ons mount them with `type: Directory`."""
+
+
+@attrs.frozen
+class SharedHost:
+    """A `NodeHost`. `root` is the kubelet's directory."""
+
+    root: Path
+
+    def machine_id(self) -> str:
+        return read_host_file("/etc/machine-id").strip()
+
+    def boot_id(self) -> str:
+        return boot_id_file(self.root).read_text().strip()
+
+    def pid_namespace(self) -> str:
+        return ""
+
+    def resolve(self, path: str) -> str:
+        if not is_cni_directory(path):
+            return Paths(self.root).own(path)
+        # The machine's container tools read its CNI directories, so pods must not write there.
+        top = disk_of(self.root) / "root"
+        for directory in STANDARD_DIRECTORIES:
+            resolve_in(top, directory).mkdir(parents=True, exist_ok=True)
+        return str(resolve_in(top, path))
+
+    def warning_for(self, path: str) -> str:
+        return machine_warning(path)

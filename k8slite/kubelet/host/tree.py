@@ -1,0 +1,152 @@
+"""Mounts the root of an isolated host.
+
+The tree is a shared mount, so the kubelet, process 1 and containers with mount propagation see each
+other's mounts. None of them propagates to the machine's own directories.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+from k8slite.kubelet.host.files import disk_of, resolve_in, tree_of
+from k8slite.kubelet.host.install import PLUGIN_MOUNT, add_plugin_launchers, find_reference_plugins
+from k8slite.kubelet.ids import own_ids
+from k8slite.kubelet.paths import KEPT, KUBELET_DIRECTORY, LOG_DIRECTORY, Paths
+from k8slite.kubelet.volumes.volume_files import share
+from raftkv.base.linux.syscalls import (
+    MS_BIND,
+    MS_NODEV,
+    MS_NOEXEC,
+    MS_NOSUID,
+    MS_PRIVATE,
+    MS_RDONLY,
+    MS_REC,
+    MS_REMOUNT,
+    MS_SHARED,
+    MS_SLAVE,
+    checked,
+    libc,
+)
+
+PROGRAM_DIRECTORIES: Final = ("usr", "bin", "sbin", "lib", "lib32", "lib64")
+"""The machine's programs and libraries, which the host sees through overlays."""
+WRITABLE_IN_USR: Final = (
+    "bin", "lib", "lib/modules", "libexec", "local", "local/bin", "local/lib", "local/sbin",
+    "local/share", "sbin", "share", "src",
+)  # fmt: skip
+"""A rootless host cannot write in the directories of the machine's root, so it gets its own."""
+RESTRICTIONS: Final = MS_NOSUID | MS_NODEV | MS_NOEXEC
+
+
+def mount_tree(root: Path, mounts: Sequence[tuple[str, str, bool]]) -> None:
+    """Mount everything except /proc, in the node's network namespace. Raises OSError.
+
+    `mounts` is as `KubeletConfig.host_paths`.
+    """
+    tree = tree_of(root)
+    tree.parent.mkdir(mode=0o700)  # the machine's other users must not reach the node's files
+    tree.mkdir()
+    _mount(disk_of(root) / "root", tree, flags=MS_BIND)
+    _mount("none", tree, flags=MS_PRIVATE)  # or the next mounts would appear on the disk too
+    for name in PROGRAM_DIRECTORIES:
+        _mount_programs(disk_of(root), tree, name)
+    _mount_kernel_files(tree)
+    if plugins := find_reference_plugins():
+        add_plugin_launchers(tree, plugins)
+        _bind(plugins, tree, PLUGIN_MOUNT, read_only=True)
+    _mount_kubelet_files(Paths(root), tree)
+    for inner, outer, read_only in reversed(mounts):
+        if os.path.exists(outer):
+            _bind(Path(outer), tree, inner, read_only=read_only)
+    _mount("none", tree, flags=MS_REC | MS_SHARED)
+
+
+def _mount_programs(disk: Path, tree: Path, name: str) -> None:
+    source = Path("/", name)
+    if source.is_symlink():
+        with contextlib.suppress(FileExistsError):
+            (tree / name).symlink_to(os.readlink(source))
+        return
+    if not source.is_dir():
+        return
+    upper, work = disk / "upper" / name, disk / "work" / name
+    for directory in (upper, work):
+        directory.mkdir(parents=True, exist_ok=True)
+    for inner in WRITABLE_IN_USR if name == "usr" else ():
+        if not (source / inner).is_symlink() and not os.path.lexists(upper / inner):
+            resolve_in(upper, inner).mkdir(parents=True, exist_ok=True)
+    try:
+        _mount_overlay(source, upper, work, _mount_point(tree, name))
+    except OSError:
+        # A user namespace may not overlay a directory that contains mounts, as /usr does on WSL.
+        _bind(source, tree, name, read_only=True)
+
+
+def _mount_overlay(lower: Path, upper: Path, work: Path, target: Path) -> None:
+    with contextlib.ExitStack() as stack:
+        options = ["index=off" if own_ids().is_whole else "userxattr"]
+        for option, path in (("lowerdir", lower), ("upperdir", upper), ("workdir", work)):
+            fd = os.open(path, os.O_PATH | os.O_CLOEXEC)  # its path may contain commas or colons
+            stack.callback(os.close, fd)
+            options.append(f"{option}=/proc/self/fd/{fd}")
+        _mount("overlay", target, "overlay", options=",".join(options))
+
+
+def _mount_kernel_files(tree: Path) -> None:
+    _mount("tmpfs", _mount_point(tree, "run"), "tmpfs", options="mode=755")
+    for directory in ("run/lock", "run/netns", "proc"):
+        _mount_point(tree, directory)
+    _bind(Path("/dev"), tree, "dev")
+    if (tree / "dev/shm").is_dir():
+        _mount("tmpfs", _mount_point(tree, "dev/shm"), "tmpfs", MS_NOSUID | MS_NODEV)
+    _mount("sysfs", _mount_point(tree, "sys"), "sysfs", RESTRICTIONS)
+    _bind(Path("/sys/fs/cgroup"), tree, "sys/fs/cgroup")
+    with contextlib.suppress(OSError):  # user namespaces and some kernels have no bpffs
+        _mount("bpf", tree / "sys/fs/bpf", "bpf", RESTRICTIONS, "mode=700")
+
+
+def _mount_kubelet_files(paths: Paths, tree: Path) -> None:
+    """Show the kubelet's directories where node agents expect them."""
+    for directory in (paths.node_logs, paths.logs, paths.root / "manifests"):
+        directory.mkdir(parents=True, exist_ok=True)
+    _bind(paths.node_logs, tree, LOG_DIRECTORY)
+    _bind(paths.logs, tree, f"{LOG_DIRECTORY}/pods")
+    _bind(paths.root / "manifests", tree, "/etc/kubernetes/manifests")
+    for name in KEPT:
+        directory = paths.root / name
+        directory.mkdir(exist_ok=True)
+        if directory in (paths.pods, paths.plugins):  # the kubelet must see the mounts of drivers
+            share(directory)
+        target = _mount_point(tree, f"{KUBELET_DIRECTORY}/{name}")
+        _mount(directory, target, flags=MS_BIND | MS_REC)
+
+
+def _bind(source: Path, tree: Path, path: str, *, read_only: bool = False) -> None:
+    """Bind a file or directory into the tree. Mounts propagate only from the source to the tree."""
+    target = _mount_point(tree, path, is_file=not source.is_dir())
+    _mount(source, target, flags=MS_BIND | MS_REC)
+    _mount("none", target, flags=MS_REC | MS_SLAVE)
+    if read_only:
+        kept = os.statvfs(target).f_flag & RESTRICTIONS  # a user namespace may not lift them
+        _mount("none", target, flags=MS_REMOUNT | MS_BIND | MS_RDONLY | kept)
+
+
+def _mount_point(tree: Path, path: str, *, is_file: bool = False) -> Path:
+    target = resolve_in(tree, path)
+    if is_file and not target.exists():
+        target.parent.mkdir(parents=True, exist_ok=True)
+        target.touch()
+    elif not target.exists():
+        target.mkdir(parents=True)
+    return target
+
+
+def _mount(
+    source: str | Path, target: Path, kind: str = "", flags: int = 0, options: str = ""
+) -> None:
+    result = libc.mount(os.fsencode(source), bytes(target), kind.encode(), flags, options.encode())
+    checked(result, f"mount {kind or source} on {target}")

@@ -1,0 +1,47 @@
+"""Lists mounts, and deletes directories without descending into a mount."""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import shutil
+from pathlib import Path
+
+_ESCAPED = re.compile(rb"\\([0-3][0-7]{2})")
+
+
+def mount_points(mountinfo: bytes) -> list[Path]:
+    """Return the mount points in a mountinfo file; names may be any bytes.
+
+    The kernel escapes white space, backslashes and # as a backslash and three octal digits.
+    """
+    return [
+        Path(os.fsdecode(_ESCAPED.sub(lambda found: bytes((int(found[1], 8),)), line.split()[4])))
+        for line in mountinfo.split(b"\n")
+        if line
+    ]
+
+
+def mounts_below(directory: Path) -> list[Path]:
+    """Mount points at or below a directory, deepest first."""
+    paths = mount_points(Path("/proc/self/mountinfo").read_bytes())
+    real = directory.parent.resolve() / directory.name
+    found = [path for path in paths if path.is_relative_to(real)]
+    return sorted(found, key=lambda path: len(path.parts), reverse=True)
+
+
+def require_unmounted(*directories: Path) -> None:
+    """Raise OSError if anything is mounted at or below these directories."""
+    for directory in directories:
+        for mount in mounts_below(directory):
+            raise OSError(errno.EBUSY, f"{mount} is still mounted: unmount it first")
+
+
+def remove_tree(directory: Path, *, ignore_errors: bool = False) -> None:
+    """Like `shutil.rmtree`, but delete nothing if the directory contains a mount.
+
+    Raises OSError for a mount even with `ignore_errors`.
+    """
+    require_unmounted(directory)
+    shutil.rmtree(directory, ignore_errors=ignore_errors)
