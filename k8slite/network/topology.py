@@ -75,14 +75,12 @@ ROUTER_SYSCTLS: Final = {
     "ipv4/conf/all/send_redirects": "0",
     "ipv4/conf/default/send_redirects": "0",
     "ipv4/conf/all/route_localnet": "1",
-    "bridge/bridge-nf-call-iptables": "0",
 }
 SIX_SYSCTLS: Final = {
     "ipv6/conf/all/disable_ipv6": "0",
     "ipv6/conf/default/disable_ipv6": "0",
     "ipv6/conf/all/forwarding": "1",
     "ipv6/conf/default/forwarding": "1",
-    "bridge/bridge-nf-call-ip6tables": "0",
 }
 
 
@@ -200,6 +198,7 @@ def create_node(
     node = plan_node(switch, index, pod_cidr, netns)
     try:
         _connect(switch, node)
+        _filter_bridges(netns, not pod_network)
         if pod_network:
             _add_pod_bridge(node, others)
             for other in others:
@@ -245,6 +244,7 @@ def reset_node(
         mac = rtnl.hardware_address(UPLINK) if rtnl.has_link(UPLINK) else ""
     wipe(node.netns)
     _connect(switch, node, mac)
+    _filter_bridges(node.netns, not pod_network)
     if pod_network:
         _add_pod_bridge(node, others)
     _add_rules(switch, node, cluster_cidr if pod_network else "", service_cidrs)
@@ -266,6 +266,14 @@ def _connect(switch: Switch, node: NodeNetwork, mac: str = "") -> None:
         rtnl.set_route("0.0.0.0/0", gateway=switch.gateway or switch.host_address)
     if node.second_cidr:
         _connect_second_family(switch, node)
+
+
+def _filter_bridges(netns: str, is_on: bool) -> None:
+    """Choose whether bridged packets pass iptables.
+
+    An add-on's bridge needs that, or Services would fail between pods of the same node.
+    """
+    namespaces.set_sysctls(netns, dict.fromkeys(BRIDGE_FILTERS, "1" if is_on else "0"))
 
 
 def _connect_second_family(switch: Switch, node: NodeNetwork) -> None:
@@ -379,8 +387,9 @@ def set_switch_rules(cluster: str, rules: str) -> None:
     if not was_loaded:  # the module has turned itself on for the nodes' bridges too
         for name in namespaces.names():
             if name.startswith(namespace_name(cluster, "")):
-                namespaces.set_sysctls(namespaces.path_of(name), dict.fromkeys(BRIDGE_FILTERS, "0"))
-    namespaces.set_sysctls(netns, dict.fromkeys(BRIDGE_FILTERS, "1" if rules else "0"))
+                with Rtnl(path := namespaces.path_of(name)) as rtnl:
+                    _filter_bridges(path, not rtnl.has_link(POD_BRIDGE))
+    _filter_bridges(netns, bool(rules))
 
 
 def saved_switch_rules(cluster: str) -> str:

@@ -93,3 +93,14 @@ def test_routes_of_other_programs_stay_while_a_node_lives() -> None:
         shell(lab, "ip route delete 10.244.2.0/24", "-e")
         NodeRoutes(lab.cluster).ensure(places)
         assert f"10.244.2.0/24 via {lab.nodes[1].address}" in shell(lab, "ip route")
+
+
+@pytest.mark.skipif(not topology.BRIDGE_SETTINGS.exists(), reason="br_netfilter is not loaded")
+def test_the_bridge_of_an_add_on_passes_iptables_also_after_a_reset() -> None:
+    read = "cat /proc/sys/net/bridge/bridge-nf-call-iptables"
+    with open_lab("reset", 0) as lab:
+        node = topology.create_node(lab.switch, 1, "10.244.1.0/24", pod_network=False)
+        lab.nodes.append(node)
+        assert shell(lab, read) == "1\n"
+        topology.reset_node(lab.switch, node, pod_network=False)
+        assert shell(lab, read) == "1\n"

@@ -153,7 +153,7 @@ def test_links_that_bypass_the_hooks_are_named(lab):
     assert list(node_links.why_bypassed(netns, addresses).values()) == [
         "",
         "it is behind the macvlan device direct",
-        "the bridge switched does not call netfilter (br_netfilter is off)",
+        "the bridge switched does not call netfilter (try `modprobe br_netfilter`)",
         node_links.NOT_ROUTED,
     ]
 

@@ -27,7 +27,7 @@ class PacketFilters(PodMechanism[PacketEffect]):
             else Relays(layout.socket.parent, cluster.traffic)
         )
         # The built-in network is known to pass every packet through the node's hooks.
-        self._has_plugins = bool(spec.bridged and spec.cni_conf)
+        self._has_plugins = bool(spec.cni_conf or spec.disable_default_cni)
         self._checked: set[tuple[int, str, str]] = set()
         """The fault, pod and address of each link that was found to pass the hooks, or not to."""
 

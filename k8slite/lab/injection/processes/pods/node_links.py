@@ -54,7 +54,9 @@ def why_bypassed(netns: str, addresses: Iterable[str]) -> dict[str, str]:
             if link.kind not in ("veth", "bridge"):
                 return f"it is behind the {link.kind} device {link.name}"
             if link.kind == "bridge" and not _filters_bridges(netns, is_ipv6):
-                return f"the bridge {link.name} does not call netfilter (br_netfilter is off)"
+                return (
+                    f"the bridge {link.name} does not call netfilter (try `modprobe br_netfilter`)"
+                )
             for port in (link, *(other for other in links.values() if other.master == index)):
                 if rtnl.has_bpf_filter(port.index) or _has_tcx_program(netns, port):
                     return f"an eBPF program on {port.name} can forward them"
