@@ -30,7 +30,7 @@ NEWER_FLAGS: Final = {
     ),
     "chaos search": ("--nodes", "--zones", "--upstream", "--upstream-dir"),
     "chaos stall-leases": ("--no-allow-idle",),
-    "up": ("--heartbeat-interval", "--disable-default-cni"),
+    "up": ("--heartbeat-interval", "--disable-default-cni", "--runtime-handlers"),
     "image build-python": ("--archive",),
 }
 """The flags that begin like a flag of an earlier release, which keeps its abbreviations."""

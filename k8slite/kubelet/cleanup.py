@@ -15,6 +15,7 @@ from pathlib import Path
 
 from k8slite.kubelet.host.files import shut_down, tree_of
 from k8slite.kubelet.ids import own_ids
+from k8slite.kubelet.runtime.cri import external
 from k8slite.kubelet.runtime.cri.containerd_files import arguments_of, remove_sockets, run_directory
 from k8slite.kubelet.runtime.local.oci import cgroups
 from k8slite.kubelet.runtime.local.process import MARK, marked, process_files
@@ -59,6 +60,7 @@ def cleanup(root_dir: str | Path, *, delete: bool = False) -> None:
             raise OSError(f"cannot end what runs below {root}: {'; '.join(leftovers(root))}")
         time.sleep(0.01)
     shut_down(root)
+    external.remove_pods(root)
     unmount_below(root)
     remove_sockets(root)
     # Volumes are kept, as after a reboot; everything else of the pods' previous run is removed.
@@ -87,6 +89,7 @@ def processes_of(root: Path) -> list[int]:
             found.add(pid)
     for group in cgroups.groups_below(cgroups.parent_of(root)):
         found.update(cgroups.pids_of(group))
+    found.update(external.processes_of(root))
     if not own_ids().is_whole:
         found.update(_by_their_root(root / "runtime" / "containers"))
     return sorted(pid for pid in found if pid != os.getpid() and not _is_dead(pid))

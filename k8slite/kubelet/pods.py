@@ -160,6 +160,9 @@ def _of_the_machine(spec: Obj) -> list[tuple[str, str]]:
     found = [(field, names) for field in ("hostAliases", "dnsConfig") if spec.get(field)]
     if spec.get("dnsPolicy") == "None" and not spec.get("dnsConfig"):
         found.append(("dnsPolicy", names))
+    if name := spec.get("runtimeClassName"):
+        why = f"the pod runs as plain processes, without the handler of RuntimeClass {name}"
+        found.append(("runtimeClassName", why))
     if spec.get("setHostnameAsFQDN") or spec.get("hostnameOverride"):
         found.append(("hostname", "programs see the machine's, and the pod's in $HOSTNAME"))
     if (spec.get("securityContext") or {}).get("sysctls"):

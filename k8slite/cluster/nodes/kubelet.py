@@ -55,6 +55,7 @@ async def open_kubelet(context: Context) -> AsyncIterator[Running]:
         _way_to_registries(context),
         endpoint=spec.runtime_endpoint,
         netns=_netns(context),
+        handlers=[*filter(None, spec.runtime_handlers.split(","))],
     )
     async with AsyncExitStack() as stack:
         number = context.component.number

@@ -6,6 +6,7 @@ import contextlib
 import json
 import os
 import re
+import shutil
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
@@ -163,6 +164,7 @@ def _check_nodes(spec: ClusterSpec) -> None:
 
 def _check_words(spec: ClusterSpec) -> None:
     mirrors_of(spec)
+    _check_handlers(spec)
     for name in filter(None, spec.cert_sans.split(",")):
         if not re.fullmatch(r"(\*\.)?[-_.:A-Za-z0-9]{1,253}", name):
             raise InvalidSpec(f"--cert-sans: {name!r} is neither a host name nor an address")
@@ -175,6 +177,30 @@ def _check_words(spec: ClusterSpec) -> None:
         match = re.fullmatch(r"([0-9]{1,5})-([0-9]{1,5})", ports)
         if not match or not 0 < int(match[1]) <= int(match[2]) <= 65535:
             raise InvalidSpec(f"--service-node-port-range {ports}: must be like 30000-32767")
+
+
+def _check_handlers(spec: ClusterSpec) -> None:
+    if not spec.runtime_handlers:
+        return
+    from k8slite.kubelet.runtime.cri.handlers import parse_handler
+
+    if spec.runtime_flag != "cri":
+        raise InvalidSpec(
+            "--runtime-handlers configures k8slite's own containerd, so it needs --runtime cri"
+        )
+    names = set()
+    for text in spec.runtime_handlers.split(","):
+        try:
+            handler = parse_handler(text)
+        except ValueError as error:
+            raise InvalidSpec(f"--runtime-handlers {text!r}: {error}") from None
+        if handler.name in names:
+            raise InvalidSpec(f"--runtime-handlers: {handler.name} is given twice")
+        if not shutil.which(handler.program):
+            raise InvalidSpec(f"--runtime-handlers {text!r}: {handler.program} is not installed")
+        if handler.config and not os.path.isfile(handler.config):
+            raise InvalidSpec(f"--runtime-handlers {text!r}: there is no file {handler.config}")
+        names.add(handler.name)
 
 
 def mirrors_of(spec: ClusterSpec) -> dict[str, list[str]]:

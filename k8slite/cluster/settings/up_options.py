@@ -259,6 +259,14 @@ class UpOptions:
         f"directories that contain the CNI plugins (default: {PLUGIN_DIRECTORIES})",
         metavar="DIRS",
     )
+    runtime_handlers: str = flag(
+        PODS,
+        assignments(TEXT),
+        "with --runtime cri, a further RuntimeClass handler: an OCI runtime, as in crun=crun, or a "
+        "containerd shim, as in runsc=io.containerd.runsc.v1[:CONFIG]; may be repeated",
+        action=_Joined,
+        metavar="LIST",
+    )
     registry_mirrors: str = flag(
         PODS,
         assignments(WORDS),

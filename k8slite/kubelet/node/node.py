@@ -158,12 +158,13 @@ def node_status(
         "features": {"supplementalGroupsPolicy": features.mounts},
         "runtimeHandlers": [
             {
-                "name": "",
+                "name": name,
                 "features": {
                     "recursiveReadOnlyMounts": features.read_only_below,
                     "userNamespaces": features.own_users,
                 },
             }
+            for name in ("", *features.handlers)
         ],
     }
 

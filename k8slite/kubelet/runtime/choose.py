@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
@@ -27,11 +27,12 @@ async def open_runtime(
     *,
     endpoint: str = "",
     netns: str = "",
+    handlers: Sequence[str] = (),
 ) -> AsyncGenerator[Runtime]:
     """Open the runtime with that name (see RUNTIMES).
 
     `registry_way` is a command prefix that enters the network with access to registries, if it is a
-    different one. See `open_cri_runtime` for `endpoint` and `netns`.
+    different one. See `open_cri_runtime` for `endpoint`, `netns` and `handlers`.
 
     Raises RuntimeFailure if it is not available here, ValueError for an unknown name.
     """
@@ -48,6 +49,7 @@ async def open_runtime(
             endpoint=endpoint,
             registry_command=() if callable(registry_way) else registry_way,
             netns=netns,
+            handlers=handlers,
         ) as cri:
             yield cri
     elif name == "process":

@@ -310,6 +310,7 @@ class Features:
     own_users: bool = False
     read_only_below: bool = False
     """Whether a mount can be read-only with all that is mounted below it."""
+    handlers: tuple[str, ...] = ()
 
 
 class PodNetwork(Protocol):

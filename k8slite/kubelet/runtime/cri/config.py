@@ -60,6 +60,25 @@ def seconds_up(seconds: float) -> int:
     return math.ceil(seconds)
 
 
+def handlers_of(status: Any) -> tuple[str, ...]:
+    """Return the handlers in a verbose StatusResponse. Older containerd has them in its config."""
+    names = {handler.name for handler in status.runtime_handlers}
+    config = json.loads(status.info.get("config") or "{}")
+    names.update((config.get("containerd") or {}).get("runtimes") or ())
+    return tuple(sorted(names - {""}))
+
+
+def network_problem(status: Any) -> str:
+    """Say why a runtime would create no sandbox, from its StatusResponse, or return ""."""
+    for condition in status.status.conditions:
+        if condition.type == "NetworkReady" and not condition.status:
+            return (
+                f"the runtime needs a CNI network of its own ({condition.message}): configure any "
+                "one, such as the bridge plugin's, whose interface k8slite then replaces"
+            )
+    return ""
+
+
 def _namespaces(config: SandboxConfig, target_id: str = "") -> Any:
     pid = POD if config.share_process_namespace else CONTAINER
     if config.host_pid:
@@ -191,7 +210,7 @@ def container_message(
     open_proc = security.privileged or security.unmasked_proc
     return MESSAGES["ContainerConfig"](
         metadata=MESSAGES["ContainerMetadata"](name=config.name, attempt=config.attempt),
-        image=MESSAGES["ImageSpec"](image=image.id),
+        image=MESSAGES["ImageSpec"](image=image.id, user_specified_image=config.image),
         command=config.command,
         args=config.args,
         working_dir=config.working_dir,

@@ -27,6 +27,8 @@ import trio
 from k8slite.kubelet.images.export import write_archive
 from k8slite.kubelet.images.store import StoredImage
 from k8slite.kubelet.runtime.cri.containerd_files import config_of, socket_of
+from k8slite.kubelet.runtime.cri.handlers import RuntimeHandler
+from k8slite.kubelet.runtime.cri.sandbox_network import PLUGIN
 from k8slite.kubelet.runtime.interface import RuntimeFailure
 from k8slite.kubelet.runtime.shim.launcher import PATH
 from raftkv.base.reports import report
@@ -59,26 +61,15 @@ bin_dir = {plugins}
 conf_dir = {networks}
 [plugins."io.containerd.grpc.v1.cri".registry]
 config_path = {registries}
-[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
-runtime_type = "io.containerd.runc.v2"
-[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
-BinaryName = {runc}
-Root = {runc_state}
+"""
+HANDLER: Final = """\
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.{name}]
+runtime_type = {shim}
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.{name}.options]
+{options}
 """
 NETWORK: Final = """\
 {"cniVersion": "0.4.0", "name": "k8slite", "plugins": [{"type": "k8slite"}]}
-"""
-PLUGIN: Final = """\
-#!/bin/sh
-# The kubelet connects pods itself; this is what containerd is told.
-case "$CNI_COMMAND" in
-VERSION) echo '{"cniVersion": "0.4.0", "supportedVersions": ["0.3.1", "0.4.0"]}' ;;
-ADD)
-    echo '{"cniVersion": "0.4.0", "interfaces": [{"name": "'"$CNI_IFNAME"'",'
-    echo '"sandbox": "'"$CNI_NETNS"'"}],'
-    echo '"ips": [{"version": "4", "interface": 0, "address": "127.0.0.1/8"}]}'
-    ;;
-esac
 """
 
 
@@ -95,6 +86,8 @@ class Containerd:
     netns: str = ""
     _process: subprocess.Popen[bytes] | None = None
     _turn: trio.Lock = attrs.field(factory=trio.Lock)
+    handlers: Sequence[RuntimeHandler] = attrs.field(default=(), kw_only=True)
+    """The user's handlers, besides runc."""
 
     @property
     def socket(self) -> str:
@@ -109,6 +102,11 @@ class Containerd:
     def registries(self) -> Path:
         """The directory of hosts.toml files, which the kubelet updates before each pull."""
         return self.root_dir / "runtime" / "certs.d"
+
+    @property
+    def plugins(self) -> Path:
+        """The directory of its CNI plugins."""
+        return config_of(self.root_dir).parent / "bin"
 
     async def ensure(self) -> None:
         """Start containerd unless it is already running. Raises RuntimeFailure or OSError."""
@@ -177,18 +175,12 @@ class Containerd:
         """Write the configuration files. Raises RuntimeFailure or OSError."""
         config = config_of(self.root_dir)
         runtime = config.parent
-        plugins, networks = runtime / "bin", runtime / "net.d"
+        plugins, networks = self.plugins, runtime / "net.d"
         for path in (plugins, networks, Path(self.socket).parent):
             path.mkdir(parents=True, exist_ok=True, mode=0o700)
         for name in ("loopback", "k8slite"):
             _write_script(plugins / name, PLUGIN)
         (networks / "10-k8slite.conflist").write_text(NETWORK)
-        runc = shutil.which("runc", path=f"{os.environ.get('PATH', '')}:{PATH}")
-        if runc is None:
-            raise RuntimeFailure("containerd needs runc, which is not installed")
-        if self.netns:
-            wrapped = f"nsenter --net={shlex.quote(self.netns)} {shlex.quote(runc)}"
-            runc = str(_write_script(runtime / "runc", f'#!/bin/sh\nexec {wrapped} "$@"\n'))
         places = {
             "data": self.data,
             "state": runtime / "state",
@@ -196,12 +188,32 @@ class Containerd:
             "plugins": plugins,
             "networks": networks,
             "registries": self.registries,
-            "runc": runc,
-            "runc_state": runtime / "runc-state",
         }
         quoted = {name: _toml(str(value)) for name, value in places.items()}
-        config.write_text(CONFIG.format(pause=PAUSE, **quoted))
+        handlers = map(self._handler, (RuntimeHandler("runc", "runc"), *self.handlers))
+        config.write_text(CONFIG.format(pause=PAUSE, **quoted) + "".join(handlers))
         return config
+
+    def _handler(self, handler: RuntimeHandler) -> str:
+        """Return a handler's part of the configuration. Raises RuntimeFailure or OSError."""
+        runtime = config_of(self.root_dir).parent
+        program = shutil.which(handler.program, path=f"{os.environ.get('PATH', '')}:{PATH}")
+        if program is None:
+            raise RuntimeFailure(f"containerd needs {handler.program}, which is not installed")
+        options = {}
+        if handler.config:
+            options = {"TypeUrl": f"{handler.shim}.options", "ConfigPath": handler.config}
+        elif not handler.shim:
+            if self.netns:
+                wrapped = f"nsenter --net={shlex.quote(self.netns)} {shlex.quote(program)}"
+                script = runtime / f"handler-{handler.name}"
+                program = str(_write_script(script, f'#!/bin/sh\nexec {wrapped} "$@"\n'))
+            options = {"BinaryName": program, "Root": str(runtime / f"{handler.name}-state")}
+        return HANDLER.format(
+            name=handler.name,
+            shim=_toml(handler.shim or "io.containerd.runc.v2"),
+            options="\n".join(f"{key} = {_toml(value)}" for key, value in options.items()),
+        )
 
 
 def _toml(text: str) -> str:

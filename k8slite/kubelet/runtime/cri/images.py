@@ -28,6 +28,7 @@ from k8slite.kubelet.runtime.cri.client import CriClient
 from k8slite.kubelet.runtime.cri.config import image_of
 from k8slite.kubelet.runtime.cri.containerd import PAUSE
 from k8slite.kubelet.runtime.cri.messages import MESSAGES
+from k8slite.kubelet.runtime.cri.registry import is_served_name, open_registry
 from k8slite.kubelet.runtime.interface import Image, ImageMissing, RuntimeFailure
 from k8slite.kubelet.runtime.local.images import Images, has_builtin
 
@@ -42,6 +43,11 @@ MARK: Final = "k8slite.local/image"
 """The name of images from our store in the runtime, besides their own names. The tag is the ID in
 our store.
 """
+ALLOW_HTTP: Final = (
+    "allow plain HTTP for 127.0.0.1: write the lines `[[registry]]`, "
+    '`location = "127.0.0.1"` and `insecure = true` to '
+    "/etc/containers/registries.conf.d/k8slite.conf, and reload CRI-O"
+)
 
 Importer = Callable[[StoredImage, Sequence[str]], None]
 Exporter = Callable[[str, Path], None]
@@ -65,6 +71,8 @@ class CriImages:
     _used: dict[str, float] = attrs.field(factory=dict)
     registries: Path | None = attrs.field(default=None, kw_only=True)
     """Where the node's own containerd reads hosts.toml files; None for an external runtime."""
+    is_containerd: bool = attrs.field(default=True, kw_only=True)
+    """Whether `give` and `take` work. Other runtimes pull our images from a loopback registry."""
 
     @property
     def store(self) -> ImageStore:
@@ -103,6 +111,9 @@ class CriImages:
                 f"image {', '.join(image.names)} has no root file system for a container"
                 + (" (busybox is not installed)" if image.programs else "")
             )
+        if not self.is_containerd:
+            async with self._giving:
+                return await self._served(image)
         mark = name or f"{MARK}:{image.id.removeprefix('sha256:')}"
         async with self._giving:
             found = await self._find(mark)
@@ -113,6 +124,24 @@ class CriImages:
                         await trio.sleep(POLL_SECONDS)
         if found is None:
             raise RuntimeFailure(f"the runtime does not see image {mark}, which it took")
+        return found
+
+    async def _served(self, image: StoredImage) -> Any:
+        """Have the runtime pull an image from us, unless it has done so. Raises RuntimeFailure."""
+        for known in (await self.client.call("ListImages")).images:
+            if any(is_served_name(name, image) for name in known.repo_tags):
+                return known
+        netns = f"/proc/{await self.client.peer()}/ns/net"
+        try:
+            async with open_registry(image, netns, self.store.temporary) as name:
+                await self.client.call("PullImage", image=MESSAGES["ImageSpec"](image=name))
+        except (RuntimeFailure, OSError) as error:
+            remedy = f"; {ALLOW_HTTP}" if "HTTP response to HTTPS" in str(error) else ""
+            words = f"the runtime cannot pull {', '.join(image.names)} from k8slite: {error}"
+            raise RuntimeFailure(words + remedy) from None
+        found = await self._find(name)
+        if found is None:
+            raise RuntimeFailure(f"the runtime does not see image {name}, which it pulled")
         return found
 
     async def have_pause(self) -> None:
@@ -178,6 +207,8 @@ class CriImages:
             name = str(parse_reference(image))
             digest = next((d.rpartition("@")[2] for d in found.repo_digests), found.id)
             if self.store.by_digest(digest) is None:
+                if not self.is_containerd:
+                    raise RuntimeFailure(f"only containerd exports {image} for an image volume")
                 await trio.to_thread.run_sync(self._fetch, name, digest)
         await trio.to_thread.run_sync(unpack)
 

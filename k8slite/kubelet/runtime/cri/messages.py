@@ -17,6 +17,11 @@ TABLE: Final = """
 VersionRequest: version=1 string
 VersionResponse: version=1 string, runtime_name=2 string, runtime_version=3 string, \
 runtime_api_version=4 string
+StatusRequest: verbose=1 bool
+RuntimeCondition: type=1 string, status=2 bool, message=4 string
+RuntimeStatus: conditions=1 RuntimeCondition*
+RuntimeHandler: name=1 string
+StatusResponse: status=1 RuntimeStatus, info=2 map, runtime_handlers=3 RuntimeHandler*
 Int64Value: value=1 int64
 UInt64Value: value=1 uint64
 Mount: container_path=1 string, host_path=2 string, readonly=3 bool, propagation=5 int32
@@ -40,7 +45,7 @@ ListPodSandboxRequest: filter=1 PodSandboxFilter
 PodSandbox: id=1 string, metadata=2 SandboxMetadata, state=3 int32, created_at=4 int64, \
 labels=5 map, annotations=6 map
 ListPodSandboxResponse: items=1 PodSandbox*
-ImageSpec: image=1 string
+ImageSpec: image=1 string, user_specified_image=18 string
 KeyValue: key=1 string, value=2 string
 Resources: cpu_period=1 int64, cpu_quota=2 int64, cpu_shares=3 int64, \
 memory_limit_in_bytes=4 int64, oom_score_adj=5 int64

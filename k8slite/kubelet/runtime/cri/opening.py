@@ -14,6 +14,8 @@ from k8slite.kubelet.images.store import ImageStore
 from k8slite.kubelet.images.uses import Uses
 from k8slite.kubelet.runtime.cri.client import CriClient
 from k8slite.kubelet.runtime.cri.containerd import Containerd, export_image, import_image
+from k8slite.kubelet.runtime.cri.external import record_socket
+from k8slite.kubelet.runtime.cri.handlers import parse_handler
 from k8slite.kubelet.runtime.cri.images import CriImages
 from k8slite.kubelet.runtime.cri.runtime import CriRuntime
 from k8slite.kubelet.runtime.interface import RuntimeFailure
@@ -36,17 +38,22 @@ async def open_cri_runtime(
     endpoint: str = "",
     registry_command: Sequence[str] = (),
     netns: str = "",
+    handlers: Sequence[str] = (),
 ) -> AsyncGenerator[CriRuntime]:
     """Open the `cri` runtime, with all its running containers. Needs root.
 
     `endpoint` is a socket such as `unix:///run/containerd/containerd.sock`, or "" to start a
     containerd in ROOT_DIR. `netns` is the path of the node's network namespace; "" if it has none.
+    `handlers` has values of --runtime-handlers for that containerd.
     Raises RuntimeFailure if the runtime does not respond or does not support CRI.
     """
     root = Path(os.path.abspath(root_dir))  # noqa: ASYNC240
     (root / "runtime" / "sandboxes").mkdir(parents=True, exist_ok=True)
-    own = None if endpoint else Containerd(root, tuple(registry_command), netns)
+    added = [parse_handler(text) for text in handlers]
+    own = None if endpoint else Containerd(root, tuple(registry_command), netns, handlers=added)
     socket = endpoint.removeprefix("unix://") if own is None else own.socket
+    if own is None:
+        record_socket(root, socket)
 
     async def revive() -> None:
         if own is not None:
@@ -71,6 +78,7 @@ async def open_cri_runtime(
             )
             runtime = CriRuntime(root, host, client, calls, volumes, own)
             await runtime.learn_name()
+            calls.is_containerd = runtime.name == "containerd"
             nursery.start_soon(runtime.watch)
             yield runtime
     finally:

@@ -13,21 +13,24 @@ from __future__ import annotations
 import contextlib
 import json
 import logging
-import socket
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+import attrs
 import trio
 
 from k8slite.kubelet.images.credentials import Credential
 from k8slite.kubelet.images.garbage import Plan, Policy
+from k8slite.kubelet.runtime.cri import external, sandbox_network
 from k8slite.kubelet.runtime.cri.client import CriClient, Unreachable
 from k8slite.kubelet.runtime.cri.config import (
     NODE_LABEL,
     UID_LABEL,
     container_message,
     container_status,
+    handlers_of,
+    network_problem,
     resources_message,
     sandbox_config,
     sandbox_message,
@@ -62,10 +65,9 @@ from k8slite.kubelet.runtime.interface import (
 from k8slite.kubelet.runtime.local.execute import EXEC_OUTPUT_MAX
 from k8slite.kubelet.runtime.local.images import Images
 from k8slite.kubelet.runtime.local.oci import cgroups
-from k8slite.kubelet.runtime.local.ports import connect_inside, socket_inside
+from k8slite.kubelet.runtime.local.ports import connect_in_namespace
 from k8slite.kubelet.runtime.local.records import read_json, write_json
 from k8slite.kubelet.runtime.local.usage import check_fits
-from k8slite.kubelet.runtime.shim.sandbox import set_loopback_up
 from k8slite.kubelet.runtime.streams import Streams
 from raftkv.base.host import Host
 
@@ -104,6 +106,7 @@ class CriRuntime:
         self._images = images
         self._volumes = volumes
         self._own = own
+        self._root = root_dir
         self._records = root_dir / "runtime" / "sandboxes"
         self._logs = root_dir / "logs"
         self._node = cgroups.parent_of(root_dir)
@@ -116,17 +119,19 @@ class CriRuntime:
         return self._client.problem
 
     async def learn_name(self) -> None:
-        """Read the runtime's name and version. Raises RuntimeFailure if it does not support CRI."""
+        """Read the runtime's name, version and handlers. Raises RuntimeFailure."""
         until = trio.current_time() + START_SECONDS
         while True:
             try:
                 answer = await self._client.call("Version", version="v1")
+                status = await self._client.call("Status", verbose=True)
                 break
             except Unreachable:
                 if trio.current_time() > until:
                     raise
                 await trio.sleep(POLL_SECONDS)
         self.name, self.version = answer.runtime_name, answer.runtime_version
+        self.features = attrs.evolve(self.features, handlers=handlers_of(status))
 
     # ------------------------------------------------------------ events and listing
 
@@ -193,21 +198,31 @@ class CriRuntime:
         )
 
     async def run_pod_sandbox(self, config: SandboxConfig, network: PodNetwork) -> SandboxStatus:
-        if self._own is not None:
-            await self._images.have_pause()
-        message = self._sandbox_message(config)
-        answer = await self._client.call(
-            "RunPodSandbox", config=message, runtime_handler=config.handler
-        )
-        sandbox_id = answer.pod_sandbox_id
+        await self._check_sandbox(config)
         record = {"ip": "", "connected": True, "netns": None}
+
+        async def connect(netns: str) -> None:
+            await trio.to_thread.run_sync(sandbox_network.prepare, netns)
+            record["ip"] = await network.attach(config.pod_uid, netns, config.described())
+            record["netns"] = netns
+
+        async with contextlib.AsyncExitStack() as stack:
+            if self._own is not None and config.handler and not config.host_network:
+                early = sandbox_network.connecting_early(self._own.plugins, config.pod_uid, connect)
+                await stack.enter_async_context(early)
+            answer = await self._client.call(
+                "RunPodSandbox",
+                config=self._sandbox_message(config),
+                runtime_handler=config.handler,
+            )
+        sandbox_id = answer.pod_sandbox_id
         try:
             if self._own is not None:
                 cgroups.make_group(f"{self._node}/pod{config.pod_uid}", config.resources)
-            if not config.host_network:
-                record["netns"] = netns = await self._netns(sandbox_id)
-                await trio.to_thread.run_sync(_bring_loopback_up, netns)
-                record["ip"] = await network.attach(config.pod_uid, netns, config.described())
+            else:
+                external.record_id(self._root, sandbox_id)
+            if not (config.host_network or record["netns"]):
+                await connect(await self._netns(sandbox_id))
         except BaseException:
             with trio.CancelScope(shield=True):
                 await self._abandon(sandbox_id)
@@ -218,6 +233,18 @@ class CriRuntime:
                 self._changed(config.pod_uid)
                 return status
         raise RuntimeFailure(f"the sandbox of pod {config.namespace}/{config.name} died at once")
+
+    async def _check_sandbox(self, config: SandboxConfig) -> None:
+        """Refuse a sandbox that would hang, or run in the wrong network. Raises RuntimeFailure."""
+        if self._own is not None:
+            shims = [handler.name for handler in self._own.handlers if handler.shim]
+            if config.host_network and config.handler in shims:
+                raise RuntimeFailure(f'the handler "{config.handler}" does not support hostNetwork')
+            await self._images.have_pause()
+        elif not config.host_network:
+            problem = network_problem(await self._client.call("Status"))
+            if problem:
+                raise RuntimeFailure(problem)
 
     async def _abandon(self, sandbox_id: str) -> None:
         try:
@@ -264,6 +291,7 @@ class CriRuntime:
         with contextlib.suppress(ContainerNotFound):
             await self._client.call("RemovePodSandbox", pod_sandbox_id=sandbox_id)
         self._record(sandbox_id).unlink(missing_ok=True)
+        external.forget_id(self._root, sandbox_id)
 
     async def list_pod_sandbox(self, pod_uid: str | None = None) -> list[SandboxStatus]:
         found = [self._sandbox(each) for each in await self._sandbox_messages(pod_uid)]
@@ -294,6 +322,8 @@ class CriRuntime:
             config=message,
             sandbox_config=self._sandbox_message(made_of, privileged=config.security.privileged),
         )
+        if self._own is None:
+            external.record_id(self._root, answer.container_id)
         self._changed(made_of.pod_uid)
         return str(answer.container_id)
 
@@ -326,6 +356,7 @@ class CriRuntime:
         with contextlib.suppress(ContainerNotFound):
             await self._client.call("RemoveContainer", container_id=container_id)
         self._statuses.pop(container_id, None)
+        external.forget_id(self._root, container_id)
 
     async def list_containers(self, pod_uid: str | None = None) -> list[ContainerStatus]:
         messages = await self._container_messages(pod_uid)
@@ -400,10 +431,17 @@ class CriRuntime:
         await run_stream(str(answer.url), await self._client.peer(), client, wants)
 
     async def port_forward(self, sandbox_id: str, port: int, host: str = "") -> trio.abc.Stream:
-        info = await self._info("PodSandboxStatus", pod_sandbox_id=sandbox_id)
-        if not info.get("pid"):
-            raise ContainerNotFound(f"sandbox {sandbox_id} is not ready")
-        return await connect_inside(info["pid"], port, host)
+        for message in await self._sandbox_messages():
+            if message.id == sandbox_id and self._sandbox(message).ready:
+                netns = read_json(self._record(sandbox_id))["netns"]
+                return await connect_in_namespace(netns or await self._host_netns(), port, host)
+        raise ContainerNotFound(f"sandbox {sandbox_id} is not ready")
+
+    async def _host_netns(self) -> str:
+        """Return the path of the namespace in which pods with hostNetwork run."""
+        if self._own is not None and self._own.netns:
+            return self._own.netns
+        return f"/proc/{await self._client.peer()}/ns/net"
 
     async def probe(self, container_id: str, kind: str) -> bool | None:
         return None
@@ -452,11 +490,6 @@ class CriRuntime:
     async def collect_images(self, policy: Policy) -> Plan:
         in_use = [message.image_ref for message in await self._container_messages()]
         return await self._images.collect(policy, in_use, self._host.now())
-
-
-def _bring_loopback_up(netns: str) -> None:
-    with socket_inside(netns, socket.AF_INET) as sock:
-        set_loopback_up(sock)
 
 
 def _number(state: ContainerState) -> int:

@@ -17,7 +17,9 @@ def _enter(namespace: int) -> None:
     checked(libc.setns(namespace, CLONE_NEWNET), "enter the pod's network namespace")
 
 
-def socket_inside(netns: str, family: socket.AddressFamily) -> socket.socket:
+def socket_inside(
+    netns: str, family: socket.AddressFamily, kind: int = socket.SOCK_STREAM
+) -> socket.socket:
     """Create a socket in the network namespace `netns`. It stays there, whichever thread uses it.
     Raises OSError.
     """
@@ -29,7 +31,7 @@ def socket_inside(netns: str, family: socket.AddressFamily) -> socket.socket:
         finally:
             os.close(theirs)
         try:
-            return socket.socket(family, socket.SOCK_STREAM | socket.SOCK_CLOEXEC)
+            return socket.socket(family, kind | socket.SOCK_CLOEXEC)
         finally:
             _enter(own)
     finally:
@@ -46,11 +48,16 @@ async def connect(host: str, port: int) -> trio.abc.Stream:
 
 async def connect_inside(pid: int, port: int, host: str = "") -> trio.abc.Stream:
     """Connect to `host` or localhost in the network namespace of a process. Raises OSError."""
+    return await connect_in_namespace(f"/proc/{pid}/ns/net", port, host)
+
+
+async def connect_in_namespace(netns: str, port: int, host: str = "") -> trio.abc.Stream:
+    """Connect to `host` or localhost in the network namespace at this path. Raises OSError."""
     first: OSError | None = None
     for address in [host] if host else ["127.0.0.1", "::1"]:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         try:
-            plain = await trio.to_thread.run_sync(socket_inside, f"/proc/{pid}/ns/net", family)
+            plain = await trio.to_thread.run_sync(socket_inside, netns, family)
             made = trio.socket.from_stdlib_socket(plain)
             try:
                 await made.connect((address, port))

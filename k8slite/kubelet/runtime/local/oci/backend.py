@@ -58,6 +58,10 @@ DEFAULT_SYSCTLS: Final = (
 """As in containerd: users other than root may bind port 80, and ping."""
 
 
+def _installed(name: str) -> str | None:
+    return shutil.which(name, path=f"{os.environ.get('PATH', '')}:{PATH}")
+
+
 def find_oci(handler: str = "") -> str:
     """Return the path of the preferred OCI runtime, or of the one named `handler`.
 
@@ -66,8 +70,7 @@ def find_oci(handler: str = "") -> str:
     if handler and handler not in RUNTIMES:
         raise RuntimeFailure(f'no runtime for "{handler}" is configured')
     for name in (handler,) if handler else RUNTIMES:
-        found = shutil.which(name, path=f"{os.environ.get('PATH', '')}:{PATH}")
-        if found:
+        if found := _installed(name):
             return found
     if handler:
         raise RuntimeFailure(f'no runtime for "{handler}" is configured: it is not installed')
@@ -98,6 +101,7 @@ class OciBackend:
             shared_memory=False,
             own_users=self._ids is None,
             read_only_below=True,
+            handlers=tuple(filter(_installed, RUNTIMES)),
         )
         self._choosing = threading.Lock()
         self._oom_score_adj_min = int(Path("/proc/self/oom_score_adj").read_text())
