@@ -8,6 +8,7 @@ import itertools
 import os
 import socket
 import sys
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from contextvars import ContextVar
@@ -31,6 +32,7 @@ from k8slite.cluster.state.layout import Layout
 from k8slite.kubelet.paths import Paths
 from k8slite.lab.base.command_field import Command
 from k8slite.lab.base.commands import run_command
+from k8slite.lab.faults.effects import DiskPreparation, Killed
 from k8slite.lab.faults.injection import Injection
 from k8slite.lab.faults.pod_faults import destroys_data
 from k8slite.lab.faults.values import Fault
@@ -55,6 +57,7 @@ from k8slite.lab.worlds.processes.brief_stream import open_brief_stream
 from k8slite.lab.worlds.processes.destinations import Destinations
 from k8slite.lab.worlds.processes.inspecting import ProcessInspector
 from k8slite.lab.worlds.processes.node_sockets import NodeSockets, open_node_sockets
+from k8slite.lab.worlds.processes.rebooted_nodes import RebootedNodes
 from k8slite.lab.worlds.processes.source_ports import (
     ABANDONED,
     UNACKNOWLEDGED,
@@ -97,6 +100,7 @@ class ProcessWorld:
         self._timings = self.spec.timings
         self._clients = itertools.count()
         self._active: dict[int, Injection] = {}
+        self._reboots = Counter[str]()
         self._node_sockets: tuple[list[str], NodeSockets] | None = None
         self._services: dict[tuple[str, str, str], Connect] = {}
 
@@ -187,6 +191,8 @@ class ProcessWorld:
         except control.Refused as error:
             raise CannotInject(str(error)) from error
         self._active[injection.id] = injection
+        if isinstance(fault.effect, Killed | DiskPreparation):
+            self._reboots.update(injection.targets)
         self.injected.append(injection.id)
         return injection
 
@@ -300,10 +306,17 @@ class ProcessWorld:
             for node in range(len(nodes))
             if cluster_ip and (events := sockets.conntrack(node, events=True))
         }
+        rebooted = RebootedNodes(
+            self._reboots, lambda name, address: sockets.take(nodes.index(name), _family(address))
+        )
+        self._stack.callback(rebooted.close)
 
         async def connect(address: Address) -> trio.abc.Stream:
             hit = {name for each in self._active.values() for name in each.targets}
-            usable = [node for node in nodes if node not in hit] or nodes
+            living = [node for node in nodes if node not in hit]
+            now = trio.current_time()
+            usable = [node for node in living if rebooted.is_usable(node, address, now)]
+            usable = usable or living or nodes
             node = nodes.index(usable[next(turns) % len(usable)])
             return await connect_from_fresh_port(
                 lambda: sockets.take(node, _family(address)), address, destinations.get(node)
