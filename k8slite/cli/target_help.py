@@ -8,7 +8,7 @@ from k8slite.lab.faults.kinds.network import NetworkFault
 from k8slite.lab.faults.values import Fault
 from k8slite.lab.targets.notation import TARGET_FORMS, TARGETS_HELP, describe_targets
 
-ONLY_PODS: Final = ("fail-dns", "stall-leases", "prepare-disks", "io-error", "trace")
+ONLY_PODS: Final = ("fail-dns", "stall-leases", "io-error", "trace")
 """Faults that refuse every other target, but declare no `roles`."""
 NOUNS: Final = {
     "raftkv": "store members",
@@ -29,6 +29,8 @@ def accepted_forms(cls: type[Fault]) -> list[str]:
     forms = set(cls.roles or TARGET_FORMS)
     if cls.kind in ONLY_PODS:
         forms = set()
+    elif cls.kind == "prepare-disks":
+        forms = {"node"}
     elif cls.kind == "power-loss":  # only a simulation can cut the power of one component
         forms = {"control-plane", "node"}
     elif issubclass(cls, NetworkFault):  # a kubelet shares the network of its node

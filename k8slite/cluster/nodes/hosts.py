@@ -12,6 +12,7 @@ from k8slite.cluster.state.layout import Layout
 from raftkv.base.nursery import open_background
 
 if TYPE_CHECKING:
+    from k8slite.cloud.disks import Disk
     from k8slite.kubelet.host.interface import NodeHost
     from k8slite.kubelet.host.isolated import IsolatedHost
 
@@ -32,6 +33,14 @@ def isolated_host_of(spec: ClusterSpec, layout: Layout, number: int) -> Isolated
     return IsolatedHost(layout.node(name), name, host_paths_of(spec, number), layout.volumes)
 
 
+def virtual_disk_of(layout: Layout, node: str) -> Disk:
+    """Return the disk that can lose an isolated node's unsynced writes. It may not exist."""
+    from k8slite.cloud.disks import Disk, home_of
+    from k8slite.kubelet.host.files import disk_of
+
+    return Disk(home_of(layout.volumes), disk_of(layout.node(node)))
+
+
 @asynccontextmanager
 async def open_host(spec: ClusterSpec, layout: Layout, number: int) -> AsyncIterator[NodeHost]:
     """Boot the node's host unless it runs. It keeps running on exit, as pods do.
@@ -47,7 +56,12 @@ async def open_host(spec: ClusterSpec, layout: Layout, number: int) -> AsyncIter
     if not host.is_running():
         if host.needs_cleanup():
             cleanup(host.root)
+        disk = virtual_disk_of(layout, host.name)
+        if disk.home.exists():  # disk faults are switched on
+            disk.directory.mkdir(parents=True, exist_ok=True)
+            disk.mount()
         host.boot()
+        disk.sync()
     async with open_background() as nursery:
         nursery.start_soon(host.fail_when_down)
         yield host

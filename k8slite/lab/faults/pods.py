@@ -24,7 +24,15 @@ from k8slite.lab.faults.pod_faults import Bucket, Chance, PodEffect, PodFault, P
 from k8slite.lab.faults.pod_traits import Need, traits_of
 from k8slite.lab.faults.points import Traced
 from k8slite.lab.faults.values import Fault, TargetedFault
-from k8slite.lab.targets.notation import Host, LeaseHolder, Named, Role, Target, Zone, parts_of
+from k8slite.lab.targets.notation import (
+    LeaseHolder,
+    Named,
+    Role,
+    Target,
+    Zone,
+    is_node,
+    parts_of,
+)
 from k8slite.lab.targets.pods import PodInfo, Pods
 from k8slite.lab.targets.resolution import NoTarget
 
@@ -104,7 +112,7 @@ def translate(
         return [_between(base, *pair, control_planes) for pair in fault.pairs(pods, rng)]
     if isinstance(effect, Pressure):
         return [effect.on(_only_pods(fault.target))]
-    if isinstance(effect, Killed) and effect.power and all(map(_is_node, fault.targets())):
+    if isinstance(effect, Killed) and effect.power and all(map(is_node, fault.targets())):
         on_nodes = Pods(nodes=tuple(map(str, fault.targets())))
         return [attrs.evolve(base, pods=(on_nodes,), of_nodes=True)]
     containers = (fault.container,) if isinstance(fault, Kill) and fault.container else ()
@@ -135,8 +143,8 @@ def _between(
     if not _are_pods(near):
         raise NoTarget("one end must be only pods: use a separate fault for the other targets")
     others = [part for part in parts_of(far) if not isinstance(part, Pods | LeaseHolder)]
-    nodes = tuple(str(part).removeprefix("host:") for part in others if _is_node(part))
-    control = [part for part in others if not _is_node(part)]
+    nodes = tuple(str(part).removeprefix("host:") for part in others if is_node(part))
+    control = [part for part in others if not is_node(part)]
     if control and not _are_all_api_servers(control, control_planes):
         raise NoTarget(
             "pods reach the control plane only through the address that all API servers share: "
@@ -150,11 +158,6 @@ def _between(
         outgoing=outgoing,
         incoming=incoming,
     )
-
-
-def _is_node(target: Target) -> bool:
-    is_numbered = isinstance(target, Named | Role) and target.role == "node"
-    return is_numbered or isinstance(target, Host)
 
 
 def _are_all_api_servers(targets: Sequence[Target], control_planes: int) -> bool:

@@ -258,3 +258,9 @@ TARGET: Final = Type(
     write_target,
 )
 """The type of an option that is a target, such as `raft-leader`."""
+
+
+def is_node(target: Target) -> bool:
+    """Return whether a target names whole nodes."""
+    is_numbered = isinstance(target, Named | Role) and target.role == "node"
+    return is_numbered or isinstance(target, Host)

@@ -13,7 +13,7 @@ from k8slite.lab.faults.options import DELAY
 from k8slite.lab.faults.search_profile import SearchProfile, draw_delay
 from k8slite.lab.faults.values import EvidenceWords, Platform, Resolved, TargetedFault
 from k8slite.lab.journal.traits import KILLS, RESTARTS, Trait
-from k8slite.lab.targets.notation import Host, Named, Role
+from k8slite.lab.targets.notation import Host, Named, Role, is_node
 from k8slite.lab.targets.resolution import Hit, NoTarget, Resolver
 
 __all__ = ["NO_VOLUMES", "DiskFault", "Fill", "HangDisk", "LoseDisk", "PrepareDisks", "SlowDisk"]
@@ -156,6 +156,8 @@ class PrepareDisks(TargetedFault):
 
     This kills their containers once. Pods that start later get virtual disks automatically, until
     the cluster stops. A scenario needs this step only for pods that were already running.
+
+    An isolated node as the target reboots, and then has its own files on a virtual disk.
     """
 
     kind = "prepare-disks"
@@ -166,7 +168,8 @@ class PrepareDisks(TargetedFault):
     for_help = "start the containers again after this time (default: immediately)"
 
     def why_not(self, platform: Platform) -> str:
-        wrong = "" if self.aims_at_pods else f"{self.kind} hits only pods, not {self.target}"
+        is_right = self.aims_at_pods or all(map(is_node, self.targets()))
+        wrong = "" if is_right else f"{self.kind} hits only pods and nodes, not {self.target}"
         return super().why_not(platform) or wrong
 
     def default_seconds(self, takeover_seconds: float) -> float:

@@ -63,7 +63,9 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
             resolved = Resolved(fault)
         else:
             resolved = await targets.aim(cluster, fault, seed)
-        if needs_disks(fault) or (hits_pods(resolved.fault) and not acts_outside_pods(fault)):
+        if isinstance(fault.effect, effects.DiskPreparation) and resolved.hit.nodes:
+            await self.pods.prepare(disks=True)
+        elif needs_disks(fault) or (hits_pods(resolved.fault) and not acts_outside_pods(fault)):
             await self.pods.prepare()  # takes seconds the first time, which are not the fault's
         active = self._add(fault, resolved, cluster.timings.chaos_dead)
         self._take_hold(active)
@@ -97,6 +99,8 @@ class FaultInjector(ServedInjector[SupervisedProcess]):
                 return self._api
             case LeaseStall():
                 return self._lease_stalls
+            case effects.DiskPreparation() if active.resolved.hit.nodes:
+                return self.processes  # a node mounts its disk when it boots
             case effects.DnsFailure() | effects.DiskPreparation() | FileChange():
                 return self.pods
             case Pressure() | PodFault() | Traced():

@@ -289,7 +289,9 @@ def _check(resolved: Resolved, cluster: SupervisorView) -> Resolved:
     hits_control_plane = any(each.role in CONTROL_ROLES for each in hit.processes)
     if reason := _lack_of_hooks(resolved.fault, hits_control_plane, cluster.spec):
         raise NoTarget(reason)  # a Lease has led to a component
-    if isinstance(effect, DiskPreparation | FileChange | Pressure | Traced):
+    if isinstance(effect, DiskPreparation) and not (hit.nodes and cluster.spec.isolated_nodes):
+        raise NoTarget(f"prepare-disks hits only pods and isolated nodes, not {hit.names[0]}")
+    if isinstance(effect, FileChange | Pressure | Traced):
         raise NoTarget(f"{resolved.fault.kind} hits only pods, not {hit.names[0]}")
     if isinstance(effect, Killed) and effect.power:  # a Lease may have led to a component
         planes = {process.control_plane for process in hit.processes if process.role == "apiserver"}

@@ -131,6 +131,8 @@ class Series:
         if self._disks or clusters.wants_disks(scenario):
             clusters.switch_disks_on(cluster.layout)
             cluster.has_disks = True
+            if cluster.is_ours:
+                clusters.prepare_node_disks(scenario, cluster.spec, cluster.layout)
         pods = clusters.hits_pods_in(scenario)
         if self._tell and not cluster.is_ours:
             tell = self._tell

@@ -17,11 +17,14 @@ from typing import Final, assert_never
 
 import trio
 
+from k8slite.api.helpers.host_paths import is_within
 from k8slite.api.kinds import PODS
 from k8slite.client.client import Client
 from k8slite.cloud import disks
 from k8slite.cloud.disks import Disk
 from k8slite.cluster.components.context import Context
+from k8slite.cluster.nodes.hosts import virtual_disk_of
+from k8slite.cluster.nodes.settings import host_paths_of
 from k8slite.cluster.trash import Keeper, Origin, Trash, holds_files
 from k8slite.kubelet.runtime.interface import ConfigFailure
 from k8slite.kubelet.volumes.volumes import claim_name
@@ -40,6 +43,10 @@ __all__ = ["PodDisks"]
 FILES_MAX: Final = 20_000
 """How many files of a volume are compared for the evidence of a power loss."""
 USE_A_CLAIM: Final = "use an emptyDir or a claim of the class standard"
+PREPARE: Final = (
+    "`k8slite chaos prepare-disks {}`, or that step in a scenario, reboots the node with a disk "
+    "that can lose them"
+)
 NONE: Final = Volumes()
 
 
@@ -99,10 +106,15 @@ class PodDisks:
         """
         notes = []
         is_power_loss = isinstance(part.effect, Killed)
+        node_disks = self.node_disks(part)
+        for node in (node for node, disk in node_disks.items() if not disk.is_mounted()):
+            notes.append(f"the files of {node} keep their unsynced writes: {PREPARE.format(node)}")
         for pod in pods:
             if (volumes := await self.look_up(pod)) is None:
                 continue
             own, foreign, _ = volumes
+            if pod.node in node_disks:
+                foreign = self._beyond_node_disk(pod, foreign, node_disks[pod.node])
             if foreign:
                 words = f"the volume {foreign[0]} of {pod.key} is not the cluster's own"
                 if is_power_loss and not (part.of_nodes and _is_agent(pod)):
@@ -123,6 +135,28 @@ class PodDisks:
             for volume in hit:
                 self._check_volume(part, pod, volume, pods)
         return notes
+
+    def node_disks(self, part: PodFault) -> dict[str, Disk]:
+        """Return the disks of the isolated nodes that lose their power, by node."""
+        if not (part.of_nodes and self._spec.isolated_nodes):
+            return {}
+        nodes = (node.removeprefix("host:") for target in part.pods for node in target.nodes)
+        return {node: virtual_disk_of(self._layout, node) for node in nodes}
+
+    def _beyond_node_disk(self, pod: PodInfo, names: Sequence[str], disk: Disk) -> tuple[str, ...]:
+        """Leave out the hostPath volumes that are the node's own. Raises NoTarget."""
+        number = next(n for n in self._spec.node_numbers if self._spec.node_name(n) == pod.node)
+        mapped = [inner for inner, _, _ in host_paths_of(self._spec, number)]
+        own = [
+            volume["name"]
+            for volume in pod.obj["spec"].get("volumes") or ()
+            if volume["name"] in names and "hostPath" in volume
+            if not any(is_within(volume["hostPath"]["path"], inner) for inner in mapped)
+        ]
+        if own and not disk.is_mounted() and not _is_agent(pod):
+            words = f"the volume {own[0]} of {pod.key} would keep its unsynced writes"
+            raise NoTarget(f"{words}: {PREPARE.format(pod.node)}")
+        return tuple(name for name in names if name not in own)
 
     def _check_volume(
         self, part: PodFault, pod: PodInfo, volume: Volume, hit: Sequence[PodInfo]

@@ -101,6 +101,10 @@ class VolumeFaults(PodMechanism[VolumeEffect]):
         elif is_loss:
             keeps = isinstance(part.effect, Killed) and part.effect.keep > 0
             self.disks.power_off(killed, keeps=keeps, effect=part.effect)
+        for disk in self.disks.node_disks(part.fault).values():
+            if disk.is_mounted():
+                disk.power_off()  # the node mounts it again when it boots
+                self.ledger.counters[part.id]["node disks powered off"] += 1
         await signal_containers(self.cluster, signal.SIGKILL, [attrs.evolve(part, pods=killed)])
         for container in found:
             self.ledger.count_once(part.id, KILLED, container.id)
