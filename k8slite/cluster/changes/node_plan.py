@@ -24,6 +24,7 @@ from k8slite.cluster.changes.steps import (
     Wait,
 )
 from k8slite.cluster.changes.view import Node, View
+from k8slite.cluster.health.nodes import waits_for_network
 
 __all__ = ["DRAINING", "listed", "node_of", "plan_nodes", "pod_of"]
 
@@ -45,6 +46,7 @@ def node_of(node: Obj) -> Node:
         ready=(meta.get_condition(node, "Ready") or {}).get("status", "False"),
         tainted=any(taint["key"] in STARTUP_TAINTS for taint in taints),
         draining=DRAINING in meta.annotations(node),
+        waits_for_network=waits_for_network(node),
     )
 
 
@@ -127,8 +129,11 @@ def _wait_until_ready(view: View) -> Step | None:
         if process.state not in ("running", "paused", "killed"):
             return Wait(f"waiting: {view.why_not_ready(process)}")
     silent = _silent_nodes(view)
+    has_add_on = any(node.ready == "True" for node in view.nodes.values())
     for name in _names(view, view.node_numbers()):
         node = view.nodes.get(name)
+        if node is not None and node.waits_for_network and not has_add_on:
+            continue  # it stays NotReady until the user installs one
         if name not in silent and (node is None or node.ready != "True" or node.tainted):
             return Wait(f"waiting: {name} is not ready")
     return None

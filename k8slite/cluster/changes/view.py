@@ -86,6 +86,8 @@ class Node:
     tainted: bool = False
     """Whether it has a taint that Kubernetes removes when a new node can run pods."""
     draining: bool = False
+    waits_for_network: bool = False
+    """Whether it is NotReady only because no add-on has installed a pod network."""
 
 
 @attrs.frozen(kw_only=True)

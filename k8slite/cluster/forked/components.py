@@ -56,6 +56,7 @@ MODULES: Final[Mapping[str, tuple[str, ...]]] = {
         "k8slite.kubelet.kubelet",
         "k8slite.kubelet.runtime.choose",
         "k8slite.kubelet.network",
+        "k8slite.kubelet.host.shared",
         "k8slite.kubelet.images.store",
         "k8slite.kubelet.drivers",
         "k8slite.kubelet.devices.manager",

@@ -102,7 +102,8 @@ async def _wait_ready(context: Context, expected: int) -> None:
     from k8slite.api.status import ApiError
     from k8slite.client.client import open_client
     from k8slite.client.errors import ClientError
-    from k8slite.cluster.health.probe import TAINTS, waits_for_network
+    from k8slite.cluster.health.nodes import waits_for_network
+    from k8slite.cluster.health.probe import TAINTS
     from k8slite.cluster.nodes.add_ons import publish_ranges
 
     # With a selection of controllers, the one that removes these taints may not run.

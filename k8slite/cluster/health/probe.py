@@ -12,10 +12,11 @@ from typing import Any, Final
 import trio
 
 from k8slite.api.kinds import ENDPOINT_SLICES, NODES, PODS, SERVICES, Kind
-from k8slite.api.meta import Obj, get_condition
+from k8slite.api.meta import Obj
 from k8slite.api.status import ApiError
 from k8slite.apiserver.server import Apiserver
 from k8slite.cluster.health import dns
+from k8slite.cluster.health.nodes import waits_for_network
 from k8slite.cluster.nodes.machines import node_names
 from k8slite.cluster.settings.spec import ClusterSpec
 from raftkv.base.starvation import stretched
@@ -96,12 +97,6 @@ async def _reads(server: Apiserver) -> bool:
             else:
                 return True
     return False
-
-
-def waits_for_network(node: Obj) -> bool:
-    """Return whether the node is NotReady only because no add-on has installed a pod network."""
-    ready = get_condition(node, "Ready") or {}
-    return ready.get("status") == "False" and "NetworkPluginNotReady" in ready.get("message", "")
 
 
 def node_problem(node: Obj, taints: tuple[str, ...] = TAINTS) -> str:

@@ -368,7 +368,7 @@ class PodVolumes:
         if self._context.runtime.features.shared_memory:
             return ""
         if pod["spec"].get("hostIPC"):
-            return MEMORY
+            return self._context.config.host.resolve(MEMORY)
         if len(containers(pod)) + len(init_containers(pod)) == 1:
             return ""
         directory = self._context.paths.volumes(pod["metadata"]["uid"])

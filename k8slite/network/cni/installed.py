@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 import attrs
+import trio
 
 from k8slite.api.meta import Obj
 from k8slite.network.cni.conf import InvalidConf, NetworkConf, parse
@@ -29,6 +30,7 @@ NOT_READY: Final = (
     "message:Network plugin returns error: "
 )
 NOT_INSTALLED: Final = "cni plugin not initialized"
+UNDO_SECONDS: Final = 5.0
 NO_PLUGINS: Final = NetworkConf("", "", ())
 
 
@@ -68,7 +70,10 @@ class InstalledNetwork:
             self._name_namespace(pod_id, netns)
         try:
             return await network.attach(pod_id, _name_of(pod_id), pod)
-        except OSError:
+        except BaseException:
+            # The pod gets no sandbox, so nobody else would release what the plugins have taken.
+            with trio.move_on_after(UNDO_SECONDS, shield=True), contextlib.suppress(OSError):
+                await self.detach(pod_id, None)
             self._release_namespace(pod_id)
             raise
 

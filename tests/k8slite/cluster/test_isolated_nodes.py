@@ -174,6 +174,11 @@ def test_each_node_has_its_own_files_and_process_1_and_keeps_its_files(made: Clu
     look = f"test -e /host{file}; echo $?"
     assert answer(made, "b", "node-2", look) == ["1"]
     assert not os.path.exists(file)
+    memory = file.replace("/etc", "/dev/shm")
+    assert answer(made, "d", "node-1", f"touch {memory}; ls /host{memory}", hostIPC=True) == [
+        f"/host{memory}"
+    ]
+    assert not os.path.exists(memory)
 
     made.must("stop")
     made.must("start")
@@ -204,6 +209,8 @@ def test_a_node_is_not_ready_until_a_pod_installs_a_network(made: Cluster):
     assert "NetworkPluginNotReady" in node_of(made, "node-1")["message"]
     kubeadm = made.get("/api/v1/namespaces/kube-system/configmaps/kubeadm-config")
     assert "podSubnet: 10.244.0.0/16" in kubeadm["data"]["ClusterConfiguration"]
+
+    made.must("scale", "--nodes", "2")  # it must not wait for the new node to be Ready
 
     ipam = {"type": "host-local", "subnet": "10.244.77.0/24"}
     conf = json.dumps({"cniVersion": "1.0.0", "name": "tiny", "type": "ptp", "ipam": ipam})

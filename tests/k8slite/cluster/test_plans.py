@@ -110,6 +110,15 @@ def test_an_interrupted_drain_is_finished_or_undone():
     assert isinstance(plan_nodes(attrs.evolve(view, node_count=1), 2), steps.DeleteNodes)
 
 
+def test_scaling_waits_for_a_network_only_if_an_add_on_serves_another_node():
+    waiting = Node(name="node-2", ready="False", tainted=True, waits_for_network=True)
+    nodes = {"node-1": attrs.evolve(waiting, name="node-1"), "node-2": waiting}
+    view = View(control_planes=1, node_count=2, processes=(), nodes=nodes)
+    assert not isinstance(plan_nodes(view, 2), steps.Wait)
+    served = attrs.evolve(view, nodes={**nodes, "node-1": Node(name="node-1")})
+    assert isinstance(plan_nodes(served, 2), steps.Wait)
+
+
 def test_no_id_is_used_twice():
     members = Members(founders=[1, 2], ids=[1, 2], started=[1, 2])
     members = members.renewed(2).renewed(3).renewed(2)
