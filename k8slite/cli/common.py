@@ -97,6 +97,14 @@ def note_if_outdated(layout: Layout) -> None:
             sys.stderr.write(f"note: {outdated}\n")
 
 
+def add_on_note(layout: Layout) -> str:
+    """Return what to tell a user who has started a cluster without the default pod network."""
+    return (
+        "note: the nodes wait for a network, and are NotReady until an add-on such as Flannel or "
+        f"Calico runs on them; the pod range is {layout.read()[1].cluster_cidr}"
+    )
+
+
 def note_if_stopped(name: str) -> None:
     """Print how to start the cluster if it is stopped, for example after a reboot.
 

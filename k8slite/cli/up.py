@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, existing
+from k8slite.cli.common import DEFAULT_NAME, add_command, add_name, add_on_note, existing
 from k8slite.cli.output import CommandFailed, pluralize
 from k8slite.cluster.changes.configuring import ROLLING, with_ports_of, with_rolling_of
 from k8slite.cluster.control_socket import running_code
@@ -366,10 +366,7 @@ def _print_ready(
     print(f"{done} after {seconds:.2f} s: {what}.")
     print(f"export KUBECONFIG={shlex.quote(str(layout.kubeconfig))}", flush=True)
     if spec.disable_default_cni:
-        _tell(
-            "note: the nodes wait for a network, and are NotReady until an add-on such as Flannel "
-            f"or Calico runs on them; the pod range is {layout.read()[1].cluster_cidr}"
-        )
+        _tell(add_on_note(layout))
 
 
 class _Interrupts:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from k8slite.api.encoding import yaml_codec
-from k8slite.cli.common import note_if_stopped, start_command
+from k8slite.cli.common import add_on_note, note_if_stopped, start_command
 from k8slite.cli.output import CommandFailed, UsageError
 from k8slite.cluster.forwarding.publishing import published, target_of
 from k8slite.cluster.identity import user_kubeconfig
@@ -77,6 +77,8 @@ def create(arguments: argparse.Namespace) -> None:
         raise CommandFailed(f"failed to create cluster: {error}") from error
     for port in published(spec):
         tell(f" • published: {port.listener} -> {target_of(port, spec)}")
+    if spec.disable_default_cni:
+        tell(add_on_note(layout))
     user_kubeconfig.edit(kubeconfig, f"kind-{name}", _kubeconfig(name, internal=False))
     where = f" --kubeconfig {shlex.quote(arguments.kubeconfig)}" if arguments.kubeconfig else ""
     tell(f'Set kubectl context to "kind-{name}"\nYou can now use your cluster with:\n')
