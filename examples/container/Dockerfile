@@ -4,7 +4,8 @@ FROM $BASE
 
 RUN apt-get update \
     && apt-get install -y --no-install-recommends \
-        busybox-static ca-certificates curl e2fsprogs git iproute2 iptables jq kmod make nftables \
+        busybox-static ca-certificates containernetworking-plugins \
+        curl e2fsprogs git iproute2 iptables jq kmod make nftables \
         python3-venv runc slirp4netns tini \
     && rm -rf /var/lib/apt/lists/*
 

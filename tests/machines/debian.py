@@ -12,7 +12,10 @@ from typing import NamedTuple
 
 ROOT = Path(__file__).parents[2]
 CACHE = Path(os.environ.get("KERNEL_VM_CACHE", Path.home() / ".cache/kernel-vm"))
-DOCUMENTED = "python3 runc iptables nftables slirp4netns uidmap busybox-static e2fsprogs curl jq"
+DOCUMENTED = (
+    "python3 runc iptables nftables slirp4netns uidmap busybox-static e2fsprogs curl jq "
+    "containernetworking-plugins"
+)
 """What the manual and its lessons ask a user to install."""
 SYSTEM = "kmod procps iproute2 tiny-initramfs"
 DESKTOP = "systemd-sysv udev dbus-user-session libpam-systemd polkitd network-manager apparmor"

@@ -18,6 +18,7 @@ import yaml
 from k8slite.cluster.host import doctor
 from k8slite.cluster.settings.spec import InvalidSpec
 from k8slite.demo import story
+from k8slite.kubelet.host.install import PLUGIN_SOURCES
 from tests.ordinary import as_user
 from tests.waiting import eventually
 
@@ -42,13 +43,14 @@ mkdir /run/proc; mount -t proc proc /run/proc; mount -t tmpfs none /proc/sys/net
 ln -s /run/proc/sys/net/* /proc/sys/net; rm -f /proc/sys/net/bridge
 [ ! -d /lib/modules ] || mount -t tmpfs none /lib/modules
 """
+NO_PLUGINS = "".join(f"\n[ ! -d {d} ] || mount -t tmpfs none {d}" for d in PLUGIN_SOURCES)
 CHECKED = {
     "bare": {
         "addresses", "container-users", "directory", "kubectl", "network-policies", "outbound",
         "resource-limits", "nftables", "ipvs",
     },
     "root": {"node-faults", "outbound"},
-    "no runc": {"oci-runtime", "busybox", "containers"},
+    "no runc": {"oci-runtime", "busybox", "containers", "isolated-nodes", "cni-plugins"},
     "no iptables": {"iptables"},
     "unprivileged": {"containers", "firewall", "container-users", "network-policies"},
     "broken runc": {"containers"},
@@ -234,7 +236,7 @@ def test_without_br_netfilter_only_cutting_off_nodes_is_refused():
 @pytest.mark.parametrize(
     ("name", "script", "prefix", "part"),
     [
-        ("no runc", "hide runc crun busybox", as_user(), "crun or runc"),
+        ("no runc", "hide runc crun busybox" + NO_PLUGINS, as_user(), "crun or runc"),
         ("no iptables", "hide iptables-restore", as_user(), "iptables is not installed"),
         ("unprivileged", "", ("setpriv", "--bounding-set=-sys_admin,-net_admin"), "namespaces"),
         ("broken runc", "mount --bind /bin/false $(command -v runc)", (), "create a container"),
@@ -246,6 +248,7 @@ def test_without_containers_pods_are_processes(name, script, prefix, part):
     with open_machine(name, script, prefix) as machine:
         assert part in machine.started
         assert part in refused(machine.k8slite("up", "--detach", "--name=b", "--runtime=oci"))
+        assert part in refused(machine.k8slite("up", "--detach", "--name=b", "--isolated-nodes"))
         assert part in refused(machine.k8slite("chaos", "dns", "pod:default/web"))
         assert "are not enforced" in works(machine.create(POLICY))
         works(machine.k8slite("chaos", "kill", "pod:default/web"))

@@ -9,7 +9,7 @@ SMALL = "--detach --control-planes 1 --nodes 1"
 NEEDS_ROOT = {"disks", "ipvs", "stress"}
 NEEDS_CONTAINERS = {
     "containers", "container-users", "dns-faults", "iptables", "ipvs", "network-policies",
-    "nftables", "node-faults", "outbound", "resource-limits", "stress",
+    "nftables", "node-faults", "outbound", "resource-limits", "stress", "isolated-nodes",
 }  # fmt: skip
 
 
