@@ -169,3 +169,12 @@ def test_a_node_has_its_tunnel_addresses_but_not_those_of_services(lab):
     )
     found = node_links.tunnel_addresses(lab.nodes[0].netns)
     assert set(found) == {"10.244.1.0", "10.244.1.1", "fd00:10:244:1::1"}
+
+
+def test_a_bpf_filter_on_a_pods_link_counts_as_a_bypass(lab):
+    on_node(lab, "ip link add lxc up type veth peer name peer; ip route add 192.0.2.1 dev lxc")
+    attach = "tc qdisc add dev lxc clsact; tc filter add dev lxc ingress bpf bytecode '1,6 0 0 0'"
+    if lab.run(lab.nodes[0].netns, ["sh", "-ec", attach]).returncode:
+        pytest.skip("the kernel has no BPF filters for tc")
+    reasons = node_links.why_bypassed(lab.nodes[0].netns, ["192.0.2.1"])
+    assert reasons == {"192.0.2.1": "an eBPF program on lxc can forward them"}
