@@ -21,6 +21,16 @@ pytestmark = [
 ]
 
 
+def run_scenario(tmp_path, *arguments):
+    return subprocess.run(
+        [sys.executable, "-m", "k8slite.cli.main", "chaos", "run", *arguments, "-o", "json"],
+        env={**os.environ, "K8SLITE_HOME": str(tmp_path / "home")},
+        capture_output=True,
+        text=True,
+        timeout=900,
+    )
+
+
 @pytest.mark.parametrize(
     ("bug", "failing"),
     [("none", set()), ("flush", {"errors"}), ("once", {"serving", "recovery", "appReady"})],
@@ -29,15 +39,21 @@ def test_the_verdict_names_the_phase_in_which_the_add_on_fails(tmp_path, bug, fa
     manifest = tmp_path / "add-on.yaml"
     manifest.write_text(EXAMPLE.read_text().replace("value: none", f"value: {bug}"))
     install = f"install=kubectl apply -f {shlex.quote(str(manifest))}"
-    command = ["chaos", "run", "network-add-on", "--set", install, "--set", "apiDown=5s"]
-    done = subprocess.run(
-        [sys.executable, "-m", "k8slite.cli.main", *command, "-o", "json"],
-        env={**os.environ, "K8SLITE_HOME": str(tmp_path / "home")},
-        capture_output=True,
-        text=True,
-        timeout=900,
-    )
+    done = run_scenario(tmp_path, "network-add-on", "--set", install, "--set", "apiDown=5s")
     assert done.returncode == bool(failing), done.stderr
     checks = json.loads(done.stdout)["checks"]
     failed = {check["name"].partition("/")[0] for check in checks if check["result"] == "fail"}
     assert failed == failing
+
+
+@pytest.mark.tool("mkfs.ext4")
+def test_a_scenario_prepares_the_disks_of_its_isolated_nodes_for_a_power_loss(tmp_path):
+    spec = {
+        "cluster": {"controlPlanes": 1, "nodes": 1, "isolatedNodes": True},
+        "steps": [{"wait": "1s"}, {"power-loss": {"target": "node-1", "for": "1s"}}],
+    }
+    path = tmp_path / "scenario.json"
+    path.write_text(json.dumps({"apiVersion": "k8slite.io/v1", "kind": "Scenario", "spec": spec}))
+    done = run_scenario(tmp_path, str(path))
+    assert done.returncode == 0, done.stderr
+    assert "node disks powered off: 1" in done.stderr + done.stdout
