@@ -17,6 +17,7 @@ from typing import Any, Final
 import attrs
 import trio
 
+from k8slite.cluster.health.probe import WAITING_FOR_NETWORK
 from k8slite.cluster.settings.timings import Timings
 from k8slite.lab.base.user_code import first_error, user_error
 from k8slite.lab.checkers.table import CHECKERS, always_applied
@@ -40,6 +41,7 @@ from k8slite.lab.workloads import NotReady, open_loads
 from k8slite.lab.workloads.loads import Loads
 from k8slite.lab.world import TracksFlows, WorldError
 from k8slite.pinned_code import require_unchanged
+from raftkv.base.nursery import open_background
 from raftkv.base.version import VERSION
 
 __all__ = ["run"]
@@ -133,7 +135,7 @@ async def _experiment(
             nemesis.is_relaxed = True
             observers.relax()
         await observers.prepare(apps)
-        await _wait_healthy(world, observers)
+        await _wait_for_setup(world, observers)
         async with open_first_start(scenario, steps, nemesis, observers, journal) as start:
             if start.may_be_hit:  # it then decides when to give up
                 scenario = attrs.evolve(scenario, setup_timeout=math.inf)
@@ -201,6 +203,23 @@ async def _steps_only(
         journal.write(Phase(journal.now(), "steps"))
         steps = expand(scenario.steps, seed)
         await run_steps(steps, world, journal, nemesis, objects, scenario.directory)
+
+
+async def _wait_for_setup(world: FaultWorld, observers: Observers) -> None:
+    """Wait until the cluster is healthy, or lacks a network add-on, which the setup may install."""
+
+    async def end_if_add_on_is_missing() -> None:
+        reasons: Sequence[str] = ()
+        while not any(WAITING_FOR_NETWORK in reason for reason in reasons):
+            await trio.sleep(MARGIN_SECONDS)
+            reasons = (await world.status())["reasons"]
+        waiting.cancel()
+
+    async with open_background() as nursery:
+        with trio.CancelScope() as waiting:
+            if world.kind == "processes":
+                nursery.start_soon(end_if_add_on_is_missing)
+            await _wait_healthy(world, observers)
 
 
 async def _wait_healthy(world: FaultWorld, observers: Observers) -> None:

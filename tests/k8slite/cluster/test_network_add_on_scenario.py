@@ -15,7 +15,7 @@ from tests.k8slite.cluster.test_network_add_ons import EXAMPLE
 pytestmark = [
     pytest.mark.root,
     pytest.mark.machine,
-    pytest.mark.campaign,
+    pytest.mark.long,
     pytest.mark.tool("runc"),
     pytest.mark.tool("kubectl"),
 ]
@@ -31,6 +31,7 @@ def run_scenario(tmp_path, *arguments):
     )
 
 
+@pytest.mark.campaign
 @pytest.mark.parametrize(
     ("bug", "failing"),
     [("none", set()), ("flush", {"errors"}), ("once", {"serving", "recovery", "appReady"})],
@@ -47,9 +48,10 @@ def test_the_verdict_names_the_phase_in_which_the_add_on_fails(tmp_path, bug, fa
 
 
 @pytest.mark.tool("mkfs.ext4")
-def test_a_scenario_prepares_the_disks_of_its_isolated_nodes_for_a_power_loss(tmp_path):
+def test_a_scenario_installs_an_add_on_and_prepares_its_nodes_disks_for_a_power_loss(tmp_path):
     spec = {
-        "cluster": {"controlPlanes": 1, "nodes": 1, "isolatedNodes": True},
+        "cluster": {"controlPlanes": 1, "nodes": 1, "disableDefaultCNI": True},
+        "setup": [str(EXAMPLE)],
         "steps": [{"wait": "1s"}, {"power-loss": {"target": "node-1", "for": "1s"}}],
     }
     path = tmp_path / "scenario.json"

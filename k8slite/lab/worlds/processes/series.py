@@ -117,6 +117,7 @@ class Series:
         # Volumes on disks are slower, and disks cannot be switched off again.
         is_same &= not cluster.has_disks or self._disks or clusters.wants_disks(scenario)
         can_clear = not cluster.spec.api_only and cluster.runs < RUNS_PER_CLUSTER_MAX
+        can_clear &= not cluster.spec.disable_default_cni  # an add-on's files would stay
         return cluster.spec.name if is_same and can_clear else ""
 
     @contextlib.contextmanager
