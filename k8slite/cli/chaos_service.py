@@ -142,7 +142,7 @@ def _run(arguments: argparse.Namespace) -> int:
     try:
         namespace, name, _ = read_load(load).address
     except Invalid as error:
-        raise UsageError(passwords.hide(error.message)) from None
+        raise UsageError(passwords.hide_in_message(error.message)) from None
     needed = _services(arguments.depends_on, namespace)
     optional = _services(arguments.optional, namespace)
     own = ("depends_on", "optional", "propagation_delay", "header", *LOAD_FLAGS, "keep_alive")

@@ -194,17 +194,17 @@ def run_suite(suite: BaseSuite) -> int:
     except Obstructed as error:
         if suite.as_json:
             result = {"result": "error", "exitCode": 2, "headline": error.headline}
-            setup = map_texts(error.findings.to_json(), passwords.hide)
+            setup = map_texts(error.findings.to_json(), passwords.hide_in_message)
             print_json({suite.row.subject: suite.title, **result, "setup": setup})
-        raise UsageError(passwords.hide(str(error))) from None
+        raise UsageError(passwords.hide_in_message(str(error))) from None
     except (Invalid, UsageProblem, ForeignFile) as error:
         raise UsageError(
-            passwords.hide(error.message if isinstance(error, Invalid) else str(error))
+            passwords.hide_in_message(error.message if isinstance(error, Invalid) else str(error))
         ) from None
     except BrokenPipeError:
         raise
     except Exception as error:
-        problem = passwords.hide(problem_of(error))
+        problem = passwords.hide_in_message(problem_of(error))
         code = Result.ERROR.exit_code
     print(f"error: {problem}", file=sys.stderr)
     if suite.as_json:

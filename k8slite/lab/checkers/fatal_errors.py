@@ -8,6 +8,18 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
+from k8slite.lab.journal.log_patterns import (
+    COMPLAINT,
+    ERROR,
+    EXCEPTION,
+    FAREWELL,
+    FATAL,
+    LOGGED,
+    LOW_LEVEL,
+    PANIC,
+    TRACEBACK,
+    WARNING,
+)
 from k8slite.lab.journal.secrets.hiding import COLOUR
 
 QUOTE_LENGTH_MAX: Final = 300
@@ -20,28 +32,6 @@ FRAME: Final = re.compile(
     r"|\[signal |exit status \d+$|stack backtrace:|note: run with |Node\.js v|r\w{1,5} +0x|\W*$"
 )
 """A line of a stack trace, or one that a runtime prints around it."""
-PANIC: Final = re.compile(r"panic: |fatal error: |thread '.*'.* panicked at |terminate called ")
-"""How Go, Rust and C++ begin their last words."""
-EXCEPTION: Final = re.compile(
-    r"(Caused by: |Exception in thread \".*\" |Unhandled exception\. )[\w.$]+"
-    r"|[\w.$]*(Exception|Error)( \[\w+\])?(:|$)"
-)
-LOGGED: Final = re.compile(r"[\w.$]*Exception(:|$)")
-"""An exception as a logger of Java prints it below its message."""
-WARNING: Final = re.compile(r"\bWARN(ING)?\b")
-TRACEBACK: Final = "Traceback (most recent call last):"
-FATAL: Final = re.compile(r"(?i:\b(fatal|panic|crit|critical|emerg|ftl|assertion)\b)|^F\d{4} ")
-ERROR: Final = re.compile(r"(?i:\b(error|err|severe)\b)|^E\d{4} ")
-COMPLAINT: Final = re.compile(
-    r"(?i)\b(fail(ed|ure)?|cannot|can't|could not|unable|invalid|corrupt\w*|denied|bad|no such)\b"
-)
-LOW_LEVEL: Final = re.compile(
-    r"\b(INFO?|DEBUG|TRACE|WARN(ING)?|WRN)\b|(?i:(level\W{1,4}|\[)(info|debug|warn|note))"
-)
-FAREWELL: Final = re.compile(
-    r"(?i)(^|[\]:#-]\s|ERROR |FATAL )(aborting|exiting|shutting down|terminating)[\w .!]{0,40}$"
-)
-"""A line that only announces the end."""
 
 
 def fatal_lines(log: Sequence[str]) -> list[int]:

@@ -12,8 +12,8 @@ triggers, and a maintenance task is recorded like a fault, so checkers need no s
 either.
 
 Every command works on a cluster inside `reading_secrets` (`lab/runner/secrets.py`), which lists and
-watches all Secrets. Text leaves that block only in journal records and exceptions, and both are
-redacted (`secrets/hiding.py`). Only free text is redacted, so this cannot change a verdict.
+watches all Secrets. A program's text is redacted where it enters a record or one of our sentences
+(`secrets/hiding.py`). Checks decide on typed values, so this cannot change a verdict.
 
 records.py contents.py          the basic records, and a whole journal in memory; start here
 codec.py files.py               JSON Lines, and journal files
@@ -27,6 +27,7 @@ verdict.py measures.py diagnosis.py anomaly.py leniency.py
 leadership/ forced_quorums.py   who led when, and which history a forced quorum discarded
 jepsen.py edn.py history_files.py history_keys.py
                                 histories in Jepsen's format
+log_patterns.py                 the wording that checkers search for in logs
 secrets/                        finds and hides passwords
 sample.py                       generates a passing journal of any size
 """

@@ -11,6 +11,7 @@ import attrs
 
 from k8slite.api import meta
 from k8slite.api.meta import Obj
+from k8slite.lab.journal.secrets.foreign import redacted, redacted_event
 from k8slite.lab.objects.requests import label_of
 from k8slite.lab.objects.states import why_not_ready, why_not_started
 from k8slite.lab.objects.templates import (
@@ -104,7 +105,7 @@ class ClusterState:
         """Return the message of an object's last event, if it has one of these reasons."""
         for event in self._events.get(meta.uid(obj), [])[-1:]:
             if not reasons or event.get("reason") in reasons:
-                return str(event.get("message", "")).strip()
+                return redacted_event(event).strip()
         return ""
 
     def _of_workloads(self) -> Iterator[Blocker]:
@@ -191,7 +192,8 @@ def _of_container(pod: Obj, status: Obj) -> Blocker | None:
     ended = _last_exit(status)
     if not ended or "running" in status["state"]:
         return None
-    details = filter(None, [waiting.get("reason"), ended.get("reason"), ended.get("message")])
+    message = redacted(ended.get("message") or "")
+    details = filter(None, [waiting.get("reason"), ended.get("reason"), message])
     reason = f"{status['name']} exited with code {ended['exitCode']} ({', '.join(details)})"
     outlook = Outlook.NOTHING if _has_ended(pod) else Outlook.RESTART
     return Blocker(pod, reason, outlook, status["name"])

@@ -14,6 +14,7 @@ from k8slite.api.kinds import KIND, PODS
 from k8slite.api.meta import Obj
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.objects.blockers import Blocker, ClusterState, Outlook
 
 WORKLOADS: Final = (
@@ -92,6 +93,7 @@ class Startup:
             with contextlib.suppress(*REQUEST_ERRORS), trio.move_on_after(LOOK_SECONDS / 5):
                 response = await self._client.raw("GET", f"{path}?{query}")
                 lines = response.body.decode(errors="replace").strip().splitlines()
+                lines = list(map(redacted, lines))
                 if response.status == 200 and lines:
                     return f", and its log ends with: {' | '.join(map(_shortened, lines))}"
         return ""

@@ -9,6 +9,7 @@ from typing import Any, Final
 import attrs
 
 from k8slite.api.meta import Obj, condition_is, get_condition
+from k8slite.lab.journal.secrets.foreign import redacted
 
 __all__ = [
     "NOT_YET", "Expectation", "condition_state", "is_running_job", "why_not_ready",
@@ -116,7 +117,7 @@ def condition_state(obj: Obj, condition: str) -> tuple[bool, str]:
         seen = f"{found['type']} is {found.get('status')}"
         if str(found.get("status")).lower() != (wanted or "True").lower():
             why = ": ".join(str(found[key]) for key in ("reason", "message") if found.get(key))
-            return False, seen + (f" ({why})" if why else "")
+            return False, seen + (f" ({redacted(why)})" if why else "")
         observed = found.get("observedGeneration")
         if observed is None:  # 0 is a generation too
             observed = obj["status"].get("observedGeneration")

@@ -18,6 +18,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.grammar.fields import duration_text
 from k8slite.lab.journal import FaultEnded, FaultEvidence, FaultStarted, JournalWriter, LogLine
 from k8slite.lab.journal.fault_records import MAINTENANCE, EmptyDirLost, TaskFailed, TaskWorked
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.journal.service_records import RolloutSharedNode
 from k8slite.lab.journal.traits import FaultTraits, Trait
 from k8slite.lab.journal.verdict import Cause
@@ -252,7 +253,7 @@ class Maintainer:
 
     def _check(self, result: CommandResult) -> None:
         """Record a command's output. Raises TaskError if its exit code is not 0."""
-        output = " / ".join(self._log(result)[-QUOTED_LINES_MAX:])
+        output = redacted(" / ".join(self._log(result)[-QUOTED_LINES_MAX:]))
         if result.code:
             raise TaskError(f"exit code {result.code}: {output or 'it printed nothing'}")
 

@@ -24,7 +24,7 @@ from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.client.informer import Informer
 from k8slite.grammar.fields import Invalid
 from k8slite.lab.journal import JournalWriter
-from k8slite.lab.journal.secrets import vocabulary
+from k8slite.lab.journal.secrets.foreign import redacting
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.journal.secrets.objects import ObjectReader
 from k8slite.lab.world import World
@@ -104,9 +104,9 @@ async def reading_secrets(world: World, journal: JournalWriter) -> AsyncIterator
     They are hidden in the journal from now on, and in the messages of the block's exceptions.
     """
     if world.kind == "simulation":  # it runs no programs, and its Secrets are in the scenario
-        yield
+        with redacting(journal.passwords):
+            yield
         return
-    vocabulary.own_text()  # reading it later would stall the loads
     try:
         async with world.open_api() as client, open_background() as nursery:
             reader = SecretReader(client, world.host, journal.passwords)
@@ -114,7 +114,8 @@ async def reading_secrets(world: World, journal: JournalWriter) -> AsyncIterator
             await reader.wait_synced()
             before, journal.update_passwords = journal.update_passwords, reader.catch_up
             try:
-                yield
+                with redacting(journal.passwords):
+                    yield
             finally:
                 journal.update_passwords = before
                 await reader.catch_up()
@@ -130,7 +131,8 @@ def _hide_in(error: BaseException, passwords: Passwords) -> None:
             _hide_in(inner, passwords)
     elif isinstance(error, Exception):
         # Frozen exception classes refuse ordinary assignments.
-        args = tuple(passwords.hide(arg) if isinstance(arg, str) else arg for arg in error.args)
+        hide = passwords.hide if isinstance(error, ApiError) else passwords.hide_in_message
+        args = tuple(hide(arg) if isinstance(arg, str) else arg for arg in error.args)
         BaseException.__setattr__(error, "args", args)
         if isinstance(error, Invalid | ApiError):
-            error.message = passwords.hide(error.message)
+            error.message = hide(error.message)

@@ -18,6 +18,7 @@ from k8slite.lab.checkers.table import CONDITIONS
 from k8slite.lab.faults.kinds.calls import awaited_moment
 from k8slite.lab.journal import JournalWriter, LogLine, Note, Step
 from k8slite.lab.journal.fault_records import CommandTimedOut, StepStarted
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.objects.client import ManifestRefused, ObjectClient
@@ -73,12 +74,12 @@ def describe_step(step: s.Step) -> str:
         case s.WaitUntil(until=Condition() as condition):
             written = CONDITIONS[condition.kind].write(condition)
             words = written.values() if isinstance(written, dict) else [written]
-            return f"wait until {condition.name or ' '.join(map(str, words))}"
+            return f"wait until {condition.name or redacted(' '.join(map(str, words)))}"
         case s.Heal():
             return f"heal {step.which}"
         case s.Run():
             first, _, more = command_text(step.command).partition("\n")
-            return f"run {first}{' ...' if more else ''}"
+            return f"run {redacted(first)}{' ...' if more else ''}"
         case s.Apply() | s.Delete():
             labels = [label_of(each) for each in step.manifests.objects]
             named = ", ".join(labels[:NAMED_MAX]) + (", ..." if labels[NAMED_MAX:] else "")
@@ -90,9 +91,16 @@ async def run_command(step: s.Run, world: World, journal: JournalWriter, directo
     """Run a command, and record its output. Returns why it failed, or "" if it did not."""
     began = journal.now()
     with trio.move_on_after(float("inf") if step.background else step.timeout):
-        return _recorded(await world.run_command(step.command, directory), journal)
+        return await _outcome_of(await world.run_command(step.command, directory), journal)
     journal.write(CommandTimedOut(began, drains=DRAIN in command_text(step.command)))
     return f"it did not end within {duration_text(step.timeout)}"
+
+
+async def _outcome_of(result: CommandResult, journal: JournalWriter) -> str:
+    if result.code and not result.stopped:
+        # The error is printed at once, and may quote a Secret that the command has just created.
+        await journal.update_passwords()
+    return _recorded(result, journal)
 
 
 def _recorded(result: CommandResult, journal: JournalWriter) -> str:
@@ -103,7 +111,9 @@ def _recorded(result: CommandResult, journal: JournalWriter) -> str:
     if result.stopped:
         crossed = CROSSED.search(result.output)
         return f"a threshold was crossed: {' '.join(crossed[0].split())}" if crossed else ""
-    return ": ".join([f"exit code {result.code}", *_error_in(lines)]) if result.code else ""
+    if not result.code:
+        return ""
+    return ": ".join([f"exit code {result.code}", *map(redacted, _error_in(lines))])
 
 
 def _error_in(lines: Sequence[str]) -> Sequence[str]:
@@ -166,7 +176,7 @@ class _Steps:
         text = describe_step(step)
         self.journal.write(StepStarted(began, text, background=True))
         result = await self.world.run_command(step.command, self.directory, self.over)
-        error = _recorded(result, self.journal)
+        error = await _outcome_of(result, self.journal)
         cause = Cause.STOPPED.value if result.stopped and not error else ""
         await self._finish(Step(began, self.journal.now(), text, error, cause, "run"))
         ended.set()

@@ -9,6 +9,7 @@ import attrs
 from k8slite.grammar.fields import number, option
 from k8slite.lab.base.command_field import COMMAND, NOT_SIMULATED, Command
 from k8slite.lab.journal import Op
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.workloads import workload as w
 
 __all__ = ["CommandLoad"]
@@ -41,7 +42,7 @@ class _Client(w.LoadClient):
 
     async def invoke(self, op: Op) -> Op:
         result = await self.context.world.run_command(self.command, self.context.directory)
-        last = result.output.strip().rpartition("\n")[2][:ERROR_LENGTH_MAX]
+        last = redacted(result.output.strip().rpartition("\n")[2])[:ERROR_LENGTH_MAX]
         if not result.started:
             raise w.NotSent(last)
         if result.code:

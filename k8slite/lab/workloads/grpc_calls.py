@@ -20,6 +20,7 @@ from k8slite.kubelet.probes.grpc_health import CHECK, SERVING, STATUSES
 from k8slite.lab.base.delivery import Delivery
 from k8slite.lab.journal import Readiness, Record
 from k8slite.lab.journal.replies import Failure, Reply
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.journal.service_records import LOST
 from k8slite.lab.workloads.connection_pool import POOL_SIZE
 from k8slite.lab.workloads.dialing import Dialer
@@ -75,7 +76,7 @@ class GrpcCaller:
             is_safe = isinstance(error, NotSent) or self.path == CHECK.path
             raise Failed(LOST, certain=is_safe, reply=Reply(Failure.LOST)) from None
         except GrpcError as error:
-            raise _failed(error.status, error.message) from None
+            raise _failed(error.status, redacted(error.message)) from None
         return Reply(grpc_status=Status.OK.value)
 
     def _check_health(self, status: int, pod: str | None) -> None:

@@ -7,7 +7,6 @@ quoted as evidence, except where a server refuses to start and says why.
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Iterator
 from typing import Final
 
@@ -16,7 +15,6 @@ from attrs import evolve
 from k8slite.lab.checkers.histories.authors import Author
 from k8slite.lab.checkers.histories.circumstances import pod_name
 from k8slite.lab.checkers.histories.database_logs import (
-    DISCARDED,
     first_line,
     last_error,
     quote,
@@ -35,14 +33,13 @@ from k8slite.lab.checkers.histories.losses import Loss
 from k8slite.lab.journal.application_records import MemberRead, MemberSettings
 from k8slite.lab.journal.diagnosis import Diagnosis
 from k8slite.lab.journal.fault_records import EmptyDirLost
+from k8slite.lab.journal.log_patterns import DEMOTED, DISCARDED, PROMOTED
 from k8slite.lab.journal.traits import Trait
 from k8slite.lab.journal.verdict import Cause, Check, seconds
 
 UNSYNCED_SECONDS: Final = 3.0
 POLL_SECONDS: Final = 2.0
 """A successor may acknowledge writes this long before its new role is seen."""
-PROMOTED: Final = re.compile(r"(MASTER|PRIMARY) MODE enabled|promoted self|became leader")
-DEMOTED: Final = re.compile(r"(REPLICAOF|SLAVE OF) \S+ enabled|(?i:demoting)")
 PERSIST: Final = "keep the data directory on a PersistentVolumeClaim instead of an emptyDir"
 APPEND: Final = "set `appendonly yes` and `appendfsync always`"
 """With `everysec`, a slow disk makes Redis keep acknowledged writes in memory for a while."""

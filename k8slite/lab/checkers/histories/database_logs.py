@@ -8,38 +8,32 @@ from typing import Final
 
 from k8slite.lab.checkers.fatal_errors import message_of
 from k8slite.lab.checkers.histories.database_runs import DatabaseRun
-from k8slite.lab.journal import LogLine
+from k8slite.lab.journal import LogLine, log_patterns
 from k8slite.lab.journal.diagnosis import Diagnosis
 
 QUOTE_MAX: Final = 160
-DISCARDED: Final = re.compile(
-    r"Flushing old data|running pg_rewind|rewinding from|initialized a new cluster"
-    r"|[Ii]nitializing database|requires a full state transfer"
-)
-"""What servers log when they give up their data, or start without any."""
-ALARM: Final = re.compile(r"(?i)\b(error|fatal|panic|failed|unable|refused|timeout)\b")
 REFUSALS: Final = (
     (
-        re.compile(r"has already been bootstrapped|Was the raft log corrupted, truncated, or lost"),
+        log_patterns.KNOWN_MEMBER,
         "memberNotReplaced",
         "etcd refuses a known member that has lost its data",
         "when the data directory is empty, run `etcdctl member remove` and `etcdctl member add`, "
         "and start with `--initial-cluster-state=existing`",
     ),
     (
-        re.compile(r"not be safe to bootstrap the cluster from this node"),
+        log_patterns.UNSAFE_BOOTSTRAP,
         "unsafeBootstrap",
         "Galera refuses to bootstrap from a member that was not the last to stop",
         "set `safe_to_bootstrap: 1` in grastate.dat of the member with the highest seqno",
     ),
     (
-        re.compile(r"forked off current database system timeline|is not a child of this server's"),
+        log_patterns.FORKED_TIMELINE,
         "divergedTimeline",
         "the member has WAL that the new primary lacks, and was not rewound",
         "run `pg_rewind` before it rejoins, or with Patroni set `use_pg_rewind: true`",
     ),
     (
-        re.compile(r"database system identifier differs"),
+        log_patterns.OTHER_SYSTEM,
         "emptyPrimary",
         "the standbys refuse a primary that has initialized a new database",
         "promote a replica, and start a member with an empty disk only as its replica",
@@ -74,7 +68,10 @@ def refusal_of(run: DatabaseRun, pods: Collection[str]) -> Diagnosis | None:
 
 
 def last_error(run: DatabaseRun, pods: Collection[str]) -> LogLine | None:
-    return next((line for line in reversed(lines_of(run, pods)) if ALARM.search(line.text)), None)
+    return next(
+        (line for line in reversed(lines_of(run, pods)) if log_patterns.ALARM.search(line.text)),
+        None,
+    )
 
 
 def quoting(text: str, line: LogLine | None, pattern: re.Pattern[str] | None = None) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from typing import Final
 
@@ -13,11 +12,11 @@ from k8slite.lab.checkers.histories.database_settings import fencing_lag, is_gal
 from k8slite.lab.journal import AppState, FaultSpan
 from k8slite.lab.journal.application_records import WriteEndpoint
 from k8slite.lab.journal.diagnosis import Diagnosis
+from k8slite.lab.journal.log_patterns import ABORTED
 from k8slite.lab.journal.service_records import ServiceEndpoints
 from k8slite.lab.journal.verdict import seconds
 
 RECENT_SECONDS: Final = 5.0
-ABORTED: Final = re.compile(r"-failover-abort-[a-z-]+")
 SPREAD: Final = "spread the members over the nodes with a required `podAntiAffinity`"
 BOOTSTRAP: Final = (
     "when no member is online, start Group Replication on the one with the most transactions, "

@@ -68,7 +68,7 @@ class _Task(NamedTuple):
     def erred(self, problem: str) -> Run:
         experiment = self.variant.experiment.with_seed(self.seed)
         name, command = experiment.scenario.name, experiment.command
-        problem = passwords_of(experiment.scenario).hide(problem)
+        problem = passwords_of(experiment.scenario).hide_in_message(problem)
         return Run(without_verdict(name, self.seed, Result.ERROR, problem, command))
 
 

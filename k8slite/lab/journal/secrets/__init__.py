@@ -1,10 +1,11 @@
 """Finds passwords and the values of Secrets, and hides them in records and other text.
 
 hiding.py               redacts records and other text; start here
+foreign.py              redacts a program's text where it enters one of our sentences
 passwords.py objects.py formats.py literals.py
                         find passwords in scenarios, objects and connection strings
 known.py decoding.py    find known passwords in any spelling or encoding
 output.py               hides passwords in logs by where they stand
 redaction.py hashed.py  hide them in documents, and for the hash of a saved search
-vocabulary.py           the words of k8slite's own messages
+vocabulary.py extent.py tell words from passwords, and find where a value ends
 """

@@ -8,10 +8,17 @@ from typing import Final
 
 _PATTERNS: Final = {
     "URL": r"""://[^/\s:"'\[]{0,200}:(?!\d+[/?,])([^\s@"']{1,200}(?:@[^\s@/"',]{0,200})*)@""",
+    "URL with a quote in its password": (
+        r"""://[\w.-]{0,64}:([^\s@/"']{0,200}["'](?![,:}\]])[^\s@]{0,200})@\w"""
+    ),
     "URL with a token": r"://([\w.~%+=-]{20,200})@",
     "DSN of Go's MySQL driver, or a URL without a scheme": (
-        r"""(?<![\w.:/-])(?!jdbc:)[\w.-]{1,64}:(?!//)([^\s"']{1,200}?)@"""
+        r"""(?<![\w.:/@-])(?!(?:jdbc|from|to|mailto):)"""
+        r"""[a-z_][\w.-]{0,63}:(?!//|\d{2,5}[,;])([^\s"']{1,200}?)@"""
         r"(?:[a-z0-9-]*\(|/\w|(?!sha\d)[\w.-]+:\d{2,5}\b)"
+    ),
+    "Go's error for a URL whose password has a slash": (
+        r"""(?m)^[^@\n]*@.*\binvalid port \\?":([^"\\]+)\\?" after host"""
     ),
     "Oracle": r"""(?:jdbc:oracle:\w+:|\bsqlplus +(?:-\w+ +)*)[\w$#]+/"?([^\s"@]+)""",
     ".pgpass": (

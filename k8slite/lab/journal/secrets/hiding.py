@@ -1,11 +1,11 @@
 """Redacts passwords from records and other text.
 
-All that a run shows is made from its journal, so this happens when a record is written. A password
-is hidden by where it stands (`output.py`), and once it is known, also anywhere else.
+A program's text is redacted in full (`hide`): a password is hidden by where it stands
+(`output.py`), and once it is known, also anywhere else. That happens where the text enters a
+record, or one of our sentences (`foreign.py`).
 
-The exception is a password that is also a name, a word of our own messages or a small number. It
-would match all over, so it is hidden only where it stands as a password. That keeps our sentences
-and the names and words that checkers read intact.
+Our own sentences keep their words, even if a Secret has the same word (`hide_in_message`). They
+lose only what cannot be ours, in case they quote something that was not known when it entered.
 """
 
 from __future__ import annotations
@@ -18,12 +18,15 @@ from typing import Any, Final
 
 from k8slite.lab.journal import records as r
 from k8slite.lab.journal.application_records import HistoryDoubted
+from k8slite.lab.journal.cluster_records import LogLine
+from k8slite.lab.journal.log_patterns import SEARCHED
 from k8slite.lab.journal.replies import ErrorText, Failure, error_text
 from k8slite.lab.journal.secrets import redaction, vocabulary
 from k8slite.lab.journal.secrets.decoding import ENCODED
 from k8slite.lab.journal.secrets.known import (
     LENGTH_MAX,
     PEM_LINE,
+    Keeps,
     Known,
     is_searchable,
     map_texts,
@@ -52,10 +55,15 @@ DATA: Final[Mapping[type, tuple[str, ...]]] = {
     r.Observation: ("data",),
 }
 """Fields with users' data, which checkers read."""
+ELLIPSIS: Final = re.compile(r"(?<=\.\.\.)")
+QUOTATION: Final = re.compile(r"""("[^"\n]*"|(?<!\w)'[^'\n]*'(?!\w))""")
+"""Our sentences put quotation marks only around the values of others."""
+PROGRAM_SOURCE: Final = re.compile(r".*/.*|command|operator")
+"""Matches the sources of log lines other than k8slite's own components."""
 
 
 class _Public:
-    """Contains the values that must stay readable: parts of names, and our own words."""
+    """Contains the values that must stay readable, because they are parts of names."""
 
     def __init__(self) -> None:
         self.names = "\0"
@@ -68,8 +76,7 @@ class _Public:
             self.names += f"{name}\0"
 
     def __contains__(self, value: object) -> bool:
-        word = str(value).strip()
-        return word in self.names or vocabulary.is_own(word)
+        return str(value).strip() in self.names
 
 
 class Passwords:
@@ -120,24 +127,34 @@ class Passwords:
                 self._known.add(word)
 
     def hide(self, text: str) -> str:
-        """The text without these passwords, and without any value in the place of a password."""
+        """A program's text without these passwords, and without any value in a password's place."""
         plain = COLOUR.sub("", text)
         # A logger may colour a key, so that its code stands between the key and the value.
         if plain != text and (hidden := self.hide(plain)) != plain:
             return hidden
-        known, public = self._known, self._public
-        if known.parts.starts(text):
-            text = known.parts.hide(text, public, mark=lambda _: PENDING)
-            text = "".join(map(self._hide_cut_off, re.split(r"(?<=\.\.\.)", text)))
-        text = known.words.hide(text, public, only_words=True, mark=lambda _: PENDING)
-        return hide_by_place(text, known.values, public.names).replace(PENDING, HIDDEN)
+        return self._hide(text, is_ours=False)
 
-    def _hide_cut_off(self, text: str) -> str:
+    def hide_in_message(self, text: str) -> str:
+        """One of our messages without the passwords that it quotes. Its own words stay."""
+        return self._hide(COLOUR.sub("", text), is_ours=True)
+
+    def _hide(self, text: str, *, is_ours: bool) -> str:
+        known, public = self._known, self._public
+        keeps = _is_own_wording if is_ours else _is_searched_wording
+        if known.parts.starts(text):
+            text = known.parts.hide(text, public, mark=lambda _: PENDING, keeps=keeps)
+            text = "".join(self._hide_cut_off(part, keeps) for part in ELLIPSIS.split(text))
+        text = known.words.hide(text, public, only_words=True, mark=lambda _: PENDING, keeps=keeps)
+        text = hide_by_place(text, known.values, public.names, is_ours=is_ours)
+        return text.replace(PENDING, HIDDEN)
+
+    def _hide_cut_off(self, text: str, keeps: Keeps) -> str:
         """Hide the start of a password at the end of a text that was cut off."""
         if not text.endswith("...") and len(text) < CUT_LENGTH_MIN:
             return text
         start = self._known.cut_off_at(text, self._public)
-        if start is None or text[start:].rstrip(".'\"") in self._public:
+        end = len(text.rstrip(".'\""))
+        if start is None or text[start:end] in self._public or keeps(text, start, end):
             return text
         return text[:start] + PENDING
 
@@ -195,6 +212,15 @@ class Passwords:
     def _hide_in_data(self, text: str) -> str:
         return self._known.parts.hide(text, self._public, mark=self._mark_of)
 
+    def _hide_in_fields(self, value: Any, field: str = "") -> Any:
+        """Like `hide_data`, for data in our own formats, whose keywords checkers read."""
+        if isinstance(value, Mapping):
+            return {key: self._hide_in_fields(item, str(key)) for key, item in value.items()}
+        if isinstance(value, list):
+            return [self._hide_in_fields(item, field) for item in value]
+        is_keyword = redaction.KEYWORD_KEY.fullmatch(field) and vocabulary.is_wording(str(value))
+        return value if is_keyword else self.hide_data(value)
+
     def _mark_of(self, password: str) -> str:
         number = len(self._marks) + 1
         return self._marks.setdefault(password, HIDDEN if number == 1 else f"[hidden {number}]")
@@ -207,8 +233,9 @@ class Passwords:
         data = DATA.get(type(record), ()) if self._known.values else ()
         if not prose and not data:
             return record
-        changed = {field: map_texts(getattr(record, field), self.hide) for field in prose}
-        changed |= {field: self.hide_data(getattr(record, field)) for field in data}
+        hide = self.hide if _is_foreign(record) else self.hide_in_message
+        changed = {field: map_texts(getattr(record, field), hide) for field in prose}
+        changed |= {field: self._hide_in_fields(getattr(record, field)) for field in data}
         if all(getattr(record, field) == value for field, value in changed.items()):
             return record
         if type(record) is r.Op:
@@ -220,13 +247,31 @@ class Passwords:
     def hide_stored(self, record: r.Record) -> r.Record:
         """Like `hide_record`, for a record that was written before some passwords were known."""
         if type(record) is r.Run:
-            record = record._replace(scenario=self.hide_data(record.scenario))
+            record = record._replace(scenario=self._hide_in_fields(record.scenario))
         return self.hide_record(record)
 
     def digest_data(self, value: Any) -> Any:
         """Like `hide_data`, but with digests, which are the same in every run."""
         parts = self._known.parts
         return map_texts(value, lambda text: parts.hide(text, self._public, mark=digest_of))
+
+
+def _is_foreign(record: r.Record) -> bool:
+    """Whether all the text of a record is a program's."""
+    return type(record) is LogLine and bool(PROGRAM_SOURCE.fullmatch(record.source))
+
+
+def _is_own_wording(message: str, start: int, end: int) -> bool:
+    return vocabulary.is_wording(message[start:end]) and not _within(QUOTATION, message, start, end)
+
+
+def _is_searched_wording(text: str, start: int, end: int) -> bool:
+    is_wording = vocabulary.is_wording(text[start:end])
+    return is_wording and any(_within(pattern, text, start, end) for pattern in SEARCHED)
+
+
+def _within(pattern: re.Pattern[str], text: str, start: int, end: int) -> bool:
+    return any(found.start() <= start and end <= found.end() for found in pattern.finditer(text))
 
 
 @cache

@@ -21,6 +21,9 @@ PEM_LINE: Final = re.compile(r"(?m)^[A-Za-z0-9+/]{64,76}$")
 """Keys consist of such lines, which need no escaping and contain no further password."""
 QUANTITY: Final = re.compile(r"\d{1,3}|[\d.]+(?:[mu]?s|[mhd%])")
 
+Keeps = Callable[[str, int, int], bool]
+"""Says whether a password is only a word of the text between these two offsets."""
+
 
 class Index:
     """Finds the spellings of passwords in a text, in a time that does not grow with their number.
@@ -53,6 +56,7 @@ class Index:
         *,
         only_words: bool = False,
         mark: Replace = lambda _: HIDDEN,
+        keeps: Keeps = lambda *_: False,
     ) -> str:
         """Hide the longest spelling at each position, unless its password is part of `names`."""
         kept: list[str] = []
@@ -63,7 +67,8 @@ class Index:
             for end in (start + each for each in self._lengths[text[start : start + self._width]]):
                 if only_words and text[end : end + 1].isalnum():
                     continue
-                if any(each not in names for each in self._passwords.get(text[start:end], ())):
+                passwords = self._passwords.get(text[start:end], ())
+                if any(each not in names for each in passwords) and not keeps(text, start, end):
                     kept += text[done:start], mark(text[start:end])
                     done = end
                     break
@@ -106,6 +111,8 @@ class Known:
         insort(self._long, password)
         rarer = _rarer_spellings(password) if self._has_all_spellings else ()
         self.parts.add(password, (*spellings_of(password), *_within_base64(password), *rarer))
+        if self._has_all_spellings:
+            self.words.add(password, _pieces_of(password))
 
     def cut_off_at(self, text: str, names: Container[str]) -> int | None:
         """Return the offset from which a text ends with the start of a long password."""
@@ -159,6 +166,18 @@ def _rarer_spellings(password: str) -> Iterator[str]:
     yield from (text.replace("+", "-").replace("/", "_") for text in _within_base64(password))
     quoted = json.dumps(password, ensure_ascii=False)[1:-1]
     yield re.sub("[&<>]", lambda found: f"\\u{ord(found[0]):04x}", quoted)
+
+
+def _pieces_of(password: str) -> Iterator[str]:
+    """Yield the pieces that a parser of URLs or a shell quotes after it has split a password."""
+    if len(password) > 128 or re.search(r"\s|://", password):
+        return
+    head = re.split(r"[/?#]", password)[0]
+    if head != password and not head.isdigit() and len(head) >= WORD_LENGTH_MIN:
+        yield from (f'":{head}"', f"'{head}'")
+    for piece in re.split(r"[/?#@:;&,]", password):
+        if len(piece) >= 6 and re.search(r"[A-Za-z]\d|\d[A-Za-z]", piece) and "." not in piece:
+            yield piece
 
 
 def _within_base64(password: str) -> Iterator[str]:

@@ -14,7 +14,9 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from k8slite.lab.journal.secrets.extent import Span, value_spans
 from k8slite.lab.journal.secrets.formats import format_matches
+from k8slite.lab.journal.secrets.vocabulary import is_generated
 
 __all__ = ["is_password_name", "names_in", "replace_in_data", "replace_in_text"]
 
@@ -24,30 +26,67 @@ Replace = Callable[[str], str]
 HIDDEN: Final = "[hidden]"
 LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 CONTEXT_MAX: Final = 300
-PASSWORD_NAME: Final = (
+_HASHED_NAME: Final = (
     r"(?:pass(?:word|wd|phrase)s?(?:[-_]?\d+)?|(?<!by)(?<!com)pass|pwd|(?<![a-z])pw|secret|token"
     r"|credentials?|(?:_|master)auth|(?:api|access|private|secret|license)[-_]?key)"
 )
+"""The names that count for the hash of a saved search, which must never change."""
+PASSWORD_NAME: Final = (
+    rf"(?:{_HASHED_NAME}|secret[-_.]?key[-_.]?base|(?:erlang|release|node)[-_.]?cookie"
+    r"|(?:encrypt(?:ion)?|signing|master|app|jwt|hmac|session|auth|account|fernet|cipher|crypto"
+    r"|unseal|shared|gossip)[-_.]?key|[-_.](?:salt|pepper))"
+)
+SECRET_VARIABLE: Final = (
+    r"(?-i:(?:[A-Z\d]+_){0,8}(?:KEYS?|SECRETS?|TOKENS?|PASS[A-Z]*|SALT|COOKIE)(?:_[A-Z\d]+){0,4})"
+)
+"""Matches a variable such as JWT_SECRET_V2 or STRIPE_KEY, whose value decides what it is."""
 _VALUE: Final = r"""(?:"([^"\n]+)"|'((?:'"'"'|[^'\n])+)'|([^\s"'{\[|>][^\s"'&;,}]*))"""
-_NEXT_WORD: Final = rf"[ \t]+(?!-){_VALUE}"
+_NEXT_WORD: Final = r"[ \t]+(?!-)"
 _LATER: Final = r"\b[^\n|;&]{0,300}?\s"
-NAMED_PLACES: Final = tuple(
+
+
+def _lead_ins(name: str) -> tuple[str, ...]:
+    """Return the patterns of the text that directly precedes a password."""
+    return (
+        rf"""{name}["']?(?:[ \t]*=|:)[ \t]*""",
+        rf"(?<![\w-])--?[\w.-]{{0,40}}?(?<!no-){name}{_NEXT_WORD}",
+        rf"\b(?:requirepass|masterauth|sentinel-pass|auth-pass[ \t]+\S+){_NEXT_WORD}",
+        rf"\b(?:redis|valkey)-cli{_LATER}-a{_NEXT_WORD}",
+        rf"\b(?:mysql\w*|mariadb){_LATER}(?-i:-p)",
+        rf"\b(?:mongo\w*|sshpass|cqlsh|login){_LATER}(?-i:-p){_NEXT_WORD}",
+    )
+
+
+LEAD_INS: Final = tuple(
+    re.compile(rf"{pattern}(?=\S)", re.IGNORECASE)
+    for pattern in (
+        *_lead_ins(PASSWORD_NAME),
+        rf"""{PASSWORD_NAME}\\+":[ \t]*""",
+        r"\b(?:password|identified by)[ \t]+(?=')",
+        r"\b(?-i:Bearer) +(?=[\w.~+/-]{4,}[!#$%&*?@^])",
+        rf"""\b(?:curl|etcdctl){_LATER}(?:-u|--user)[ =]+["']?[^\s:]+:""",
+        r"temporary password is generated for \S+: ",
+    )
+)
+"""Each is followed by a password, whose end `value_spans` finds."""
+DELIMITED_PLACES: Final = tuple(
     re.compile(pattern, re.IGNORECASE)
     for pattern in (
-        rf"""{PASSWORD_NAME}["']?(?:[ \t]*=|:)[ \t]*{_VALUE}""",
-        rf"(?<![\w-])--?[\w.-]{{0,40}}?(?<!no-){PASSWORD_NAME}{_NEXT_WORD}",
-        rf"\b(?:requirepass|masterauth|sentinel-pass|auth-pass[ \t]+\S+){_NEXT_WORD}",
         r"""\b(?:password|identified by)[ \t]+\\?['"]([^'"\\\n]+)""",
         r"\b(?:(?-i:Bearer)|authorization: *basic) +([\w.~+/=-]+)",
         r"""\b(?:authorization|cookie)["']?: *["']?(?!basic |bearer )([^\s"'][^\n"'}]*)""",
-        rf"\b(?:redis|valkey)-cli{_LATER}-a{_NEXT_WORD}",
-        rf"\b(?:mysql\w*|mariadb){_LATER}(?-i:-p){_VALUE}",
-        rf"\b(?:mongo\w*|sshpass|cqlsh|login){_LATER}(?-i:-p){_NEXT_WORD}",
         rf"""\b(?:curl|etcdctl){_LATER}(?:-u|--user)[ =]["']?[^\s:]+:([^\s"']+)""",
     )
 )
-PLACES: Final = (re.compile(r"://[^/\s:@]*:([^/\s]+)@"), *NAMED_PLACES)
-"""The patterns of places with a password, which is the group that matches."""
+"""The places whose syntax says where the password ends. It is the group that matches."""
+URL_PLACE: Final = re.compile(r"://[^/\s:@]*:([^/\s]+)@")
+HASHED_PLACES: Final = (
+    URL_PLACE,
+    *DELIMITED_PLACES,
+    *(re.compile(pattern + _VALUE, re.IGNORECASE) for pattern in _lead_ins(_HASHED_NAME)),
+)
+FIRST_TOKEN: Final = re.compile(_VALUE)
+"""Matches a value up to the first character that would end it in code."""
 CODE_PLACES: Final = tuple(
     re.compile(rf"""{start}[ \t]*[br]?\\?["']([^"'\\\n]+)\\?["']""", re.IGNORECASE)
     for start in (
@@ -55,7 +94,7 @@ CODE_PLACES: Final = tuple(
         rf"""(?:getenv|environ\.get)\(["']\w*{PASSWORD_NAME}["'],""",
     )
 )
-"""The string literals that follow code, where `PLACES` would match only the code."""
+"""The string literals that follow code, where `LEAD_INS` would match only the code."""
 SECRET_KIND: Final = re.compile(r"""\bkind"?: *["']?Secret\b""")
 SECRET_DATA: Final = re.compile(
     r"""(?m)\b(?:data|stringData)"?: *(?P<flow>\{(?:"(?:[^"\\]|\\.)*"|[^}"])*)"""
@@ -69,7 +108,8 @@ SECRET_ENTRIES: Final = {
     ),
 }
 NEW_SECRET: Final = re.compile(r"\bsecret generic\b(?:\\\n|[^\n])*")
-LITERAL: Final = re.compile(rf"""--from-literal[ =]['"]?[\w.-]+={_VALUE}""")
+LITERAL_LEAD_IN: Final = re.compile(r"""--from-literal[ =]['"]?[\w.-]+=""")
+LITERAL: Final = re.compile(LITERAL_LEAD_IN.pattern + _VALUE)
 NO_PASSWORD: Final = re.compile(
     r"\$[({].*|\$[A-Z_]+|(?:/[a-z0-9_.-]+){2,}|true|false|yes|no|on|off|\[hidden.*|"
 )
@@ -121,7 +161,15 @@ change, because saved searches are identified by their hash.
 
 def is_password_name(name: object) -> bool:
     """Whether a field, variable or parameter with this name holds a password."""
-    return name not in ("PWD", "OLDPWD") and bool(re.search(f"(?i){PASSWORD_NAME}$", str(name)))
+    return _ends_with(PASSWORD_NAME, name)
+
+
+def _ends_with(pattern: str, name: object) -> bool:
+    return name not in ("PWD", "OLDPWD") and bool(re.search(f"(?i){pattern}$", str(name)))
+
+
+def _names_password(name: object, spares: Spares | None) -> bool:
+    return _ends_with(PASSWORD_NAME if spares else _HASHED_NAME, name)
 
 
 def _embedded_secret_values(text: str) -> Iterator[re.Match[str]]:
@@ -135,18 +183,45 @@ def _embedded_secret_values(text: str) -> Iterator[re.Match[str]]:
         start = end
 
 
-def _spans(text: str, spares: Spares | None = None, field: str = "") -> list[tuple[int, int]]:
-    """Find the non-overlapping spans of passwords in a text, from left to right."""
-    matches = [match for place in PLACES for match in place.finditer(text)]
+def span_of(match: re.Match[str]) -> Span:
+    """Return the span of the password in the match of a place."""
+    return match.span(match.lastindex or 0)
+
+
+def _hashed_spans(text: str) -> Iterator[Span]:
+    for place in HASHED_PLACES:
+        yield from map(span_of, place.finditer(text))
     for command in NEW_SECRET.finditer(text):
-        matches += LITERAL.finditer(text, *command.span())
-    if spares:
-        matches += (match for place in CODE_PLACES for match in place.finditer(text))
-        matches += format_matches(text)
-        matches = [m for m in matches if not spares(Place(text, *m.span(m.lastindex or 0), field))]
-        matches += (match for match in _embedded_secret_values(text) if "{{" not in match[0])
-    found: list[tuple[int, int]] = []
-    for start, end in sorted(match.span(match.lastindex or 0) for match in matches):
+        yield from map(span_of, LITERAL.finditer(text, *command.span()))
+
+
+def _literal_spans(text: str, spares: Spares, field: str) -> Iterator[Span]:
+    places = (URL_PLACE, *DELIMITED_PLACES, *CODE_PLACES)
+    matches = [match for place in places for match in place.finditer(text)]
+    for span in map(span_of, (*matches, *format_matches(text))):
+        if not spares(Place(text, *span, field)):
+            yield span
+    lead_ins = [match for pattern in LEAD_INS for match in pattern.finditer(text)]
+    for command in NEW_SECRET.finditer(text):
+        lead_ins += LITERAL_LEAD_IN.finditer(text, *command.span())
+    for start in (lead_in.end() for lead_in in lead_ins):
+        token = FIRST_TOKEN.match(text, start)
+        if token and NO_PASSWORD.fullmatch(token[token.lastindex or 0]):
+            continue
+        if token and spares(Place(text, *span_of(token), field)):
+            continue
+        spans = list(value_spans(text, start))
+        yield from (span for span in spans if not spares(Place(text, *span, field)))
+        if token and spans:
+            yield span_of(token)
+    yield from (span_of(match) for match in _embedded_secret_values(text) if "{{" not in match[0])
+
+
+def _spans(text: str, spares: Spares | None = None, field: str = "") -> list[Span]:
+    """Find the non-overlapping spans of passwords in a text, from left to right."""
+    spans = _literal_spans(text, spares, field) if spares else _hashed_spans(text)
+    found: list[Span] = []
+    for start, end in sorted(spans, key=lambda span: (span[0], -span[1] if spares else span[1])):
         if (not found or found[-1][1] <= start) and not NO_PASSWORD.fullmatch(text[start:end]):
             found.append((start, end))
     return found
@@ -161,6 +236,10 @@ def replace_in_text(
     return text
 
 
+def _spares_nothing(place: Place) -> bool:
+    return False
+
+
 def _replace_in_words(words: Sequence[str], replace: Replace, spares: Spares | None) -> list[str]:
     """Like `replace_in_text` for the words of a command, where a flag is apart from its value."""
     line = shlex.join(words)
@@ -170,7 +249,7 @@ def _replace_in_words(words: Sequence[str], replace: Replace, spares: Spares | N
     for word in words:
         end = start + len(shlex.quote(word))
         own = replace_in_text(word, replace, spares=spares)
-        if not _spans(word) and not (spares and "\n" in word):
+        if not _spans(word, spares and _spares_nothing) and not (spares and "\n" in word):
             for password in (line[a:b] for a, b in spans if start <= a and b <= end):
                 before, found, after = own.rpartition(password.replace("'\"'\"'", "'"))
                 own = before + replace(found) + after if found else own
@@ -186,7 +265,7 @@ def replace_in_data(
     if isinstance(value, str):
         return _replace_in_field(value, replace, str(name), spares)
     if isinstance(value, list | tuple):
-        if not is_password_name(name) and all(isinstance(each, str) for each in value):
+        if not _names_password(name, spares) and all(isinstance(each, str) for each in value):
             return _replace_in_words(value, replace, spares)
         return [replace_in_data(each, replace, name, spares=spares) for each in value]
     if not isinstance(value, Mapping):
@@ -219,7 +298,9 @@ def _replace_in_field(text: str, replace: Replace, field: str, spares: Spares | 
             applied = json.loads(text)
             replaced = replace_in_data(applied, replace, spares=spares)
             return text if replaced == applied else json.dumps(replaced)
-    if is_password_name(field) and not NO_PASSWORD.fullmatch(text):
+    if spares and re.fullmatch(SECRET_VARIABLE, field) and is_generated(text):
+        return replace(text)
+    if _names_password(field, spares) and not NO_PASSWORD.fullmatch(text):
         return text if spares and spares(Place(text, 0, len(text), field)) else replace(text)
     return replace_in_text(text, replace, spares=spares, field=field)
 
@@ -247,7 +328,7 @@ def names_in(value: Any, is_name: bool = False) -> Iterator[str]:
     if isinstance(value, Mapping):
         for key, each in value.items():
             if key not in ("data", "stringData", "env"):
-                is_inherited = is_name and isinstance(each, str) and not is_password_name(key)
+                is_inherited = is_name and isinstance(each, str) and not _names_password(key, None)
                 yield from names_in(each, is_inherited or key in NAMING_KEYS)
     elif isinstance(value, list | tuple):
         for each in value:

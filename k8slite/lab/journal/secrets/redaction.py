@@ -27,8 +27,13 @@ STRUCTURAL_KEY: Final = re.compile(
 """Matches the fields that identify something, and so must keep an ordinary word."""
 FREE_KEYS: Final = ("data", "binaryData", "annotations", "env", "headers", "parameters")
 """The mappings whose keys the user chooses, so that they say nothing about the values."""
-TEXT_KEYS: Final = ("value", "args", "command", "")
-"""The typed fields whose words the user chooses."""
+KEYWORD_KEY: Final = re.compile(
+    r"\w*(?:Policy|Modes?|Type|[sS]cheduler)|action|after|answer|at|attr|before|change|client"
+    r"|connections|database|delivery|device|direction|effect|error|fault|following|ipFamilies"
+    r"|isolation|kind|mistake|mode|moment|operator|phases|podPhaseSelectors|protocol|proxy|role"
+    r"|scheme|shape|start|status|target|then|type|use|verbs?|window"
+)
+"""Matches the typed fields whose values are keywords of Kubernetes or of the scenario format."""
 SETTING_KEY: Final = re.compile(
     r"(?i)(?:port|name|namespace|database|db|env|environment|level|mode|region|type|provider|driver|scheme"
     r"|protocol|(?<![a-z])(?:pg|db)?user|(?-i:User))$"
@@ -103,7 +108,7 @@ def is_setting(key: str, value: str) -> bool:
         value in SWITCHES
         or AMOUNT.fullmatch(value)
         or (ADDRESS_KEY.search(key) and ADDRESS.fullmatch(value))
-        or (SETTING_KEY.search(key) and vocabulary.is_own(value))
+        or (SETTING_KEY.search(key) and vocabulary.is_common_setting(value))
     )
 
 
@@ -144,7 +149,7 @@ class Redactor:
     def redact(self, value: Any, field: str = "", *, is_typed: bool = False) -> Any:
         """`is_typed` says whether `field` is defined by Kubernetes or by the scenario format."""
         if isinstance(value, str):
-            if is_typed and field not in TEXT_KEYS and vocabulary.is_own(value):
+            if is_typed and KEYWORD_KEY.fullmatch(field) and vocabulary.is_wording(value):
                 return value  # a keyword, as in `database: postgresql`
             text = self.redact_text(value)
             is_structural = is_typed and STRUCTURAL_KEY.fullmatch(field)

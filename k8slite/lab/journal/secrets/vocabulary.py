@@ -1,56 +1,48 @@
-"""Knows the words and phrases of k8slite's own messages, and those that its checkers look for.
-
-A Secret may hold a word such as `primary` or `postgresql`. Hiding that word everywhere would garble
-our sentences and change verdicts, and the gaps would give the word away. The words are taken from
-the string literals of the installed code, because any separate list would fall behind.
-"""
+"""Tells words from passwords, by their shape and by a few fixed lists. Pure."""
 
 from __future__ import annotations
 
 import re
-from functools import cache, lru_cache
-from pathlib import Path
+from functools import lru_cache
 from typing import Final
 
-PACKAGE: Final = Path(__file__).parents[3]
-SOURCES: Final = ("lab/**/*.py", "cli/chaos*.py", "client/*.py", "grammar/*.py")
-"""The code whose messages are redacted, because they may quote a program or a user."""
-LITERAL: Final = re.compile(
-    r'''#.*|\n *"""(?s:.*?)"""|"""((?s:.*?))"""|"([^"\\\n]*(?:\\.[^"\\\n]*)*)"'''
-    r"""|'([^'\\\n]*(?:\\.[^'\\\n]*)*)'"""
+_WORD: Final = r"(?:[A-Z]?[a-z]{1,15}|[A-Z]{1,15}|(?:[A-Z][a-z]{2,}){2,})"
+WORDS: Final = re.compile(rf"{_WORD}(?:[ _-]{_WORD})*")
+UNPRONOUNCEABLE: Final = re.compile(r"(?i)[b-df-hj-np-tv-xz]{6}")
+COMPLAINT: Final = re.compile(
+    r"(?i:bad|can(?:not|'t)?|changed|connection|context|could|denied|dial|disabled|does|empty"
+    r"|enabled|error|exit|expired|failed|forbidden|illegal|inappropriate|incorrect|invalid"
+    r"|malformed|mismatch|missing|ok|open|operation|permission|read|refreshed|rejected|required"
+    r"|resource|revoked|rpc|secrets?|signature|timed|timeout|too|try|unable|unauthorized|unexpected"
+    r"|unknown|unset|updated|valid|wrong)|EOF|Get|Post|i/o"
+    r"|auth(?:entication|orization)?|done|file|found|header|tokens?|[a-z]{3,}ed|[a-z]{4,}ing"
 )
-"""Matches comments, docstrings and other strings. Only the other strings are captured."""
-CONTINUATION: Final = re.compile(r'"(?<!"")\n *[rf]*"(?!")')
-WORDS: Final = re.compile(r"[A-Za-z]+(?:[ _-][A-Za-z]+)*")
-
-
-@cache
-def own_text() -> str:
-    """Return all messages in lower case, one in each line. The first call reads the files."""
-    paths = sorted(path for pattern in SOURCES for path in PACKAGE.glob(pattern))
-    source = CONTINUATION.sub("", "\n\n".join(path.read_text("utf-8") for path in paths))
-    literals = "\n".join(filter(None, map("".join, LITERAL.findall(source))))
-    return re.sub(r"\\[a-z]|\{\w[^{}\n]*\}", "\n", literals).lower()
-
-
-@cache
-def _own_words() -> frozenset[str]:
-    return frozenset(re.findall("[a-z]+", own_text()))
-
-
-def is_own_word(word: str) -> bool:
-    """Whether a message has this word, in any case."""
-    return word.isalpha() and word.lower() in _own_words()
+"""Matches the first word of an error or a state, as in `could not read password: EOF`."""
+PUBLIC_TOKEN: Final = re.compile(
+    r"(?:fenc(?:e|ing)|lock|lease|epoch|page|next|continu(?:e|ation)|resume|sync|idempotency"
+    r"|cancell?ation|unexpected|initial(?:[-_]cluster)?|(?:start|end|min|max))[-_. ]?token\W*$",
+    re.IGNORECASE,
+)
+"""Matches the end of a text that names a token which grants no access."""
+COMMON_SETTINGS: Final = frozenset((
+    "database", "development", "keycloak", "operator", "postgres", "postgresql", "production",
+    "rabbitmq", "readonly", "replication", "replicator", "required", "sentinel", "standalone",
+))  # fmt: skip
+"""The longer words that Secrets commonly have as the name of a user, a database or a mode."""
 
 
 @lru_cache(maxsize=4096)
-def is_own_phrase(text: str) -> bool:
-    """Whether a message contains this text, in any case."""
-    return text.lower() in own_text()
+def is_wording(value: str) -> bool:
+    """Whether a value consists only of words, so that a sentence may contain it by chance."""
+    return bool(WORDS.fullmatch(value := value.strip())) and not UNPRONOUNCEABLE.search(value)
 
 
-def is_own(value: str) -> bool:
-    """Whether a value consists of words only, and hiding it would damage a message."""
-    if not WORDS.fullmatch(value):
-        return False
-    return is_own_word(value) or (len(value) >= 8 and is_own_phrase(value))
+def is_common_setting(value: str) -> bool:
+    """Whether a value is a short or well-known word, such as `admin`, `disable` or `postgres`."""
+    return value.lower() in COMMON_SETTINGS or (len(value) < 8 and is_wording(value))
+
+
+def is_generated(value: str) -> bool:
+    """Whether a value looks like a generated key: one long word that mixes letters and digits."""
+    is_one_word = re.fullmatch(r"(?:base64:)?[\w+/=-]{12,}", value) and not value.startswith("/")
+    return bool(is_one_word) and len(re.findall(r"[A-Za-z]\d+(?=[A-Za-z])", value)) >= 2

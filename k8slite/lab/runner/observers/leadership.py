@@ -15,6 +15,7 @@ from k8slite.api.status import ApiError
 from k8slite.client.client import Client
 from k8slite.client.errors import REQUEST_ERRORS
 from k8slite.lab.base.sighting import ANSWER_SECONDS, ENDED, LOOP, Sighting, excerpt
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.runner.observers.pods import containers_of
 from k8slite.lab.targets.apps import App, LeaderRule
 from k8slite.lab.targets.pods import PodInfo
@@ -160,7 +161,7 @@ async def _by_role(probe: Probe, pod: PodInfo) -> Answer:
     if answer.outcome != "ok":
         return Answer(False if answer.outcome == "fail" else None, answer.reason)
     status = answer.value
-    return Answer(status.role == "primary", status.error or f"it is a {status.role}")
+    return Answer(status.role == "primary", redacted(status.error) or f"it is a {status.role}")
 
 
 async def _by_http(rule: LeaderRule, pod: PodInfo, client: Client) -> Answer:
@@ -196,5 +197,5 @@ async def _by_identity(rule: LeaderRule, pod: PodInfo, client: Client) -> Answer
 
 
 def _judged(rule: LeaderRule, is_ok: bool | None, result: str, text: str) -> Answer:
-    seen = ": ".join(filter(None, [result, " ".join(text.split())[:SEEN_MAX]]))
+    seen = ": ".join(filter(None, [result, redacted(" ".join(text.split()))[:SEEN_MAX]]))
     return Answer(is_ok and rule.contains in text, seen)

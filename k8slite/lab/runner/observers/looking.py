@@ -20,6 +20,7 @@ from k8slite.lab.checkers.conditions.condition import NO_ANSWER, Condition
 from k8slite.lab.checkers.conditions.http import HttpProbe
 from k8slite.lab.checkers.conditions.object_state import ObjectState, state_of
 from k8slite.lab.journal.replies import Failure, Reply, error_text
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.objects.client import kind_named
 from k8slite.lab.objects.requests import is_transient
 from k8slite.lab.world import World, WorldError
@@ -87,7 +88,7 @@ async def _objects(client: Client, wanted: ObjectState) -> Look:
             return Look(*state_of(wanted, found.items))
         except REQUEST_ERRORS as error:
             if isinstance(error, ApiError) and not is_transient(error):
-                return Look(False, error.message)
+                return Look(False, redacted(error.message))
         await trio.sleep(RETRY_SECONDS)
 
 
@@ -117,9 +118,9 @@ async def _http(world: World, probe: HttpProbe) -> Look:
         return _failed("connection lost", Failure.LOST)
     text = body.decode(errors="replace")
     if not (200 <= status < 400 if probe.status is None else status == probe.status):
-        return _failed(f"status {status}\n{text[:200]}", Failure.STATUS, status)
+        return _failed(f"status {status}\n{redacted(text[:200])}", Failure.STATUS, status)
     if probe.contains not in text:
-        return Look(False, f"the body lacks {probe.contains!r}\n{text[:200]}")
+        return Look(False, f"the body lacks {probe.contains!r}\n{redacted(text[:200])}")
     return Look(True, f"status {status}")
 
 
@@ -165,7 +166,7 @@ async def _get(stream: trio.abc.Stream, request: bytes) -> tuple[int, bytes]:
 
 async def _command(world: World, probe: CommandProbe, directory: str) -> Look:
     result = await world.run_command(probe.run, directory)
-    output = "\n".join(result.output.strip().splitlines()[-OUTPUT_LINES:])
+    output = redacted("\n".join(result.output.strip().splitlines()[-OUTPUT_LINES:]))
     if result.code != probe.exit_code:
         return Look(False, f"exit code {result.code}, not {probe.exit_code}\n{output}")
     if probe.contains not in result.output:

@@ -24,6 +24,7 @@ from k8slite.lab.journal import (
     Record,
 )
 from k8slite.lab.journal.cluster_records import TERMINATED, ContainerExit, EventCount
+from k8slite.lab.journal.secrets.foreign import redacted, redacted_event
 from k8slite.lab.journal.secrets.hiding import COLOUR
 from k8slite.lab.journal.service_records import NOT_ATTACHED
 from k8slite.lab.runner.observers.container_logs import ContainerLog, Growth, ReadLine
@@ -155,7 +156,7 @@ class PodObserver:
             if (meta.uid(event), count) in self._events:
                 return
             self._events.add((meta.uid(event), count))
-            text = event.get("message", "")[:TEXT_MAX]
+            text = redacted_event(event)[:TEXT_MAX]
             if count > 1:
                 text += f" ({count} times)"
             warning = event.get("type") == "Warning"
@@ -257,7 +258,8 @@ class PodObserver:
             record = record._replace(logged=(round(times[0], 6), round(times[-1], 6)))
         self._journal.write(record)
         if record.code and ended.get("message"):
-            self._journal.write(PodEvent(t, key, TERMINATED, ended["message"][-TEXT_MAX:], True))
+            message = redacted(ended["message"])[-TEXT_MAX:]
+            self._journal.write(PodEvent(t, key, TERMINATED, message, True))
 
     def _lines_in(self, body: bytes, source: str) -> list[ReadLine]:
         now = self._journal.now()

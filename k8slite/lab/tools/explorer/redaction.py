@@ -17,13 +17,13 @@ def redacted_result(result: PlanResult, passwords: Passwords) -> PlanResult:
     violated = result.violated
     if violated:
         diff = list(map(passwords.hide, violated.diff))
-        violated = violated._replace(text=passwords.hide(violated.text), diff=diff)
+        violated = violated._replace(text=passwords.hide_in_message(violated.text), diff=diff)
     return attrs.evolve(
         result,
-        reason=passwords.hide(result.reason),
+        reason=passwords.hide_in_message(result.reason),
         violated=violated,
         requests=list(map(passwords.hide, result.requests)),
-        note=passwords.hide(result.note),
+        note=passwords.hide_in_message(result.note),
         journal=_with_digests(result.journal, passwords),
     )
 
@@ -31,7 +31,7 @@ def redacted_result(result: PlanResult, passwords: Passwords) -> PlanResult:
 def redacted_bug(bug: Bug, passwords: Passwords) -> Bug:
     return attrs.evolve(
         bug,
-        sentence=passwords.hide(bug.sentence),
+        sentence=passwords.hide_in_message(bug.sentence),
         diff=list(map(passwords.hide, bug.diff)),
         journal=_with_digests(bug.journal, passwords),
     )

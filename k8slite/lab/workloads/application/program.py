@@ -8,6 +8,7 @@ from typing import Final
 
 import trio
 
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.journal.verdict import seconds
 from k8slite.lab.workloads.application import protocol
 from k8slite.lab.workloads.application.protocol import Answer, Nonsense, Operation
@@ -80,7 +81,7 @@ class Program:
     def errors(self) -> list[str]:
         """The last lines of its standard error."""
         lines = self._last_errors.decode(errors="replace").splitlines()
-        return [_printable(line) for line in lines if line.strip()][-ERRORS_LINES_MAX:]
+        return [redacted(_printable(line)) for line in lines if line.strip()][-ERRORS_LINES_MAX:]
 
     async def _read_errors(self) -> None:
         with contextlib.suppress(trio.ClosedResourceError):
@@ -109,7 +110,7 @@ class Program:
             raise Stray(f"answered {operation.line} with {_quoted(line)}", str(error)) from None
         self._last = operation
         self.check_quiet()
-        return answer
+        return answer._replace(error=redacted(answer.error)) if answer.error else answer
 
     async def _line(self, operation: Operation) -> bytes | None:
         """The next line that is not blank, or None at the end of the output."""

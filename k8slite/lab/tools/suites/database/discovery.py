@@ -13,6 +13,7 @@ from k8slite.api import meta
 from k8slite.api.meta import Obj
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.checkers.histories.database_settings import durability_of, is_galera
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.targets.pods import PodInfo
 from k8slite.lab.tools.suites.database.logins import Login
 from k8slite.lab.tools.suites.database.managers import Operator, Owner, failover_agent
@@ -303,7 +304,7 @@ def is_named(pod: PodInfo, host: str, routes: Sequence[Route]) -> bool:
 def _with_primary_first(members: Sequence[Server]) -> list[Server]:
     name = _name_of(members)
     if denied := [member for member in members if member.status.role == "denied"]:
-        problem = f"{denied[0].pod.name} refuses the login ({denied[0].status.error})"
+        problem = f"{denied[0].pod.name} refuses the login ({redacted(denied[0].status.error)})"
         raise LoginRefused(f"{problem}: pass one with --user, --password and --database")
     if any(member.status.sharded for member in members):
         raise Invalid(

@@ -104,8 +104,8 @@ class DatabaseSuite(BaseSuite):
             within = f"within {duration_text(self.options.failover_seconds(database))}"
             facts["failover"] = f"required of {manager}, {within}" if manager else "not required"
         for heading, text in facts.items():
-            shown = self.clusters.facts[heading[0].upper() + heading[1:]] = self.passwords.hide(
-                text
+            shown = self.clusters.facts[heading[0].upper() + heading[1:]] = (
+                self.passwords.hide_in_message(text)
             )
             say(f"{heading + ':':<12}{shown}")
         for warning in database.warnings():

@@ -21,6 +21,7 @@ from k8slite.cluster.settings.spec import ClusterSpec
 from k8slite.grammar.fields import Invalid, unknown
 from k8slite.lab.journal.leadership.elections import DEFAULT_LEASE_SECONDS, retry_period
 from k8slite.lab.journal.leadership.leases import Lease, Term
+from k8slite.lab.journal.secrets.foreign import redacted
 from k8slite.lab.journal.verdict import Cause
 from k8slite.lab.journal.work_records import LEASES as LEASE_RESOURCE
 from k8slite.lab.journal.work_records import Audited, LeaseRead, LeaseUpdated, PodWrite
@@ -319,7 +320,8 @@ async def try_work(command: str, world: World) -> None:
             result = await world.run_command(command, ".")
             successes = 0 if result.code else successes + 1
             if result.code:
-                problem = result.output.strip().rpartition("\n")[2] or f"exit code {result.code}"
+                last = redacted(result.output.strip().rpartition("\n")[2])
+                problem = last or f"exit code {result.code}"
                 await trio.sleep(2 * POLL_SECONDS)
         return
     raise Invalid(f"--work runs every second, and must succeed each time: {problem}")

@@ -89,7 +89,7 @@ class Attempts:
         return row
 
     def _row_of_error(self, test: SuiteTest, error: Exception) -> Row:
-        hide = self.clusters.passwords.hide
+        hide = self.clusters.passwords.hide_in_message
         if isinstance(error, (NotReady, Invalid, Obstructed)):
             return self.row.not_run(test, Result.INCONCLUSIVE, hide(str(error)))
         return self.row.not_run(test, Result.ERROR, hide(problem_of(error)))

@@ -141,7 +141,7 @@ class BaseSuite(SuiteFlags, ABC):
         except KeyboardInterrupt:
             is_interrupted = True
         except (NotReady, Invalid, *REQUEST_ERRORS) as error:
-            why = self.passwords.hide(str(error))
+            why = self.passwords.hide_in_message(str(error))
         finally:
             progress.close()
         for test in tests:

@@ -40,5 +40,6 @@ class SuiteFlags:
 
     def command(self, kinds: Sequence[str], passwords: Passwords) -> str:
         """Return the command that repeats these kinds of test."""
-        line = shlex.join([*map(passwords.hide, self.words), "--only", ",".join(kinds)])
-        return passwords.hide(line)  # only the whole line shows which word follows --password
+        line = shlex.join([*map(passwords.hide_in_message, self.words), "--only", ",".join(kinds)])
+        # Only the whole line shows which word follows --password.
+        return passwords.hide_in_message(line)

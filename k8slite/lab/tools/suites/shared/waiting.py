@@ -69,7 +69,7 @@ class Waiter:
                 limit = f"after {duration_text(seconds)} (--setup-timeout)"
                 raise NotReady(f"{failure}: {startup.explain(problem)}, {limit}")
             if await startup.is_time_to_tell():
-                say(self.passwords.hide(f"waiting: {startup.explain(problem)}"))
+                say(self.passwords.hide_in_message(f"waiting: {startup.explain(problem)}"))
             if startup.is_hopeless and self._is_first:  # later, crashes may be a test's doing
                 raise NotReady(f"{failure}: {startup.explain(problem)}, {HOPELESS}")
             await trio.sleep(POLL_SECONDS)

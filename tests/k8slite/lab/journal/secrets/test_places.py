@@ -11,7 +11,7 @@ import pytest
 from k8slite.lab import journal as j
 from k8slite.lab.checkers import judge
 from k8slite.lab.journal.sample import sample_records
-from k8slite.lab.journal.secrets import vocabulary
+from k8slite.lab.journal.secrets.foreign import redacted, redacted_event, redacting
 from k8slite.lab.journal.secrets.hiding import Passwords
 from k8slite.lab.tools.suites.shared.flags import SuiteFlags
 
@@ -54,6 +54,21 @@ LINES = [
     "redis-cli -h cache -a VALUE ping",
     "mysql -uroot -pVALUE shop",
     "Authorization: Bearer VALUE",
+    '{"headers":{"X-Api-Key":["VALUE"],"Accept":["*/*"]}}',
+    '{"headers":{"Authorization":["Bearer VALUE"],"Accept":["*/*"]}}',
+    '{"headers":{"Cookie":["VALUE"],"Accept":["*/*"]}}',
+    "map[Accept:[*/*] X-Api-Key:[VALUE]]",
+    "map[Authorization:[Basic VALUE] Accept:[*/*]]",
+    "Command '['mysql', '-uroot', '-pVALUE']' returned non-zero exit status 1.",
+    'args=["redis-cli","-h","cache","-a","VALUE","ping"]',
+    "running ['curl', '-u', 'app:VALUE', 'http://db']",
+    "exec [mysql -uroot -pVALUE]",
+    'level=info msg="set password: VALUE" user=app',
+    "Command '[b'mysql', b'-pVALUE']' failed",
+    "headers=[('x-api-key', 'VALUE'), ('accept', '*/*')]",
+    "SECRET_KEY_BASE=VALUE",
+    "RABBITMQ_ERLANG_COOKIE=VALUE",
+    "N8N_ENCRYPTION_KEY=VALUE",
 ]
 
 
@@ -95,6 +110,9 @@ def test_a_password_within_a_file_is_learned(line, kind):
         ("password: VALUE", "admin"),
         ("https://VALUE@example.com/a.git", "ghp_4eC39HqLyjWDarjtT1zd"),
         ("the password is VALUE", "Sunflower7"),
+        ("redis://:VALUE@cache:6379", "Zq8'1x"),
+        ("ALTER ROLE a PASSWORD 'VALUE';", "Zq8''1x"),
+        ("Authorization: Bearer VALUE", "Zq81x!Tail$9"),
     ],
 )
 def test_a_password_may_contain_separators_or_be_a_common_word(line, password):
@@ -121,6 +139,20 @@ def test_an_unknown_password_that_begins_with_a_known_one_is_hidden_as_a_whole()
         "vault-token: 2/3 pods; secret=default/db-login",
         'for volume "secret": secret "db" not found',
         "password=*** token=<redacted> PWD=/ PGPASSWORD=$PGPASSWORD",
+        "acquired lock fencing_token=42 nextPageToken=CiAKGjBp lease token: 7f3a9c",
+        "voters=1@kafka-0:9093,2@kafka-1:9093 servers=zk-0:2888,app@zk-1:2888",
+        "could not read password: EOF",
+        "password: authentication failed; master_key: loaded; missing Bearer token",
+        "host=db password= user=app first_pass=3 mailto:bob@host:25",
+        "secret: shop/login not found",
+        "failed to refresh token: context deadline exceeded",
+        "cannot renew token: lease expired",
+        "SyntaxError: Unexpected token: identifier",
+        "moved to token -9223372036854775808, token: -9223372036854775808",
+        'map[secret:map[name:db]] {"secret":{"name":"db"},"token":[],"password":null}',
+        "Secret:&SecretVolumeSource{SecretName:db,Items:[]}",
+        "CACHE_KEY=users-by-name PASSWORD_FILE=/run/secrets/db1x2y3z TOKEN_TTL=3600",
+        "Command '['mkdir', '-p', 'data']' failed",
         'echo "user app on nopass" >users.acl',
         '10.0.0.1 - - [03/Jan/2027:10:43:19 +0000] "GET / HTTP/1.1" 200 3 "-" "curl/8"',
         "peer 2001:5432:db8:1:2 pulled redis:7@sha256:12ab http://a:80/b@c",
@@ -150,15 +182,73 @@ def test_no_word_of_a_message_is_hidden_even_if_a_secret_has_it():
         j.records.NOT_SENT,
     ]
     words = re.findall("[a-z]+", " ".join(sentences))
-    hide = Passwords(secret_of([*words, "earlier requests", "postgresql://a:Tulip-42@b"])).hide
+    hide = Passwords(
+        secret_of([*words, "earlier requests", "postgresql://a:Tulip-42@b"])
+    ).hide_in_message
     assert list(map(hide, sentences)) == sentences
 
 
-def test_the_vocabulary_has_messages_and_patterns_but_no_comments_or_docstrings():
-    assert vocabulary.is_own_phrase(j.records.UNANSWERED)
-    assert vocabulary.is_own("Timeline")
-    assert not vocabulary.is_own_phrase(vocabulary.is_own.__doc__)
-    assert not vocabulary.is_own_phrase("Arguments that are printed as a list")
+@pytest.mark.parametrize("word", ["replication", "standby", "patroni", "production", "primary"])
+def test_a_word_is_hidden_in_a_programs_text_and_stays_in_our_sentence(word):
+    passwords = Passwords(secret_of([word]))
+    line = j.LogLine(0.0, "n/p/c", f"connecting as app with {word}")
+    assert passwords.hide_record(line).text == "connecting as app with [hidden]"
+    with redacting(passwords):
+        note = j.Note(0.0, f"the {word} refused: {redacted(line.text)}, and answered '{word}'")
+        event = redacted_event({"message": f"{word} probe failed: bad {word}"})
+    expected = f"the {word} refused: connecting as app with [hidden], and answered '[hidden]'"
+    assert passwords.hide_record(note).text == expected
+    assert event == f"{word} probe failed: bad [hidden]"
+
+
+def test_the_wording_that_checkers_search_for_stays_in_a_log():
+    hide = Passwords(secret_of(["database", "FATAL", "error-prone"])).hide
+    line = "FATAL: database system identifier differs"
+    assert hide(f"{line}; tried database, error-prone") == f"{line}; tried [hidden], [hidden]"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "[Note] [Entrypoint]: GENERATED ROOT PASSWORD: VALUE",
+        "spring.datasource.password=VALUE",
+        "mysql -uroot -pVALUE shop",
+        "requirepass VALUE",
+    ],
+)
+def test_a_generated_password_is_hidden_whole_whatever_its_punctuation(line):
+    rng = random.Random(line)
+    alphabet = string.ascii_letters + string.digits + string.punctuation
+    whole = 0
+    for _ in range(200):
+        password = "".join(rng.choices(alphabet, k=32))
+        hidden = Passwords().hide(line.replace("VALUE", password))
+        whole += not any(password[at : at + 3] in hidden.replace("hidden", "") for at in range(30))
+    assert whole >= 195  # a few look exactly like `X&user=app`
+
+
+@pytest.mark.parametrize(
+    "password", ["Ee5a&Tail9Zk", "a;b,c}d9Xy", "{Qx7&a", "|x9'Zq\"k", "[a9X&b"]
+)
+def test_a_password_with_punctuation_is_learned_and_saved_as_a_whole(password):
+    document = {"data": {"application.properties": f"a=1\ndb.password={password}\nb=2\n"}}
+    passwords = Passwords(document)
+    assert passwords.hide(f"login failed for {password}") == "login failed for [hidden]"
+    saved = passwords.hide_document(document)["data"]["application.properties"]
+    assert saved == "a=1\ndb.password=[hidden]\nb=2\n"
+
+
+@pytest.mark.parametrize("name", ["SECRET_KEY_BASE", "APP_KEY", "JWT_SECRET_V2", "STRIPE_KEY"])
+def test_the_variables_of_common_frameworks_are_passwords(name):
+    hide = Passwords({"env": [{"name": name, "value": "Ii9Rails7Zk4w"}]}).hide
+    assert hide("got Ii9Rails7Zk4w") == "got [hidden]"
+    assert Passwords().hide(f"{name}=Ii9Rails7Zk4w") == f"{name}=[hidden]"
+
+
+@pytest.mark.parametrize("is_known", [True, False])
+def test_a_url_error_does_not_quote_the_start_of_a_password(is_known):
+    line = 'parse "postgres://app:sunny/Day9@db/x": invalid port ":sunny" after host'
+    assert "sunny" not in Passwords(secret_of(["sunny/Day9"] * is_known)).hide(line)
 
 
 @pytest.mark.parametrize(
@@ -210,9 +300,9 @@ def test_the_command_that_repeats_a_suite_hides_even_a_weak_password(password):
 
 
 def test_a_known_password_is_hidden_even_where_an_unknown_one_would_be_prose():
-    line = "trying password: admin on db"
+    line = "cannot check password: admin was locked"
     assert Passwords().hide(line) == line
-    assert Passwords({"password": "admin"}).hide(line) == "trying password: [hidden] on db"
+    assert Passwords({"password": "admin"}).hide(line) == line.replace("admin", "[hidden]")
 
 
 def test_the_sentences_and_errors_of_every_type_of_record_are_redacted():
